@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from agent.checks import Rejection
 from agent.starting_event_checks import StartingEventChecks
-from agent.verification.pipeline import Origin
+from agent.verification.pipeline import ExecutionOrigin
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.authorization import Authorization
 from hourglass.chain.port import Chain, ExecutionView
@@ -22,7 +22,7 @@ from hourglass.workflow.starting_event import (
     StartingEvent,
     decode_event_payload,
     encode_full_event_payload,
-    is_result,
+    is_phase_result_log,
 )
 
 MAX_EXECUTIONS = 1_024
@@ -59,7 +59,7 @@ class CauseChecks:
     def __post_init__(self) -> None:
         self._events = StartingEventChecks(self.chain)
 
-    async def check(self, origin: Origin) -> bytes | Rejection | None:
+    async def check(self, origin: ExecutionOrigin) -> bytes | Rejection | None:
         """Verify the event and the account that started the execution. Raises ChainError.
 
         This method implements `PipelineIO.check_cause`.
@@ -74,13 +74,13 @@ class CauseChecks:
         key = origin.execution_id, origin.is_stream
         cause: _VerifiedCause | Rejection | None = self._verified.get(key)
         if not isinstance(cause, _VerifiedCause) or cause.head not in (None, origin.head):
-            cause = await self._verify(origin)
+            cause = await self._verify_cause(origin)
             if isinstance(cause, Rejection):
                 return cause
-            self._verified.put_newest(key, cause)
+            self._verified.put_most_recent(key, cause)
         return cause.payload
 
-    async def _verify(self, origin: Origin) -> _VerifiedCause | Rejection:
+    async def _verify_cause(self, origin: ExecutionOrigin) -> _VerifiedCause | Rejection:
         if (
             origin.payload is not None
             and decode_event_payload(origin.payload) is None
@@ -94,14 +94,18 @@ class CauseChecks:
         event = None if claimed_event is None else await self._find_event(claimed_event, origin)
         if isinstance(event, Rejection):
             return event
-        if event is not None and is_result(event.topics) and not started_by_creator:
-            upstream = await self.authorization.unauthorized_cause(creator, event)
+        if event is not None and is_phase_result_log(event.topics) and not started_by_creator:
+            upstream = await self.authorization.find_unauthorized_upstream(creator, event)
             if upstream is not None:
-                return self._unauthorized(f"Upstream execution 0x{upstream.execution_id.hex()}", upstream)
+                return self._unauthorized_rejection(
+                    f"Upstream execution 0x{upstream.execution_id.hex()}", upstream
+                )
         # An event-triggered execution cannot be replaced once any phase has a result, so check all of its phases.
         has_stream = event is not None and any(phase.is_stream for phase in workflow.definition.phases)
-        if (origin.is_stream or has_stream) and not await self.authorization.sponsors(creator, execution):
-            return self._unauthorized("The stream", execution)
+        if (origin.is_stream or has_stream) and not await self.authorization.is_sponsored_execution(
+            creator, execution
+        ):
+            return self._unauthorized_rejection("The stream", execution)
         if claimed_event is None or event is None:
             return _VerifiedCause(None if started_by_creator or not origin.is_stream else origin.head)
         return _VerifiedCause(
@@ -116,7 +120,7 @@ class CauseChecks:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         return execution, workflow
 
-    async def _find_event(self, event: StartingEvent, origin: Origin) -> StartingEvent | Rejection:
+    async def _find_event(self, event: StartingEvent, origin: ExecutionOrigin) -> StartingEvent | Rejection:
         """Return the full event if it exists on-chain, has enough confirmations and is valid for its schedule."""
         found = await find_starting_event(self.chain, event)
         if found is None:
@@ -131,7 +135,7 @@ class CauseChecks:
             return Rejection(Reason.EVENT_UNSEEN, detail)
         return await self._events.check(origin.execution_id, event, block, head) or full_event
 
-    def _unauthorized(self, subject: str, execution: ExecutionView) -> Rejection:
+    def _unauthorized_rejection(self, subject: str, execution: ExecutionView) -> Rejection:
         detail = f"{subject} was started by {execution.initiator}."
         lacks_accounts_contract = self.authorization.accounts is None
         return Rejection(

@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from agent.read_point import ReadPoint
 from hourglass.chain.block_time import first_block_since, require_block
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import Block, ChainLog
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -60,9 +60,9 @@ class ChainReads:
     async def call(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the pinned block and return the raw result."""
         # Count the calldata first, so that a handler cannot send the endpoint more than the limit.
-        self._count_bytes(len(data))
-        result = await self._read(partial(self.point.chain.call_at, to, data))
-        self._count_bytes(len(result))
+        self._count_response_bytes(len(data))
+        result = await self._read(partial(self.point.chain.call_at_block, to, data))
+        self._count_response_bytes(len(result))
         return result
 
     async def balance(self, account: Address) -> int:
@@ -73,19 +73,19 @@ class ChainReads:
         self, emitter: Address, topics: Sequence[bytes | None], blocks: int
     ) -> tuple[SeenEvent, ...]:
         """Return the contract's matching events from the last `blocks` blocks, up to the pinned block."""
-        found = await self._read(partial(self._logs, emitter, tuple(topics), blocks))
+        found = await self._read(partial(self._fetch_logs, emitter, tuple(topics), blocks))
         return tuple(map(to_seen_event, found))
 
-    async def blocks_within(self, seconds: int) -> int:
+    async def count_recent_blocks(self, seconds: int) -> int:
         """Count the blocks, up to and including the pinned block, that are at most `seconds` older than it."""
-        return await self._read(partial(self._blocks_within, seconds))
+        return await self._read(partial(self._count_recent_blocks, seconds))
 
-    async def _blocks_within(self, seconds: int, last: Block) -> int:
+    async def _count_recent_blocks(self, seconds: int, last: Block) -> int:
         first = await first_block_since(self.point.chain, last, last.timestamp - seconds)
         await self._require_canonical(last)
         return last.number - first + 1
 
-    async def _logs(
+    async def _fetch_logs(
         self, emitter: Address, topics: tuple[bytes | None, ...], blocks: int, last: Block
     ) -> list[ChainLog]:
         first = BlockNumber(max(0, last.number - blocks + 1))
@@ -99,8 +99,8 @@ class ChainReads:
                 )
         read = partial(self.point.chain.logs_matching, emitter, topics)
         found: list[ChainLog] = []
-        async for _, logs in read_in_ranges(read, first, last.number, size=wide_ranges()):
-            self._count_bytes(sum(len(log.data) + WORD_BYTES * len(log.topics) for log in logs))
+        async for _, logs in read_in_ranges(read, first, last.number, size=sparse_search_range_size()):
+            self._count_response_bytes(sum(len(log.data) + WORD_BYTES * len(log.topics) for log in logs))
             found += logs
         # Logs are fetched by block number, so confirm afterwards that the pinned block is still canonical.
         await self._require_canonical(last)
@@ -117,7 +117,7 @@ class ChainReads:
         async with self._semaphore:
             return await self._read_with_retries(read)
 
-    def _count_bytes(self, size: int) -> None:
+    def _count_response_bytes(self, size: int) -> None:
         self.bytes_read += size
         if self.bytes_read > MAX_BYTES:
             raise ChainReadError(
@@ -133,7 +133,7 @@ class ChainReads:
             async with asyncio.timeout_at(self.until):
                 while True:
                     try:
-                        return await read(await self._block())
+                        return await read(await self._fetch_pinned_block())
                     except RevertedError as error:
                         raise ContractError(error.detail) from error
                     except ChainError as error:
@@ -148,7 +148,7 @@ class ChainReads:
             pass
         raise ChainReadError(failed.reason, failed.detail) from failed
 
-    async def _block(self) -> Block:
+    async def _fetch_pinned_block(self) -> Block:
         """Return the pinned block's header. Raises ChainError(ENDPOINT_LAGS) if the endpoint does not have it yet."""
         if self._header is None:
             chain, at, confirmations = self.point.chain, self.point.at, self.point.confirmations

@@ -18,14 +18,14 @@ from hourglass.certificate.digests import (
     SignedObservation,
     inputs_hash,
 )
-from hourglass.certificate.ecdsa import is_authentic, recover_signer
+from hourglass.certificate.ecdsa import is_observation_authentic, recover_signer
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.port import PhaseView
 from hourglass.reasons import Reason
-from hourglass.secrets.redaction import without_secrets
-from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, proposer, round_at
+from hourglass.secrets.redaction import redact_for_publication
+from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, round_at, round_leader
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
@@ -46,7 +46,7 @@ from hourglass.workflow.speculation import (
     FIRST_SPECULATIVE_ROUND,
     SPECULATIVE_HANDLER_ROUNDS,
     can_run_speculatively,
-    round_name,
+    format_round,
 )
 from hourglass.workflow.tick_clock import TOLERANCE_S
 from messages.types import (
@@ -56,7 +56,7 @@ from messages.types import (
     ReportRequest,
     SeriesProposal,
     TickCertificate,
-    digest_of,
+    proposal_signing_digest,
 )
 
 AggregatorMessage = PhaseRequest | Proposal | TickCertificate | SeriesProposal
@@ -104,7 +104,7 @@ class Rejection:
 
     def to_refusal(self, slot: ObservationSlot, operator_set: OperatorSetId, operator: Address) -> Refusal:
         """Build the refusal to publish on the bus. Other parties read it, so the detail is redacted and truncated."""
-        detail = without_secrets(self.detail)
+        detail = redact_for_publication(self.detail)
         if len(detail) > MAX_DETAIL_LENGTH:
             detail = (
                 f"{detail[: MAX_DETAIL_LENGTH - DETAIL_TAIL_LENGTH - 3]} … {detail[-DETAIL_TAIL_LENGTH:]}"
@@ -161,7 +161,7 @@ class ChainSnapshot:
 
     def seconds_until(self, tick: Tick) -> float:
         """Return the time until the tick is due, or 0 if it is due. Tick 0 is the whole phase, and always due."""
-        return max(0.0, self.schedule.due(tick) - self.tick_time) if tick else 0.0
+        return max(0.0, self.schedule.due_time(tick) - self.tick_time) if tick else 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,7 +185,7 @@ def reject_unless(holds: bool, reason: Reason, detail: str = "") -> Rejection | 
     return None if holds else Rejection(reason, detail)
 
 
-def check_address(slot: ObservationSlot | Slot, identity: Identity) -> Rejection | None:
+def check_chain_and_contract(slot: ObservationSlot | Slot, identity: Identity) -> Rejection | None:
     """Check that the slot belongs to this agent's chain and contract. Needs no chain read."""
     if slot.chain_id != identity.chain_id:
         return Rejection(
@@ -298,14 +298,14 @@ def check_tick(tick: Tick, snapshot: ChainSnapshot) -> Rejection | None:
             f"Tick {tick} was requested, but {snapshot.view.phase_type.name} phases have no ticks.",
         )
     schedule, now = snapshot.schedule, snapshot.tick_time
-    if tick > schedule.ticks or now + TOLERANCE_S < schedule.due(tick):
+    if tick > schedule.tick_count or now + TOLERANCE_S < schedule.due_time(tick):
         return Rejection(Reason.TICK_NOT_DUE, f"Tick {tick} is not due at time {int(now)}.")
     # Close the window by block time, not by the local clock. Agents of earlier releases sign a tick only once a block
     # shows that it is due, and they may be unable to reach a quorum without the other operators.
     return reject_unless(
-        snapshot.view.as_of < schedule.closes(tick) + TOLERANCE_S,
+        snapshot.view.as_of < schedule.close_time(tick) + TOLERANCE_S,
         Reason.TICK_MISSED,
-        f"The window of tick {tick} closed at {schedule.closes(tick)}.",
+        f"The window of tick {tick} closed at {schedule.close_time(tick)}.",
     )
 
 
@@ -379,13 +379,13 @@ def check_round(slot: Slot, snapshot: ChainSnapshot) -> Rejection | None:
     if slot.tick == 0:
         elapsed_s, length_s = view.as_of - view.started_at, view.deadline - view.started_at
     else:
-        elapsed_s = snapshot.tick_time - snapshot.schedule.due(slot.tick)
+        elapsed_s = snapshot.tick_time - snapshot.schedule.due_time(slot.tick)
         length_s = snapshot.schedule.interval_s
     current = round_at(max(snapshot.open_for_s, elapsed_s), length_s)
     return reject_unless(
         slot.round <= current + ROUND_LOOK_AHEAD,
         Reason.WRONG_ROUND,
-        f"The proposal is for {round_name(slot.round)}; the current round is {current}.",
+        f"The proposal is for {format_round(slot.round)}; the current round is {current}.",
     )
 
 
@@ -394,11 +394,13 @@ def check_proposer(proposal: Proposal | SeriesProposal, view: PhaseView) -> Reje
     if not view.aggregators:
         return Rejection(Reason.WRONG_PROPOSER, "The contract lists no aggregator.")
     slot = proposal.slot
-    expected = proposer(view.aggregators, slot.execution_id, slot.phase_index, slot.round, slot.tick)
+    expected = round_leader(view.aggregators, slot.execution_id, slot.phase_index, slot.round, slot.tick)
     return reject_unless(
-        recover_signer(digest_of(proposal), proposal.signature) == expected == proposal.aggregator,
+        recover_signer(proposal_signing_digest(proposal), proposal.signature)
+        == expected
+        == proposal.aggregator,
         Reason.WRONG_PROPOSER,
-        f"The proposer of {round_name(slot.round)} is {expected}.",
+        f"The proposer of {format_round(slot.round)} is {expected}.",
     )
 
 
@@ -429,7 +431,7 @@ def _check_observation(
     if table.index_of(observation.operator) is None:
         return Rejection(Reason.NOT_A_MEMBER, operator)
     return reject_unless(
-        is_authentic(
+        is_observation_authentic(
             observation, _observation_slot_of(proposal.slot), proposal.operator_set, proposal.inputs_hash
         ),
         Reason.FORGED_OBSERVATION,

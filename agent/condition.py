@@ -12,7 +12,7 @@ from agent.chain_reads import to_seen_event
 from agent.checks import ChainSnapshot, Identity, Rejection
 from agent.event_search import EventSearch, FoundEvents, SearchCache
 from agent.handlers import Handlers, Invocation
-from agent.read_point import ReadBlock, attempt_start, first_held, latest_read_point
+from agent.read_point import ReadBlock, attempt_start_read_point, earliest_satisfied_block, latest_read_point
 from agent.remote_deliveries import AlwaysDelivered
 from agent.view_conditions import ViewCalls
 from hourglass.certificate.digests import approval_digest
@@ -23,18 +23,18 @@ from hourglass.reasons import Reason
 from hourglass.workflow.chain_reads import SeenEvent
 from hourglass.workflow.definition import MAX_STORED_RESULT_BYTES
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, Digest
-from hourglass.workflow.trigger_conditions import Condition, DecidedByCode
-from hourglass.workflow.trigger_description import describe
+from hourglass.workflow.trigger_conditions import Condition, DynamicCondition
+from hourglass.workflow.trigger_description import describe_condition
 from hourglass.workflow.trigger_encoding import decode, encode_log
 from hourglass.workflow.trigger_rules import (
-    Facts,
+    ConditionFacts,
     TriggerDataError,
     approvers,
     awaited_deliveries,
     build_trigger_data,
     chain_events,
-    compares_value,
-    holds,
+    compares_watched_value,
+    condition_holds,
 )
 from messages.types import PhaseRequest
 
@@ -54,20 +54,22 @@ class _ConditionInputs:
     """A condition together with the data that this operator collected to evaluate it."""
 
     condition: Condition
-    facts: Facts
+    facts: ConditionFacts
     approvals: dict[bytes, Address]
     """The valid approvals that the workflow's `watch` function returned, each with its signer."""
     value: bytes | None
     """The value that the condition compares, if there is exactly one."""
     found: FoundEvents
 
-    def holds(self) -> bool:
+    def is_satisfied(self) -> bool:
         """Return True if the collected data satisfies the condition. Raises TriggerDataError."""
         logs = {event: encode_log(log.emitter, log.topics, log.data) for event, log in self.found.items()}
         data = build_trigger_data(
             self.condition, self.value, tuple(self.approvals), logs.get, self.approvals.get
         )
-        return holds(self.condition, self.facts, data, lambda _, approval: self.approvals.get(approval))
+        return condition_holds(
+            self.condition, self.facts, data, lambda _, approval: self.approvals.get(approval)
+        )
 
 
 async def evaluate_condition(
@@ -75,26 +77,26 @@ async def evaluate_condition(
 ) -> ConditionMet | Rejection:
     """Evaluate the trigger condition, and return a rejection unless it holds. Raises HandlerError, ChainError."""
     view, phase = code.snapshot.view, code.snapshot.phase
-    start = attempt_start(chain, view, identity.confirmations)
+    start = attempt_start_read_point(chain, view, identity.confirmations)
     from_start = replace(code, read_point=start)
     try:
         condition = decode(phase.trigger_condition, phase.dependencies)
-        if isinstance(condition, DecidedByCode):
-            load_condition = partial(handlers.condition, from_start)
+        if isinstance(condition, DynamicCondition):
+            load_condition = partial(handlers.compute_condition, from_start)
             condition = await searched.load_condition(code.request.slot, start.at.block, load_condition)
     except DefinitionError as error:
         return Rejection(error.reason, error.detail)
     if identity.deliveries is None and any(
         delivery.chain_id is None for delivery in awaited_deliveries(condition)
     ):
-        return Rejection(Reason.DELIVERIES_UNKNOWN, f"{describe(condition)}.")
+        return Rejection(Reason.DELIVERIES_UNKNOWN, f"{describe_condition(condition)}.")
     watched = await handlers.watch(replace(code, read_point=latest_read_point(chain, view)))
     # Search only confirmed blocks: a signature cannot be revoked if a reorg removes the event.
     confirmed = BlockNumber(view.block - identity.confirmations)
     events = EventSearch(from_start, chain, handlers, identity.deliveries, searched)
-    found, value = await events.find(condition, confirmed), _watched_value(code.request, watched)
-    facts = _build_facts(code.request, code.snapshot)
-    check = partial(_contract_accepts, chain, confirmed)
+    found, value = await events.find(condition, confirmed), _get_watched_value(code.request, watched)
+    facts = _build_condition_facts(code.request, code.snapshot)
+    check = partial(_is_contract_approval_valid, chain, confirmed)
     approvals = await verified_approvals(watched or (), facts.approval_digest, approvers(condition), check)
     inputs = _ConditionInputs(condition, facts, approvals, value, found)
     calls = await ViewCalls.read(chain, condition, confirmed, code.request.dependency_results)
@@ -103,15 +105,17 @@ async def evaluate_condition(
         # miss an earlier call that is still unconfirmed, and read another block than the others.
         facts = replace(facts, timestamp=calls.block.timestamp, block_number=calls.block.number)
         inputs = replace(inputs, condition=await calls.resolved(calls.block.number), facts=facts)
-    description = describe(condition)
+    description = describe_condition(condition)
     waiting_text = f"The phase waits until {description[:1].lower()}{description[1:]}"
     try:
-        if inputs.holds():
+        if inputs.is_satisfied():
             if calls is not None:
                 inputs = replace(inputs, condition=await calls.resolved(view.started_block))
             met = await _select_event(inputs, code.snapshot, chain, confirmed)
             if isinstance(met, ConditionMet):
-                return replace(met, held_since=await first_held(inputs.condition, found, view, chain))
+                return replace(
+                    met, held_since=await earliest_satisfied_block(inputs.condition, found, view, chain)
+                )
             return met
     except TriggerDataError as error:
         return Rejection(Reason.CONDITION_UNMET, f"{waiting_text}: {error}.")
@@ -120,7 +124,7 @@ async def evaluate_condition(
 
 def _describe_value(condition: Condition, value: bytes | None) -> str:
     """Describe the compared value, to help the workflow author debug a condition that narrowly fails."""
-    if value is None or len(value) != WORD_BYTES or not compares_value(condition):
+    if value is None or len(value) != WORD_BYTES or not compares_watched_value(condition):
         return ""
     return f"The observed value is {int.from_bytes(value, 'big', signed=True)}."
 
@@ -133,15 +137,15 @@ async def reconstruct_condition_met(
     Replays use this function because they cannot run `watch` again.
     """
     view, phase = code.snapshot.view, code.snapshot.phase
-    from_start = replace(code, read_point=attempt_start(chain, view, 0))
+    from_start = replace(code, read_point=attempt_start_read_point(chain, view, 0))
     condition = decode(phase.trigger_condition, phase.dependencies)
-    if isinstance(condition, DecidedByCode):
-        condition = await handlers.condition(from_start)
+    if isinstance(condition, DynamicCondition):
+        condition = await handlers.compute_condition(from_start)
     events = EventSearch(from_start, chain, handlers, identity.deliveries, SearchCache(AlwaysDelivered()))
     found = await events.find(condition, view.block)
     if calls := await ViewCalls.read(chain, condition, view.block, code.request.dependency_results):
         condition = await calls.resolved(view.started_block)
-    held_since = await first_held(condition, found, view, chain)
+    held_since = await earliest_satisfied_block(condition, found, view, chain)
     first = _earliest_log({event: found[event] for event in chain_events(condition) if event in found})
     is_cause = first is not None and first.block <= held_since.block
     return ConditionMet(to_seen_event(first) if first is not None and is_cause else None, held_since)
@@ -165,7 +169,7 @@ async def _select_event(
         return ConditionMet()
     first = _earliest_log({event: log for event, log in inputs.found.items() if event in awaited})
     others = {event: log for event, log in inputs.found.items() if event not in awaited}
-    if first is not None and not replace(inputs, found=others).holds():
+    if first is not None and not replace(inputs, found=others).is_satisfied():
         return ConditionMet(to_seen_event(first))
     # `last` is the latest block that is known to precede every awaited event.
     last, facts = confirmed if first is None else BlockNumber(first.block - 1), inputs.facts
@@ -177,7 +181,7 @@ async def _select_event(
             raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {last} yet.")
         facts = replace(facts, timestamp=block.timestamp, block_number=last)
     before = {event: log for event, log in others.items() if log.block <= last}
-    if replace(inputs, found=before, facts=facts).holds():
+    if replace(inputs, found=before, facts=facts).is_satisfied():
         return ConditionMet()
     if first is not None:
         return ConditionMet(to_seen_event(first))
@@ -187,7 +191,7 @@ async def _select_event(
     )
 
 
-async def _contract_accepts(
+async def _is_contract_approval_valid(
     chain: Chain, confirmed: BlockNumber, digest: Digest, account: Address, signature: bytes
 ) -> bool:
     """Check a contract account's approval as of the latest confirmed block.
@@ -198,20 +202,20 @@ async def _contract_accepts(
     block = await chain.block(BlockNumber(max(confirmed, 0)))
     if block is None:
         raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {confirmed} yet.")
-    return await chain.accepts_approval(digest, account, signature, block)
+    return await chain.is_contract_approval_valid(digest, account, signature, block)
 
 
-def _watched_value(request: PhaseRequest, seen: list[bytes] | None) -> bytes | None:
+def _get_watched_value(request: PhaseRequest, seen: list[bytes] | None) -> bytes | None:
     if seen is not None:
         return seen[0] if len(seen) == 1 else None
     return next((result for _, result in request.dependency_results if result is not None), None)
 
 
-def _build_facts(request: PhaseRequest, snapshot: ChainSnapshot) -> Facts:
+def _build_condition_facts(request: PhaseRequest, snapshot: ChainSnapshot) -> ConditionFacts:
     view = snapshot.view
     results = [result for _, result in request.dependency_results]
     readable = [result is not None and len(result) <= MAX_STORED_RESULT_BYTES for result in results]
-    return Facts(
+    return ConditionFacts(
         timestamp=view.as_of,
         block_number=view.block,
         approval_digest=approval_digest(request.slot),

@@ -10,7 +10,7 @@ from agent.signer.config import RemoteSignerConfig, SignerListenConfig
 from hourglass.bus.config import BusConfig
 from hourglass.cerberus.config import CerberusConfig
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.destination_config import WatchedChainConfig, check_watched
+from hourglass.chain.destination_config import WatchedChainConfig, check_watched_chains
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
 from hourglass.project.contract_addresses import CHAIN
@@ -135,7 +135,7 @@ class AgentConfig(StrictModel):
         return tuple(map(expand_home, values))
 
     @model_validator(mode="after")
-    def _require_code(self) -> "AgentConfig":
+    def _require_workflows_or_performer(self) -> "AgentConfig":
         if not self.workflows and self.performer is None and self.releases is None:
             raise ValueError("the agent has no code to run: set releases, workflows or performer")
         return self
@@ -148,7 +148,7 @@ class AgentConfig(StrictModel):
 
     @model_validator(mode="after")
     def _check_watched_chains(self) -> "AgentConfig":
-        check_watched(self.chain, self.chains)
+        check_watched_chains(self.chain, self.chains)
         return self
 
     @model_validator(mode="after")

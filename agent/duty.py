@@ -34,17 +34,17 @@ from agent.checks import (
     ChainSnapshot,
     Identity,
     Rejection,
-    check_address,
+    check_chain_and_contract,
     speculative_round,
 )
 from agent.condition import ConditionMet
 from agent.releases.port import ReleaseId
 from agent.series_checks import (
-    scope_of,
-    series_bytes,
+    build_tick_scope,
+    encode_proposed_series,
 )
-from agent.signer.port import SignedBefore
-from agent.verification.pipeline import PipelineIO, Verified, verify
+from agent.signer.port import SigningHistory
+from agent.verification.pipeline import PipelineIO, SigningPermit, verify
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.chain.port import PhaseView
@@ -62,8 +62,8 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import certified_value
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, round_name
+from hourglass.workflow.series import decode_certified_value
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, format_round
 from hourglass.workflow.streams import StreamValue
 from messages.types import (
     Attestation,
@@ -97,7 +97,7 @@ Outcome = Response | Rejection | None
 class OperatorIO(PipelineIO, Protocol):
     """The I/O that a duty needs. External failures are returned as a `Rejection`, never raised."""
 
-    async def recall(self, slot: ObservationSlot) -> SignedBefore | Rejection:
+    async def read_signed_history(self, slot: ObservationSlot) -> SigningHistory | Rejection:
         """Return the observation and attestations that the journal holds for this slot, across all rounds."""
         ...
 
@@ -135,7 +135,7 @@ class OperatorIO(PipelineIO, Protocol):
         """Remember that a speculative phase of the execution uses these phases' results."""
         ...
 
-    def speculation_base(self, slot: ObservationSlot) -> PhaseView | None:
+    def get_speculation_base(self, slot: ObservationSlot) -> PhaseView | None:
         """Return the completed state of this phase that a speculative phase was built on, if any."""
         ...
 
@@ -211,12 +211,12 @@ class Duty:
     @property
     def has_stopped(self) -> bool:
         """True if the duty holds a certified tick with which the operators stopped the series early."""
-        return any(certified_value(tick.value).stop for tick in self._ticks.values())
+        return any(decode_certified_value(tick.value).stop for tick in self._ticks.values())
 
     async def handle(self, message: AggregatorMessage) -> None:
         """Handle an aggregator's message and publish the response. Invalid input and I/O failures do not raise."""
         await self._respond(
-            check_address(message.slot, self.identity) or await self._dispatch(message), message
+            check_chain_and_contract(message.slot, self.identity) or await self._dispatch(message), message
         )
 
     async def _dispatch(self, message: AggregatorMessage) -> Outcome:
@@ -239,7 +239,7 @@ class Duty:
             if self._is_reading_journal:
                 return None
             self._is_reading_journal = True
-            signed = await self.io.recall(self.slot)
+            signed = await self.io.read_signed_history(self.slot)
             self._is_reading_journal = False
             if isinstance(signed, Rejection):
                 return signed
@@ -253,15 +253,15 @@ class Duty:
         if self._has_responded(request):
             return await self._resend(request)
         if self._is_working:
-            return self._still_working_refusal(request)
+            return self._refusal_if_still_working(request)
         if self._unmet_condition is not None:
-            return self._refusal(self._unmet_condition, request)
+            return self._build_refusal(self._unmet_condition, request)
         return await self._verify_and_execute(request)
 
     async def _verify_and_execute(self, request: PhaseRequest) -> Outcome:
         """Verify the request, and do the work that is still missing."""
         verified = await self._verify(request)
-        if not isinstance(verified, Verified):
+        if not isinstance(verified, SigningPermit):
             return verified
         snapshot = verified.snapshot
         if not snapshot.is_speculative:
@@ -282,12 +282,12 @@ class Duty:
         return response
 
     async def _execute(
-        self, request: PhaseRequest, verified: Verified[ChainSnapshot]
+        self, request: PhaseRequest, verified: SigningPermit[ChainSnapshot]
     ) -> Response | Rejection:
         """Wait for the phase's condition if it has one, then run the handler and sign its value."""
         snapshot = verified.snapshot
         view, plan, met = snapshot.view, PLANS[snapshot.view.phase_type], ConditionMet()
-        if not plan.observes and (known := self._known_result(snapshot)) is not None:
+        if not plan.observes and (known := self._find_earlier_result(snapshot)) is not None:
             return await self._sign(verified, known)
         if plan.gated and snapshot.phase.options.trigger_mode is TriggerMode.OPERATORS:
             evaluation = await self.io.evaluate_condition(request, snapshot)
@@ -305,7 +305,7 @@ class Duty:
         self._unsigned_result = HandlerResult(view.inputs_hash, view.reference_timestamp, value)
         return await self._sign(verified, value)
 
-    def _known_result(self, snapshot: ChainSnapshot) -> bytes | None:
+    def _find_earlier_result(self, snapshot: ChainSnapshot) -> bytes | None:
         """Return the handler's earlier result for the same inputs and operator table, from memory or from the journal.
 
         This lets the agent sign a speculative result again after the phase has started, without rerunning the handler.
@@ -320,7 +320,7 @@ class Duty:
                 return earlier.result
         return None
 
-    async def _observe(self, verified: Verified[ChainSnapshot], value: bytes) -> Observation | Rejection:
+    async def _observe(self, verified: SigningPermit[ChainSnapshot], value: bytes) -> Observation | Rejection:
         signed = await verified.observe(value)
         if isinstance(signed, Rejection):
             return signed
@@ -353,15 +353,15 @@ class Duty:
             await self._respond(outcome, request)
 
     def _has_responded(self, request: PhaseRequest) -> bool:
-        if self._observation_for(request) is not None:
+        if self._find_observation(request) is not None:
             return True
-        rounds = self._rounds_for(request)
+        rounds = self._find_signed_rounds(request)
         return bool(rounds) if request.certified is None else speculative_round(request) in rounds
 
-    def _observation_for(self, request: PhaseRequest) -> Observation | None:
+    def _find_observation(self, request: PhaseRequest) -> Observation | None:
         return self._observation if request.certified is None else self._speculative_observation
 
-    def _rounds_for(self, request: PhaseRequest) -> list[Round]:
+    def _find_signed_rounds(self, request: PhaseRequest) -> list[Round]:
         """Return the signed rounds that match the request: speculative rounds if it is speculative, else regular
         rounds.
         """
@@ -377,17 +377,17 @@ class Duty:
         The attestations go first so that a restarted aggregator learns which rounds are already used. Otherwise it
         could collect enough observations to propose again in one of those rounds.
         """
-        for round in self._rounds_for(request)[-MAX_RESENT_ROUNDS:]:
+        for round in self._find_signed_rounds(request)[-MAX_RESENT_ROUNDS:]:
             await self.io.publish(self._attestations[round])
-        return self._observation_for(request)
+        return self._find_observation(request)
 
-    def _still_working_refusal(self, request: PhaseRequest) -> Refusal | None:
+    def _refusal_if_still_working(self, request: PhaseRequest) -> Refusal | None:
         """Return a STILL_WORKING refusal if this aggregator has sent the request before.
 
         An aggregator's first request gets no refusal, because a fast handler responds before the aggregator resends.
         """
         if request.aggregator in self._requesters:
-            return self._refusal(Rejection(Reason.STILL_WORKING), request)
+            return self._build_refusal(Rejection(Reason.STILL_WORKING), request)
         if len(self._requesters) < MAX_WAITING_AGGREGATORS:
             self._requesters += (request.aggregator,)
         return None
@@ -400,23 +400,25 @@ class Duty:
         if signed is not None:
             # Report a second proposal only after verifying it, so that a forgery cannot implicate the aggregator.
             second = self._check_first_proposal(proposal)
-            if second is not None and isinstance(await self._verify(proposal), Verified):
+            if second is not None and isinstance(await self._verify(proposal), SigningPermit):
                 await self._respond(second, proposal)
             return signed
         verified = await self._verify(proposal)
-        if not isinstance(verified, Verified):
+        if not isinstance(verified, SigningPermit):
             return verified
-        result = self._accept(proposal) or await self._proposed_result(proposal, verified.snapshot)
+        result = self._accept_proposal(proposal) or await self._compute_proposed_result(
+            proposal, verified.snapshot
+        )
         if isinstance(result, Rejection):
             return result
         return self._check_speculation_base(verified.snapshot, result) or await self._sign(verified, result)
 
-    async def _proposed_result(
+    async def _compute_proposed_result(
         self, proposal: Proposal | SeriesProposal, snapshot: ChainSnapshot
     ) -> bytes | Rejection:
         """Compute the result: the series of the certified ticks, or what the observations reduce to."""
         if isinstance(proposal, SeriesProposal):
-            return series_bytes(proposal, snapshot)
+            return encode_proposed_series(proposal, snapshot)
         value = await self.io.reduce(proposal, snapshot)
         if isinstance(value, Rejection):
             self._accepted.pop(proposal.slot.round, None)
@@ -428,11 +430,11 @@ class Duty:
         Keeping the speculative work saves only one block, and the aggregator that holds the certificate may never
         submit it. The check therefore applies only during the first half of the attempt.
         """
-        certified, view = self.io.speculation_base(self.slot), snapshot.view
+        certified, view = self.io.get_speculation_base(self.slot), snapshot.view
         if certified is None or self.slot.tick or certified.result_hash == keccak(result):
             return None
         if (
-            _pinned_fields(certified) != _pinned_fields(view)
+            _attempt_parameters(certified) != _attempt_parameters(view)
             or 2 * view.as_of > view.started_at + view.deadline
         ):
             return None
@@ -445,10 +447,10 @@ class Duty:
         accepted = self._accepted.get(proposal.slot.round, proposal)
         if _proposal_content(accepted) == _proposal_content(proposal):
             return None
-        detail = f"Aggregator {proposal.aggregator} proposed twice in {round_name(proposal.slot.round)}."
+        detail = f"Aggregator {proposal.aggregator} proposed twice in {format_round(proposal.slot.round)}."
         return Rejection(Reason.SECOND_PROPOSAL, detail)
 
-    def _accept(self, proposal: Proposal | SeriesProposal) -> Rejection | None:
+    def _accept_proposal(self, proposal: Proposal | SeriesProposal) -> Rejection | None:
         rejection = self._check_first_proposal(proposal)
         self._accepted.setdefault(proposal.slot.round, proposal)
         while len(self._accepted) > MAX_RESENT_ROUNDS:
@@ -469,9 +471,12 @@ class Duty:
         verified = await self._verify(certificate)
         if isinstance(verified, Rejection):
             self.io.log_rejection(self.slot, verified)
-        if not isinstance(verified, Verified):
+        if not isinstance(verified, SigningPermit):
             return
-        scope, self._is_stream = scope_of(self.slot, verified.snapshot), verified.snapshot.phase.is_stream
+        scope, self._is_stream = (
+            build_tick_scope(self.slot, verified.snapshot),
+            verified.snapshot.phase.is_stream,
+        )
         if self._scope != scope:
             self._scope, self._ticks = scope, {}
         if self._is_stream:
@@ -485,26 +490,26 @@ class Duty:
             self._ticks = {tick.tick: tick}
             self.io.record_stream_count(self.slot, StreamValue.decode(tick.value).count)
 
-    def _known_ticks(self, scope: TickScope) -> Mapping[Tick, CertifiedTick]:
+    def _known_certified_ticks(self, scope: TickScope) -> Mapping[Tick, CertifiedTick]:
         return self._ticks if self._scope == scope else {}
 
     # ── Shared steps ──────────────────────────────────────────────────────────────────────────────────
 
-    async def _verify(self, message: AggregatorMessage) -> Verified[ChainSnapshot] | Rejection | None:
+    async def _verify(self, message: AggregatorMessage) -> SigningPermit[ChainSnapshot] | Rejection | None:
         """Verify the message with the verification pipeline. Return None if an identical message is already being
         verified.
         """
-        content = _without_sender(message)
+        content = _strip_sender_fields(message)
         if content in self._verifying:
             return None
         self._verifying.append(content)
-        outcome = await verify(message, self.identity, self.io, self._known_ticks)
+        outcome = await verify(message, self.identity, self.io, self._known_certified_ticks)
         self._verifying.remove(content)
-        if isinstance(outcome, Verified):
+        if isinstance(outcome, SigningPermit):
             self.on_confirmed(self)
         return outcome
 
-    async def _sign(self, verified: Verified[ChainSnapshot], result: bytes) -> Attestation | Rejection:
+    async def _sign(self, verified: SigningPermit[ChainSnapshot], result: bytes) -> Attestation | Rejection:
         # A series or a remembered result gets here without a call to the release's code.
         release = verified.snapshot.release
         if release is not None and (rejection := self.io.check_release(release)):
@@ -530,20 +535,20 @@ class Duty:
                 # The chain knows this attempt, so it is safe to remember that the refusal was sent.
                 self._suppress_late_refusal = True
                 self.on_confirmed(self)
-            response = self._refusal(response, message)
+            response = self._build_refusal(response, message)
         if response is not None:
             await self.io.publish(response)
 
-    def _refusal(self, rejection: Rejection, message: AggregatorMessage) -> Refusal:
+    def _build_refusal(self, rejection: Rejection, message: AggregatorMessage) -> Refusal:
         return rejection.to_refusal(self.slot, message.operator_set, self.identity.operator)
 
 
-def _pinned_fields(view: PhaseView) -> tuple[object, ...]:
+def _attempt_parameters(view: PhaseView) -> tuple[object, ...]:
     """Return the fields of a phase attempt that a reorg or a retry can change."""
     return view.attempt, view.inputs_hash, view.reference_timestamp
 
 
-def _without_sender(message: AggregatorMessage) -> AggregatorMessage:
+def _strip_sender_fields(message: AggregatorMessage) -> AggregatorMessage:
     """Clear the fields that vary between aggregators and resends, so that duplicate requests compare equal."""
     if isinstance(message, PhaseRequest):
         return replace(message, wanted=(), aggregator=ZERO_ADDRESS)

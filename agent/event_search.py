@@ -64,13 +64,13 @@ class SearchCache:
                 raise
         return self._conditions[key]
 
-    def next_block(self, search: SearchKey) -> BlockNumber:
+    def next_block_to_scan(self, search: SearchKey) -> BlockNumber:
         """Return the first block that still has to be scanned."""
         return max(search[1], self._next_block.get(search, search[1]))
 
     def mark_scanned(self, search: SearchKey, block: BlockNumber) -> None:
         """Record that all blocks before `block` are settled and contain no match."""
-        self._next_block.put_newest(search, block)
+        self._next_block.put_most_recent(search, block)
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,16 +93,16 @@ class EventSearch:
             filtered = event if isinstance(event, FilteredEvent) else None
             filter_index = None if filtered is None else filtered.place
             search = slot, self.code.snapshot.view.started_block, event.emitter, topics, filter_index
-            if (log := await self._first_match(search, last, filtered)) is not None:
+            if (log := await self._find_first_matching_log(search, last, filtered)) is not None:
                 found[event] = log
         for awaited in awaited_deliveries(condition):
-            producer = await self._result_producer(awaited.phase_index)
-            block = None if producer is None else await self._delivery_block(awaited, *producer, last)
+            producer = await self._find_producing_phase(awaited.phase_index)
+            block = None if producer is None else await self._find_delivery_block(awaited, *producer, last)
             if block is not None:
                 found[awaited.event] = ChainLog(block, awaited.event.emitter, awaited.event.topics, b"")
         return found
 
-    async def _delivery_block(
+    async def _find_delivery_block(
         self, awaited: ResultDelivered, producer_index: PhaseIndex, since: BlockNumber, last: BlockNumber
     ) -> BlockNumber | None:
         """Return the block in which the result was delivered to the consumer, or None if it has not been delivered."""
@@ -119,10 +119,10 @@ class EventSearch:
         if self.deliveries is None:
             return None
         topics = awaited.event.topics[0], slot.execution_id, producer_index.to_bytes(WORD_BYTES, "big")
-        log = await self._first_match((slot, since, self.deliveries, topics, None), last)
+        log = await self._find_first_matching_log((slot, since, self.deliveries, topics, None), last)
         return None if log is None else log.block
 
-    async def _result_producer(self, index: PhaseIndex) -> tuple[PhaseIndex, BlockNumber] | None:
+    async def _find_producing_phase(self, index: PhaseIndex) -> tuple[PhaseIndex, BlockNumber] | None:
         """Return the index and start block of the phase that produced this phase's result, or None if there is no
         result.
 
@@ -138,7 +138,7 @@ class EventSearch:
             index = fallback
         return None
 
-    async def _first_match(
+    async def _find_first_matching_log(
         self, search: SearchKey, last: BlockNumber, filtered: FilteredEvent | None = None
     ) -> ChainLog | None:
         """Return the first log that matches the search and passes the workflow's event filter, if there is one."""
@@ -146,14 +146,14 @@ class EventSearch:
         read = partial(self.chain.logs_matching, emitter, topics)
         view = self.code.snapshot.view
         block_s = (view.as_of - view.started_at) / max(1, view.block - view.started_block)
-        settled = BlockNumber(last - SETTLED_SPAN.blocks(block_s))
-        async for start, logs in read_in_ranges(read, self.cache.next_block(search), last):
+        settled = BlockNumber(last - SETTLED_SPAN.to_blocks(block_s))
+        async for start, logs in read_in_ranges(read, self.cache.next_block_to_scan(search), last):
             # Save progress after each range, because the endpoint may fail before the scan ends.
             self.cache.mark_scanned(search, min(start, settled))
             match_index: int | None = 0
             if logs and filtered is not None:
                 events = [to_seen_event(log) for log in logs]
-                match_index = await self.handlers.first_accepted(self.code, filtered, events)
+                match_index = await self.handlers.find_first_accepted_event(self.code, filtered, events)
             if logs and match_index is not None:
                 return logs[match_index]
         self.cache.mark_scanned(search, settled)

@@ -10,7 +10,7 @@ from agent.performers.code_files import CodeFiles
 from agent.performers.port import Performer, PerformerCall, Reduction
 from agent.read_point import ReadPoint
 from agent.releases.port import NoReleases, Releases
-from agent.stream_values import count_after, decode_stream_observations, encode_stream_observation
+from agent.stream_values import decode_stream_observations, encode_stream_observation, value_count_after_tick
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
@@ -108,7 +108,7 @@ class Handlers:
         """
         snapshot, slot = code.snapshot, code.request.slot
         view = snapshot.view
-        ends = snapshot.schedule.closes(slot.tick) if slot.tick else view.deadline
+        ends = snapshot.schedule.close_time(slot.tick) if slot.tick else view.deadline
         # A tick's window closes by block time, not by the local clock.
         now = snapshot.tick_time if slot.tick and snapshot.tick_time < ends else view.as_of
         timeout_s = min(self.timeout_s, max(ends - now, 1.0))
@@ -128,7 +128,7 @@ class Handlers:
             return value
         tick_value = TickValue.decode(value)
         return encode_stream_observation(
-            tick_value.value, tick_value.stop, snapshot.schedule.due(slot.tick), code.stream_count
+            tick_value.value, tick_value.stop, snapshot.schedule.due_time(slot.tick), code.stream_count
         )
 
     async def watch(self, code: Invocation) -> list[bytes] | None:
@@ -137,7 +137,7 @@ class Handlers:
             code.to_performer_call(self._watch_timeout_s), self._watch_timeout_s
         )
 
-    def look_every_s(self, request: PhaseRequest, snapshot: ChainSnapshot) -> int | None:
+    def poll_interval_s(self, request: PhaseRequest, snapshot: ChainSnapshot) -> int | None:
         """Return the condition's polling interval in seconds, or None to evaluate the condition on every request."""
         try:
             performer = self._performer_for(snapshot)
@@ -145,20 +145,20 @@ class Handlers:
             return None
         return performer.poll_interval_s(snapshot.view.definition_hash, request.slot.phase_index)
 
-    async def condition(self, code: Invocation) -> Condition:
+    async def compute_condition(self, code: Invocation) -> Condition:
         """Run the workflow code that computes the phase's condition."""
-        return await self._performer_for(code.snapshot).condition(
+        return await self._performer_for(code.snapshot).compute_condition(
             code.to_performer_call(self._watch_timeout_s), self._watch_timeout_s
         )
 
-    async def first_accepted(
+    async def find_first_accepted_event(
         self, code: Invocation, filtered: FilteredEvent, events: Sequence[SeenEvent]
     ) -> int | None:
         """Return the index of the first event that the condition's filter accepts, or None."""
         for start in range(0, len(events), EVENT_BATCH_SIZE):
             batch = events[start : start + EVENT_BATCH_SIZE]
             work = code.to_performer_call(self._watch_timeout_s)
-            accepted = await self._performer_for(code.snapshot).first_accepted(
+            accepted = await self._performer_for(code.snapshot).find_first_accepted_event(
                 work, filtered.place, batch, self._watch_timeout_s
             )
             if accepted is not None:
@@ -192,7 +192,9 @@ class Handlers:
         if tick == 0:
             return value
         if streamed is not None:
-            return StreamValue(snapshot.schedule.due(tick), count_after(streamed, tick), value).encode()
+            return StreamValue(
+                snapshot.schedule.due_time(tick), value_count_after_tick(streamed, tick), value
+            ).encode()
         return TickValue(_has_stop_quorum(proposal, snapshot), value).encode()
 
 

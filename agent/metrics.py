@@ -64,7 +64,7 @@ RELEASE_PROCESSES = Metric(
     "hourglass_agent_release_processes", MetricType.GAUGE, "Running processes of releases.", ("creator",)
 )
 METRICS = (
-    *COMMON.all,
+    *COMMON.all_metrics,
     MESSAGES,
     RESPONSES,
     REFUSALS,
@@ -141,7 +141,7 @@ class AgentMetrics:
         """Count a published response."""
         self._messages[KINDS[type(response)]] += 1
 
-    def families(self, node: MetricSources) -> Iterator[Family]:
+    def metric_families(self, node: MetricSources) -> Iterator[Family]:
         """Yield the current values of the agent-specific metrics."""
         yield MESSAGES.with_samples({(kind,): self._messages[kind] for kind in RECEIVED_KINDS})
         yield RESPONSES.with_samples({(kind,): self._messages[kind] for kind in RESPONSE_KINDS})

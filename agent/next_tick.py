@@ -14,8 +14,8 @@ def next_tick(request: PhaseRequest, snapshot: ChainSnapshot) -> tuple[PhaseRequ
     """
     schedule, now = snapshot.schedule, snapshot.tick_time
     tick = schedule.tick_at(now)
-    if tick >= schedule.ticks:
+    if tick >= schedule.tick_count:
         return None
     next_slot = request.slot.at_tick(Tick(tick + 1))
     next_request = replace(request, slot=next_slot, wanted=(), aggregator=ZERO_ADDRESS)
-    return next_request, schedule.due(tick + 1) - now
+    return next_request, schedule.due_time(tick + 1) - now

@@ -40,16 +40,16 @@ from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.chain.endpoints.agreement import MAX_HEAD_AGE_S
 from hourglass.errors import DecodeError, SignerError
 from hourglass.monitoring.alerts.watch import send_alerts
-from hourglass.monitoring.metrics import Exposition
+from hourglass.monitoring.metrics import MetricsExporter
 from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck
 from hourglass.monitoring.status_server import serve_status_api
 from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
-from hourglass.monitoring.tracing_setup import tracing
+from hourglass.monitoring.tracing_setup import open_tracer
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId, Tick
 from hourglass.workflow.series import MAX_TICKS
 from messages.node_permissions import agent_access
-from messages.subjects import PHASES, STREAMS, agent_consumer, check_subject, requests_filter
+from messages.subjects import PHASES, STREAMS, agent_consumer_name, check_subject, requests_filter
 from messages.types import PhaseRequest, ReportRequest
 from messages.wire import decode
 
@@ -94,7 +94,7 @@ async def run(
         is_committed_to_judge=config.committed_to_judge,
     )
     group = asyncio.TaskGroup()
-    async with tracing(config.tracing, "agent", str(identity.operator)) as tracer:
+    async with open_tracer(config.tracing, "agent", str(identity.operator)) as tracer:
         node = AgentNode(identity, connections, group, tracer=tracer, stopping=stopping or asyncio.Event())
         journal = ReadinessCheck("journal", node.check_journal, Reason.JOURNAL_UNAVAILABLE)
         access = agent_access(identity.operator, configured_operator_sets(config))
@@ -106,16 +106,16 @@ async def run(
             node.not_ready_reason,
             (*dependencies.checks, journal, duplicate_check, membership_check, missed_phases_check),
         )
-        exposition = Exposition(
-            COMMON, config, dependencies, readiness, partial(node.io.metrics.families, node)
+        exposition = MetricsExporter(
+            COMMON, config, dependencies, readiness, partial(node.io.metrics.metric_families, node)
         )
         alert_labels = {"job": "hourglass-agents", "instance": str(identity.operator)}
         async with (
             serve_status_api(node, exposition, config.api) as port,
-            send_alerts(config.alerts, exposition, alert_labels, node.membership.cause_of),
+            send_alerts(config.alerts, exposition, alert_labels, node.membership.alert_cause),
         ):
             await wait_for_streams(bus, STREAMS)
-            found_duplicate = await node.other_agents.wait_until_alone(
+            found_duplicate = await node.other_agents.wait_until_sole_subscriber(
                 partial(node.count_subscribers, config)
             )
             # Check journal freshness only now: while this agent waited, another process may have signed with another
@@ -189,7 +189,7 @@ class AgentNode:
     """Timers for the next condition poll or the next tick, by slot."""
 
     def __post_init__(self) -> None:
-        self.io = NodeIO(self.identity, self.connections, self._schedule, self.tracer)
+        self.io = NodeIO(self.identity, self.connections, self._schedule_duty_timer, self.tracer)
         self.reports = ReportSigner(self.identity, self.io)
 
     async def serve_requests(
@@ -199,7 +199,7 @@ class AgentNode:
         self.port = port
         sets = configured_operator_sets(config)
         async with (
-            self.connections.bus.subscribe(*self._consumer(config)) as deliveries,
+            self.connections.bus.subscribe(*self._consumer_settings(config)) as deliveries,
             asyncio.TaskGroup() as group,
         ):
             self.main_tasks = (group.create_task(self._receive_all(deliveries), name="requests"),)
@@ -221,11 +221,11 @@ class AgentNode:
 
     async def count_subscribers(self, config: AgentConfig) -> int:
         """Return the number of processes subscribed to this operator's requests. Raises BusError."""
-        return await self.connections.bus.count_listeners(*self._consumer(config))
+        return await self.connections.bus.count_listeners(*self._consumer_settings(config))
 
-    def _consumer(self, config: AgentConfig) -> tuple[str, str, tuple[str, ...], MetadataProvider]:
+    def _consumer_settings(self, config: AgentConfig) -> tuple[str, str, tuple[str, ...], MetadataProvider]:
         durable, subjects = (
-            agent_consumer(self.identity.operator),
+            agent_consumer_name(self.identity.operator),
             requests_filter(configured_operator_sets(config)),
         )
         return PHASES.name, durable, subjects, self.connections.handlers.bus_metadata
@@ -261,7 +261,7 @@ class AgentNode:
                 self.io.missed_phases.record_message(message.slot)
             elif isinstance(message, AggregatorMessage):
                 self.io.metrics.record_message(message)
-                self.io.spans.start_message(message, delivery.traceparent)
+                self.io.spans.start_message_span(message, delivery.traceparent)
                 self.io.missed_phases.record_message(message.slot)
                 await self._dispatch(message)
             elif isinstance(message, ReportRequest):
@@ -281,10 +281,10 @@ class AgentNode:
             self._has_capacity.clear()
             await self._has_capacity.wait()
         slot = message.slot
-        duty = self.duty(slot.observation_slot if isinstance(slot, Slot) else slot)
-        self._start(duty, partial(duty.handle, message))
+        duty = self.get_or_create_duty(slot.observation_slot if isinstance(slot, Slot) else slot)
+        self._start_duty_task(duty, partial(duty.handle, message))
 
-    def duty(self, slot: ObservationSlot) -> Duty:
+    def get_or_create_duty(self, slot: ObservationSlot) -> Duty:
         """Return the slot's duty, creating it if needed.
 
         A new duty does not evict another duty until the chain or the journal shows that its slot exists.
@@ -301,21 +301,21 @@ class AgentNode:
         self.duties[slot] = self._unconfirmed.pop(slot)
         if slot.tick > MAX_TICKS:
             # A stream can tick every second for a week. Evict old ticks; the journal holds the recent signatures.
-            self._evict(slot.at_tick(Tick(slot.tick - MAX_TICKS)))
+            self._evict_duty(slot.at_tick(Tick(slot.tick - MAX_TICKS)))
         if len(self.duties) > MAX_DUTIES:
             others = (
                 key for key, kept in self.duties.items() if not kept.has_certified_ticks and key != slot
             )
-            self._evict(next(others, next(iter(self.duties))))
+            self._evict_duty(next(others, next(iter(self.duties))))
 
-    def _evict(self, slot: ObservationSlot) -> None:
+    def _evict_duty(self, slot: ObservationSlot) -> None:
         self.duties.pop(slot, None)
         self._unconfirmed.pop(slot, None)
-        self.io.reader.forget(slot)
+        self.io.reader.evict_slot(slot)
         if (timer := self._timers.pop(slot, None)) is not None:
             timer.cancel()
 
-    def _start(self, duty: Duty, work: Callable[[], Awaitable[None]]) -> None:
+    def _start_duty_task(self, duty: Duty, work: Callable[[], Awaitable[None]]) -> None:
         self.in_flight += 1
         self._task_counts[duty.slot] += 1
         self.group.create_task(self._run_duty_task(duty, work))
@@ -328,7 +328,7 @@ class AgentNode:
             log.exception(
                 "a duty failed", execution=duty.slot.execution_id.hex(), phase=duty.slot.phase_index
             )
-            self._evict(duty.slot)
+            self._evict_duty(duty.slot)
         finally:
             self.in_flight -= 1
             self._task_counts[duty.slot] -= 1
@@ -337,7 +337,7 @@ class AgentNode:
                 self._unconfirmed.pop(duty.slot, None)
             self._has_capacity.set()
 
-    def _schedule(self, request: PhaseRequest, after_s: float) -> None:
+    def _schedule_duty_timer(self, request: PhaseRequest, after_s: float) -> None:
         """Schedule a condition poll or a tick. Uses a timer, not a task, so that shutdown does not wait for it."""
 
         def look() -> None:
@@ -345,7 +345,7 @@ class AgentNode:
             if request.slot.tick:
                 self._begin_tick(request)
             elif (duty := self.duties.get(request.slot)) is not None:
-                self._start(duty, partial(duty.poll_condition, request))
+                self._start_duty_task(duty, partial(duty.poll_condition, request))
 
         if (earlier := self._timers.pop(request.slot, None)) is not None:
             earlier.cancel()
@@ -359,8 +359,8 @@ class AgentNode:
         """
         series = self.duties.get(request.slot.at_tick(Tick(0)))
         if self.in_flight < MAX_IN_FLIGHT and not (series is not None and series.has_stopped):
-            duty = self.duty(request.slot)
-            self._start(duty, partial(duty.begin_tick, request))
+            duty = self.get_or_create_duty(request.slot)
+            self._start_duty_task(duty, partial(duty.begin_tick, request))
 
     # ── Status and readiness ──────────────────────────────────────────────────────────────────────────
 

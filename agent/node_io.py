@@ -19,12 +19,12 @@ from agent.releases.port import ReleaseId
 from agent.remote_deliveries import DestinationChains, WatchedChains
 from agent.report_reader import ReportReader
 from agent.self_check.missed_phases import MissedPhases
-from agent.signer.port import OperatorSigner, SignedBefore
+from agent.signer.port import OperatorSigner, SigningHistory
 from agent.signer.queue import SigningQueue
 from agent.slot_reader import SlotReader
-from agent.timed_steps import step
+from agent.timed_steps import timed_step
 from agent.tracing import AgentSpans
-from agent.verification.pipeline import Message, Origin
+from agent.verification.pipeline import ExecutionOrigin, Message
 from agent.verification.signing import NodeSigning
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.port import Bus
@@ -113,24 +113,24 @@ class NodeIO:
         authorization = Authorization(self.connections.chain, self.connections.initiators)
         self._causes = CauseChecks(self.connections.chain, authorization, self.identity.confirmations)
 
-    @step("recall")
-    async def recall(self, slot: ObservationSlot) -> SignedBefore | Rejection:
+    @timed_step("recall")
+    async def read_signed_history(self, slot: ObservationSlot) -> SigningHistory | Rejection:
         """Return what the journal holds for the slot. Skips the disk read if the Bloom filter rules the slot out."""
         signer = self.connections.signer
         try:
             if not signer.may_have_signed(slot):
-                return SignedBefore(None, ())
-            return await self._queue.submit(signer, signer.recall, slot)
+                return SigningHistory(None, ())
+            return await self._queue.submit(signer, signer.read_signed_history, slot)
         except SignerError as error:
             return Rejection(error.reason, error.detail)
 
-    @step("check")
+    @timed_step("check")
     async def read_snapshot(
         self, slot: ObservationSlot, message: Message
     ) -> ChainSnapshot | ReportSnapshot | Rejection:
         """Read the slot's state from the chain."""
         try:
-            with self._queue.expecting():
+            with self._queue.expect_signing_call():
                 if isinstance(message, ReportRequest):
                     return await self._reports.read(message)
                 certified = message.certified if isinstance(message, PhaseRequest | Proposal) else None
@@ -139,7 +139,7 @@ class NodeIO:
         except ChainError as error:
             return Rejection(error.reason, error.detail, error.advice)
 
-    async def check_cause(self, origin: Origin) -> bytes | Rejection | None:
+    async def check_cause(self, origin: ExecutionOrigin) -> bytes | Rejection | None:
         """Verify the event and the account that started the execution."""
         try:
             return await self._causes.check(origin)
@@ -154,7 +154,7 @@ class NodeIO:
             return Rejection(error.reason, error.detail)
         return None
 
-    @step("condition")
+    @timed_step("condition")
     async def evaluate_condition(
         self, request: PhaseRequest, snapshot: ChainSnapshot
     ) -> ConditionMet | Rejection:
@@ -173,12 +173,12 @@ class NodeIO:
 
     def schedule_condition_poll(self, request: PhaseRequest, snapshot: ChainSnapshot) -> bool:
         """Schedule the next condition poll if the workflow sets an interval. Return True if a poll was scheduled."""
-        after_s = self.connections.handlers.look_every_s(request, snapshot)
+        after_s = self.connections.handlers.poll_interval_s(request, snapshot)
         if after_s is not None:
             self.schedule(request, after_s)
         return after_s is not None
 
-    @step("handler")
+    @timed_step("handler")
     async def run_handler(
         self, request: PhaseRequest, snapshot: ChainSnapshot, met: ConditionMet
     ) -> bytes | Rejection:
@@ -187,7 +187,7 @@ class NodeIO:
         if request.slot.tick and (following := next_tick(request, snapshot)) is not None:
             self.schedule(*following)
         try:
-            with self._queue.expecting():
+            with self._queue.expect_signing_call():
                 point = None
                 if not snapshot.is_speculative:
                     point = await read_point_of(
@@ -200,7 +200,7 @@ class NodeIO:
         except (HandlerError, ChainError) as error:
             return Rejection(error.reason, error.detail)
 
-    @step("reduce")
+    @timed_step("reduce")
     async def reduce(self, proposal: Proposal, snapshot: ChainSnapshot) -> bytes | Rejection:
         """Run the phase's reducer and return the encoded result."""
         try:
@@ -208,10 +208,10 @@ class NodeIO:
         except HandlerError as error:
             return Rejection(error.reason, error.detail)
 
-    @step("ticks")
+    @timed_step("ticks")
     async def verify_tick_signatures(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
         """Return True if the aggregate signatures of all ticks are valid."""
-        return await self._checks.are_signed(ticks, scope, default_backend())
+        return await self._checks.verify_tick_signatures(ticks, scope, default_backend())
 
     def record_speculation_base(
         self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]
@@ -222,9 +222,9 @@ class NodeIO:
         execution by one block.
         """
         for index, view in completed:
-            self._speculation_bases.put_newest((execution, index), view)
+            self._speculation_bases.put_most_recent((execution, index), view)
 
-    def speculation_base(self, slot: ObservationSlot) -> PhaseView | None:
+    def get_speculation_base(self, slot: ObservationSlot) -> PhaseView | None:
         """Return the latest state recorded for this phase by `record_speculation_base`."""
         return self._speculation_bases.get((slot.execution_id, slot.phase_index))
 
@@ -234,9 +234,9 @@ class NodeIO:
         The count is kept only in memory. After a restart, the stream relies on the other operators' counts until this
         agent receives the next tick certificate.
         """
-        self._stream_counts.put_newest(series, count)
+        self._stream_counts.put_most_recent(series, count)
 
-    @step("publish")
+    @timed_step("publish")
     async def publish(self, response: Response) -> None:
         """Publish a response, unless an identical one is in flight, so that resends do not add load to a slow bus."""
         data = encode(response)
@@ -244,7 +244,7 @@ class NodeIO:
             self._publishing.add(data)
             subject = str(subject_of(response))
             try:
-                with self.spans.publishing(response) as traceparent:
+                with self.spans.publish_span(response) as traceparent:
                     await self.connections.bus.publish(subject, data, traceparent)
             except BusError as error:
                 self.refusals.record(error.reason, error.detail, subject=subject)

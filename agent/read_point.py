@@ -58,7 +58,7 @@ def latest_read_point(chain: Chain, view: PhaseView) -> ReadPoint:
     return ReadPoint(chain, ReadBlock(view.block, view.as_of))
 
 
-def attempt_start(chain: Chain, view: PhaseView, confirmations: int) -> ReadPoint:
+def attempt_start_read_point(chain: Chain, view: PhaseView, confirmations: int) -> ReadPoint:
     """Return the block in which the attempt started. Used for results that all operators must compute identically."""
     return ReadPoint(chain, ReadBlock(view.started_block, view.started_at), confirmations)
 
@@ -73,7 +73,7 @@ async def read_point_of(
     """Return the block at which a phase's handler reads the chain. Raises ChainError.
 
     Returns None for a TaskMailbox task, because the mailbox does not record a task's block. For a condition that
-    operators evaluate off-chain, pass the result of `first_held` as `held_since`.
+    operators evaluate off-chain, pass the result of `earliest_satisfied_block` as `held_since`.
     """
     view = snapshot.view
     if slot.kind is ContractKind.TASK:
@@ -82,7 +82,7 @@ async def read_point_of(
         return latest_read_point(chain, view)
     if snapshot.phase.options.trigger_mode is TriggerMode.SOURCE:
         held_since = await _trigger_block(slot, chain)
-    started = attempt_start(chain, view, confirmations)
+    started = attempt_start_read_point(chain, view, confirmations)
     return started if held_since is None else replace(started, at=held_since)
 
 
@@ -93,7 +93,7 @@ async def _trigger_block(slot: ObservationSlot, chain: Chain) -> ReadBlock:
         raise ChainError(Reason.UNKNOWN_EXECUTION)
     machine = load_contract("WorkflowStateMachine")
     topics = (
-        machine.topic("ConditionalTriggerActivated"),
+        machine.event_topic("ConditionalTriggerActivated"),
         slot.execution_id,
         slot.phase_index.to_bytes(WORD_BYTES, "big"),
     )
@@ -107,7 +107,7 @@ async def _trigger_block(slot: ObservationSlot, chain: Chain) -> ReadBlock:
     return ReadBlock(view.started_block, view.started_at)
 
 
-async def first_held(
+async def earliest_satisfied_block(
     condition: Condition, found: Mapping[ChainEvent, ChainLog], view: PhaseView, chain: Chain
 ) -> ReadBlock:
     """Return the earliest block at which a condition that holds now may have held. Raises ChainError.

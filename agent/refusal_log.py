@@ -30,7 +30,7 @@ class RefusalLog:
         """Count and log a rejection. `slot` is the requested slot, and `subject` is the bus subject involved."""
         self.counts[reason] += 1
         phase_key = None if slot is None else (slot.execution_id, slot.phase_index)
-        times = self.repeated.times((reason, phase_key))
+        times = self.repeated.count_if_due((reason, phase_key))
         if not times:
             return
         # Reasons with no party at fault, such as a condition that does not hold yet, are logged at info level.

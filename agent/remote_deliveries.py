@@ -26,7 +26,7 @@ class DestinationChains(Protocol):
 class ExecutionNumbers(Protocol):
     """The part of the source chain's `Deliveries` contract that the agent reads."""
 
-    async def number_of(self, execution_id: ExecutionId) -> int:
+    async def get_execution_number(self, execution_id: ExecutionId) -> int:
         """Return the execution's sequence number. Raises ChainError."""
         ...
 
@@ -34,7 +34,7 @@ class ExecutionNumbers(Protocol):
 class DestinationChain(Protocol):
     """The part of a destination chain's `RemoteDeliveries` contract that the agent reads."""
 
-    async def terms(self) -> object:
+    async def read_config(self) -> object:
         """Raise ChainError unless the endpoint serves the configured chain and contract. The result is not used."""
         ...
 
@@ -65,9 +65,9 @@ class WatchedChains:
             )
         remote = self.remotes[chain_id]
         # Verify the endpoint first (cached): an endpoint for the wrong chain would report on the wrong contract.
-        await remote.terms()
+        await remote.read_config()
         if execution_id not in self._numbers:
-            self._numbers[execution_id] = await self.source.number_of(execution_id)
+            self._numbers[execution_id] = await self.source.get_execution_number(execution_id)
         return await remote.is_delivered(workflow_id, phase_index, self._numbers[execution_id])
 
 

@@ -14,7 +14,7 @@ from hourglass.certificate.report_expiry import signable_reports
 from hourglass.chain.codec import load_contract
 from hourglass.chain.decoding import format_contract_error
 from hourglass.chain.port import Chain, PhaseView
-from hourglass.chain.report_finality import completed_by, last_final_block
+from hourglass.chain.report_finality import is_completed_by_block, last_final_block
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BlockNumber, ReferenceTimestamp
@@ -43,16 +43,16 @@ class ReportReader:
         view = await self.chain.phase(request.execution_id, request.phase_index)
         if view is None:
             return Rejection(Reason.RESULT_NOT_FINAL, "The chain has no such execution or phase.")
-        found = await self._report(request)
+        found = await self._fetch_report(request)
         if isinstance(found, Rejection):
             return found
         report, fields = found
         required = fields[CONSUMER][CONFIRMATIONS]
         if required or self.confirmations:
-            if rejection := await self._check_final(request, view, required):
+            if rejection := await self._check_finality(request, view, required):
                 return rejection
             # The first read may have come from a fork that was reorged out before the finality check.
-            if await self._report(request) != found:
+            if await self._fetch_report(request) != found:
                 return Rejection(Reason.RESULT_NOT_FINAL, "The report changed while it was being read.")
         return ReportSnapshot(
             table,
@@ -62,17 +62,17 @@ class ReportReader:
             (view.block, view.as_of),
         )
 
-    async def _report(self, request: ReportRequest) -> tuple[bytes, Sequence[Any]] | Rejection:
+    async def _fetch_report(self, request: ReportRequest) -> tuple[bytes, Sequence[Any]] | Rejection:
         """Return the report at the latest block, encoded and decoded. Raises ChainError."""
         contract, reports = load_contract("Reports"), request.slot.state_machine
         report_key = request.chain_id, request.execution_id, request.phase_index, request.number
         try:
             report = await self.chain.call_latest(
-                reports, contract.call("reportOf", *report_key, request.result)
+                reports, contract.encode_call("reportOf", *report_key, request.result)
             )
             (fields,) = contract.decode_result("reportOf", report)
         except RevertedError as error:
-            name, fields = contract.error(error.data)
+            name, fields = contract.decode_error(error.data)
             return Rejection(
                 Reason.RESULT_NOT_FINAL, format_contract_error(name, fields) if name else error.detail
             )
@@ -80,7 +80,9 @@ class ReportReader:
             return Rejection(Reason.CONTRACT_MISSING, f"{reports} is not a Reports contract: {error}.")
         return report, fields
 
-    async def _check_final(self, request: ReportRequest, view: PhaseView, required: int) -> Rejection | None:
+    async def _check_finality(
+        self, request: ReportRequest, view: PhaseView, required: int
+    ) -> Rejection | None:
         """Check that the result has as many confirmations as the workflow's creator and this operator each require.
 
         Raises ChainError.
@@ -89,7 +91,7 @@ class ReportReader:
             await last_final_block(self.chain, required, view.block),
             BlockNumber(view.block - self.confirmations),
         )
-        if await completed_by(
+        if await is_completed_by_block(
             self.chain, request.execution_id, request.phase_index, view, request.result, last
         ):
             return None

@@ -12,8 +12,8 @@ from typing import Protocol
 
 import structlog
 
-from agent.checks import Identity, Rejection, check_address
-from agent.signer.port import SignedBefore
+from agent.checks import Identity, Rejection, check_chain_and_contract
+from agent.signer.port import SigningHistory
 from agent.verification.pipeline import PipelineIO, verify
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.workflow.identifiers import ZERO_ADDRESS
@@ -28,7 +28,7 @@ log = structlog.get_logger(__name__)
 class ReportIO(PipelineIO, Protocol):
     """The I/O needed to sign reports. Implemented by `agent.node_io.NodeIO`."""
 
-    async def recall(self, slot: ObservationSlot) -> SignedBefore | Rejection:
+    async def read_signed_history(self, slot: ObservationSlot) -> SigningHistory | Rejection:
         """Return what the journal holds for this slot."""
         ...
 
@@ -62,12 +62,12 @@ class ReportSigner:
 
     async def _sign_and_publish(self, request: ReportRequest) -> None:
         try:
-            rejection = check_address(request.slot, self.identity)
+            rejection = check_chain_and_contract(request.slot, self.identity)
             if rejection is not None:
                 # The request is for another chain or contract, so no aggregator is waiting for a refusal.
                 self.io.log_rejection(request.slot, rejection)
                 return
-            signed = await self._get_or_sign(request)
+            signed = await self._get_or_sign_report(request)
             if isinstance(signed, Rejection):
                 self.io.log_rejection(request.slot, signed)
                 await self.io.publish(
@@ -81,9 +81,9 @@ class ReportSigner:
         finally:
             self._in_flight.discard(request)
 
-    async def _get_or_sign(self, request: ReportRequest) -> Attestation | Rejection:
+    async def _get_or_sign_report(self, request: ReportRequest) -> Attestation | Rejection:
         """Return the journaled signature, or verify the report and sign it."""
-        journaled = await self.io.recall(request.slot)
+        journaled = await self.io.read_signed_history(request.slot)
         if isinstance(journaled, Rejection):
             return journaled
         if journaled.attestations:

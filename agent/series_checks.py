@@ -28,7 +28,7 @@ from hourglass.workflow.tick_clock import TOLERANCE_S
 from messages.types import SeriesProposal, TickCertificate
 
 
-def scope_of(slot: ObservationSlot, snapshot: ChainSnapshot) -> TickScope:
+def build_tick_scope(slot: ObservationSlot, snapshot: ChainSnapshot) -> TickScope:
     """Return the on-chain values that the tick signatures of this phase attempt commit to."""
     view = snapshot.view
     return TickScope(slot, view.inputs_hash, snapshot.table, view.consensus_threshold)
@@ -61,22 +61,22 @@ def check_series_proposal(
         or _check_series_slot(slot.tick, snapshot)
         or check_round(slot, snapshot)
         or check_proposer(proposal, view)
-        or _check_order(proposal, snapshot)
+        or _check_tick_order(proposal, snapshot)
         or _check_proposed_ticks(proposal, snapshot)
-        or _check_end(proposal, snapshot)
+        or _check_series_end(proposal, snapshot)
         or check_no_ticks_omitted(proposal, known, snapshot)
     )
 
 
-def series_bytes(proposal: SeriesProposal, snapshot: ChainSnapshot) -> bytes:
+def encode_proposed_series(proposal: SeriesProposal, snapshot: ChainSnapshot) -> bytes:
     """Encode the result of a verified series proposal. All honest operators compute the same bytes."""
-    return snapshot.schedule.result(_certified_values(proposal, snapshot), Tick(proposal.ticks))
+    return snapshot.schedule.encode_result(_certified_values(proposal, snapshot), Tick(proposal.ticks))
 
 
 def _certified_values(proposal: SeriesProposal, snapshot: ChainSnapshot) -> dict[Tick, CertifiedValue]:
     schedule = snapshot.schedule
     return {
-        certified_tick.tick: schedule.certified_value(certified_tick.value)
+        certified_tick.tick: schedule.decode_certified_value(certified_tick.value)
         for certified_tick in proposal.certified
     }
 
@@ -89,7 +89,7 @@ def _check_series_slot(tick: Tick, snapshot: ChainSnapshot) -> Rejection | None:
     )
 
 
-def _check_order(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Rejection | None:
+def _check_tick_order(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Rejection | None:
     ticks = [certified_tick.tick for certified_tick in proposal.certified]
     if snapshot.schedule.keeps_latest and len(ticks) > 1:
         return Rejection(
@@ -109,7 +109,7 @@ def _check_proposed_ticks(proposal: SeriesProposal, snapshot: ChainSnapshot) -> 
         rejection = _check_certified_tick(certified_tick, slot, snapshot)
         # With a very low threshold, one operator could certify the last tick early and end the series. Standalone
         # certificates skip this check, because they are sent only once and this agent's endpoint may lag by a block.
-        if rejection is None and now < snapshot.schedule.due(certified_tick.tick):
+        if rejection is None and now < snapshot.schedule.due_time(certified_tick.tick):
             rejection = Rejection(
                 Reason.TICK_NOT_DUE,
                 f"Tick {certified_tick.tick} is not due at time {int(snapshot.tick_time)}.",
@@ -123,20 +123,20 @@ def _check_certified_tick(
     certified_tick: CertifiedTick, slot: ObservationSlot, snapshot: ChainSnapshot
 ) -> Rejection | None:
     schedule = snapshot.schedule
-    if not 1 <= certified_tick.tick <= schedule.ticks:
+    if not 1 <= certified_tick.tick <= schedule.tick_count:
         return Rejection(Reason.WRONG_TICK, f"The phase has no tick {certified_tick.tick}.")
     try:
-        schedule.certified_value(certified_tick.value)
+        schedule.decode_certified_value(certified_tick.value)
     except ValueError as error:
         return Rejection(Reason.WRONG_SERIES, f"Tick {certified_tick.tick}: {error}.")
     return reject_unless(
-        has_quorum(certified_tick, scope_of(slot, snapshot)),
+        has_quorum(certified_tick, build_tick_scope(slot, snapshot)),
         Reason.TICK_NOT_CERTIFIED,
         f"The signers of tick {certified_tick.tick} do not form a stake quorum.",
     )
 
 
-def _check_end(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Rejection | None:
+def _check_series_end(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Rejection | None:
     ends = final_tick(
         snapshot.schedule, _certified_values(proposal, snapshot), snapshot.tick_time + TOLERANCE_S
     )

@@ -10,7 +10,7 @@ from agent.releases.port import ReleaseId
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.chain.port import Chain, PhaseView
-from hourglass.chain.tasks.as_phase import definition_of, view_of
+from hourglass.chain.tasks.as_phase import task_to_phase_definition, task_to_phase_view
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
@@ -56,7 +56,7 @@ class SlotReader:
     _streams: OrderedDict[ObservationSlot, tuple[ChainSnapshot, float]] = field(default_factory=OrderedDict)
     """Each stream's latest snapshot and the loop time at which it was read, oldest first."""
 
-    def forget(self, slot: ObservationSlot) -> None:
+    def evict_slot(self, slot: ObservationSlot) -> None:
         """Drop the cached state for a slot."""
         self._open_since.pop(slot, None)
         self._triggered.pop(slot, None)
@@ -76,7 +76,7 @@ class SlotReader:
             ChainError: The RPC endpoint fails or cannot simulate, or the phase or task does not exist.
         """
         if certified and slot.kind is ContractKind.PHASE:
-            speculative = await self._read_speculative(slot, certified)
+            speculative = await self._read_speculative_snapshot(slot, certified)
             if speculative is not None:
                 return speculative
         snapshot = self._cached_stream_snapshot(slot) if follows_tick else None
@@ -89,14 +89,16 @@ class SlotReader:
             # Another read may have seen a newer block meanwhile.
             clock = self.tick_clock.now_from_last_head(self.chain.clock())
         snapshot = replace(snapshot, clock=clock)
-        return replace(snapshot, open_for_s=self._seconds_open(slot, snapshot))
+        return replace(snapshot, open_for_s=self._seconds_since_slot_opened(slot, snapshot))
 
-    async def _read_speculative(
+    async def _read_speculative_snapshot(
         self, slot: ObservationSlot, certified: Sequence[PhaseCertificate]
     ) -> ChainSnapshot | None:
         """Simulate the certificates. Return None unless the phase is pending and they would start it."""
         indices = (slot.phase_index, *sorted({certificate.phase_index for certificate in certified}))
-        views = await self.chain.phases_after(slot.execution_id, certified, indices, before=indices)
+        views = await self.chain.simulate_phases_after_results(
+            slot.execution_id, certified, indices, before=indices
+        )
         if views is None:
             raise ChainError(
                 Reason.NOT_AHEAD,
@@ -123,10 +125,10 @@ class SlotReader:
             execution = await self.chain.execution(execution_id)
             if execution is None:
                 raise ChainError(Reason.UNKNOWN_EXECUTION)
-            self._execution_starts.put_newest(execution_id, execution.started_at)
+            self._execution_starts.put_most_recent(execution_id, execution.started_at)
         return self._execution_starts[execution_id]
 
-    def _seconds_open(self, slot: ObservationSlot, snapshot: ChainSnapshot) -> float:
+    def _seconds_since_slot_opened(self, slot: ObservationSlot, snapshot: ChainSnapshot) -> float:
         """Return the seconds since a chain read first showed the slot as open.
 
         The time of the first message is not used, because a message can refer to a slot long before the slot opens.
@@ -135,7 +137,7 @@ class SlotReader:
         if since is not None:
             return now - since
         if _is_open(slot, snapshot.view) and check_tick(slot.tick, snapshot) is None:
-            self._open_since.put_newest(slot, now)
+            self._open_since.put_most_recent(slot, now)
         return 0.0
 
     async def _read_phase(self, slot: ObservationSlot) -> ChainSnapshot:
@@ -179,7 +181,7 @@ class SlotReader:
         inputs, block = self._triggered.get(slot, (view.inputs_hash, view.block))
         block = min(block, view.block) if inputs == view.inputs_hash else view.block
         if _is_open(slot, view) and slot.tick == 0:
-            self._triggered.put_newest(slot, (view.inputs_hash, block))
+            self._triggered.put_most_recent(slot, (view.inputs_hash, block))
         return block
 
     async def _read_task(self, slot: ObservationSlot) -> ChainSnapshot:
@@ -187,7 +189,7 @@ class SlotReader:
         if task is None:
             raise ChainError(Reason.TASK_UNKNOWN)
         table = await self.chain.operator_table(task.operator_set, task.reference_timestamp)
-        return ChainSnapshot(view_of(task), table, definition_of(task))
+        return ChainSnapshot(task_to_phase_view(task), table, task_to_phase_definition(task))
 
 
 def _is_open(slot: ObservationSlot, view: PhaseView) -> bool:

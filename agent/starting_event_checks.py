@@ -19,7 +19,7 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
-from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, StartingEvent, is_result
+from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, StartingEvent, is_phase_result_log
 
 MAX_CACHED_VERDICTS = 1_024
 """Maximum number of cached verdicts. Evicted executions are checked again."""
@@ -65,15 +65,17 @@ class StartingEventChecks:
             raise ChainError(
                 Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have execution 0x{execution_id.hex()} yet."
             )
-        if await _started_before(self.chain, execution, event_block, head):
+        if await _started_before_event(self.chain, execution, event_block, head):
             # Not cached: the verdict may rest on a log that the endpoint has omitted.
             return Rejection(Reason.STARTED_BEFORE_EVENT, f"The event is in block {at}.")
-        if is_result(event.topics) and await _awaits_logs(self.chain, execution.initiator, head):
+        if is_phase_result_log(event.topics) and await _is_raw_log_schedule(
+            self.chain, execution.initiator, head
+        ):
             detail = (
                 f"Schedule {execution.initiator} awaits the result as logged, without its workflow and phase."
             )
             return self._cache_verdict(key, Rejection(Reason.EVENT_UNSEEN, detail))
-        rejection = await _check_not_late(self.chain, execution, event_block, head)
+        rejection = await _check_event_age(self.chain, execution, event_block, head)
         if rejection is None:
             return self._cache_verdict(key, None)
         # Not cached: a reorg may still move the start, or the schedule's resumption.
@@ -91,7 +93,9 @@ async def _fetch_block(chain: Chain, number: BlockNumber) -> Block:
     return block
 
 
-async def _started_before(chain: Chain, execution: ExecutionView, event_block: Block, head: Block) -> bool:
+async def _started_before_event(
+    chain: Chain, execution: ExecutionView, event_block: Block, head: Block
+) -> bool:
     """Return True if the execution started in an earlier block than its event.
 
     A start in the same block as the event is valid, because handlers read the state at the end of a block.
@@ -99,7 +103,7 @@ async def _started_before(chain: Chain, execution: ExecutionView, event_block: B
     if execution.started_at != event_block.timestamp:
         return execution.started_at < event_block.timestamp
     # Several blocks may share this second, and the contract stores no start block: retries overwrite those of phases.
-    read, size = partial(chain.events_about, execution.execution_id), RangeSize(BLOCKS_PER_SECOND)
+    read, size = partial(chain.execution_events, execution.execution_id), RangeSize(BLOCKS_PER_SECOND)
     async for first, events in read_in_ranges(read, event_block.number, head.number, size=size):
         if any(isinstance(logged.event, WorkflowExecutionStarted) for logged in events):
             return False
@@ -108,7 +112,7 @@ async def _started_before(chain: Chain, execution: ExecutionView, event_block: B
     return True
 
 
-async def _check_not_late(
+async def _check_event_age(
     chain: Chain, execution: ExecutionView, event_block: Block, head: Block
 ) -> Rejection | None:
     """Reject an event that exceeded the maximum age when the execution started, or that predates its schedule."""
@@ -140,7 +144,7 @@ async def _schedule_start_if_after_event(
     initiator is not a schedule. Also returns None if the endpoint has pruned the state from before the schedule was
     resumed.
     """
-    since = await chain.schedule_since(execution.initiator, seen)
+    since = await chain.schedule_start_block(execution.initiator, seen)
     for _ in range(MAX_RESUMPTIONS):
         if since is None or since <= event:
             return None
@@ -148,7 +152,7 @@ async def _schedule_start_if_after_event(
         if execution.started_at >= began.timestamp:
             return since
         try:
-            since = await chain.schedule_since(execution.initiator, before)
+            since = await chain.schedule_start_block(execution.initiator, before)
         except ChainError as error:
             if error.reason is not Reason.ENDPOINT_REFUSED:
                 raise
@@ -156,15 +160,15 @@ async def _schedule_start_if_after_event(
     return None
 
 
-async def _awaits_logs(chain: Chain, initiator: Address, seen: Block) -> bool:
+async def _is_raw_log_schedule(chain: Chain, initiator: Address, seen: Block) -> bool:
     """Return True if the initiator is a schedule that waits for raw event logs rather than for workflow results."""
     contract = load_contract("EventSchedule")
-    if await chain.schedule_since(initiator, seen) is None:
+    if await chain.schedule_start_block(initiator, seen) is None:
         return False
     try:
         ((*_, topics),) = contract.decode_result(
-            "terms", await chain.call_at(initiator, contract.call("terms"), seen)
+            "terms", await chain.call_at_block(initiator, contract.encode_call("terms"), seen)
         )
     except (RevertedError, ValueError):
         return False
-    return not is_result(tuple(topics))
+    return not is_phase_result_log(tuple(topics))

@@ -44,7 +44,7 @@ def decode_stream_observations(
     return found
 
 
-def count_after(observations: Sequence[tuple[StreamValue, StakeWeight]], tick: Tick) -> int:
+def value_count_after_tick(observations: Sequence[tuple[StreamValue, StakeWeight]], tick: Tick) -> int:
     """Return the stream's value count including this tick."""
     counts = [Weighed(value.count, weight) for value, weight in observations]
     return min(stake_weighted_median.reduce(counts) + 1, tick)

@@ -23,7 +23,7 @@ T = TypeVar("T")
 Step = Callable[Concatenate[S, P], Coroutine[Any, Any, T]]
 
 
-def step(name: str) -> Callable[[Step[S, P, T]], Step[S, P, T]]:
+def timed_step(name: str) -> Callable[[Step[S, P, T]], Step[S, P, T]]:
     """Return a decorator that records a method's duration and outcome under the given step name."""
 
     def mark(method: Step[S, P, T]) -> Step[S, P, T]:

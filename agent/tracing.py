@@ -53,7 +53,7 @@ class AgentSpans:
         default_factory=lambda: BoundedCache(MAX_TRACED_SLOTS)
     )
 
-    def start_message(self, message: Message, traceparent: str | None) -> None:
+    def start_message_span(self, message: Message, traceparent: str | None) -> None:
         """Start a span for the message and make it current for this task."""
         if self.tracer is NOOP_TRACER:
             return
@@ -76,7 +76,9 @@ class AgentSpans:
             done.started_at, done.ended, done.reason = began, done.started_at, reason
             work.steps.append(done)
 
-    def publishing(self, response: Observation | Attestation | Refusal) -> AbstractContextManager[str | None]:
+    def publish_span(
+        self, response: Observation | Attestation | Refusal
+    ) -> AbstractContextManager[str | None]:
         """Return a context manager that traces the publishing of a response and yields its `traceparent` header."""
         work = _current_trace.get()
         should_export = work is not None and self._is_new_outcome(work, response)

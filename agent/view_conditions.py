@@ -58,7 +58,8 @@ class ViewCalls:
         """Return the condition without calls, searching back to `earliest` for their changes. Raises ChainError."""
 
         async def resolve(node: Condition, negated: bool) -> Condition:
-            # `first_held` dates a result comparison to the attempt's start even if it is false, which would hide the
+            # `earliest_satisfied_block` dates a result comparison to the attempt's start even if it is false, which
+            # would hide the
             # call's block in any_of(comparison, call).
             if evaluate_from_results(node, self.results) is negated:
                 return NEVER
@@ -105,6 +106,6 @@ class ViewCalls:
 
 async def _returns_true(chain: Chain, call: CallReturnsTrue, block: Block) -> bool:
     try:
-        return call.accepts(await chain.call_at(call.contract, call.calldata, block))
+        return call.accepts(await chain.call_at_block(call.contract, call.calldata, block))
     except RevertedError:
         return False

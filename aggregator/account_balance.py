@@ -14,7 +14,7 @@ from hourglass.chain.calls import FeeQuote
 from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.measured_gas import submission_gas
-from hourglass.chain.transactions.pricing import max_cost_wei, plan
+from hourglass.chain.transactions.pricing import max_cost_wei, plan_transaction
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.storage_costs import StoragePrices
 from hourglass.errors import ChainError
@@ -48,7 +48,7 @@ class AccountBalance:
         quote, slot_gas = gas_costs
         gas = submission_gas(StoragePrices(slot_gas, code_byte=0), starts=1, settles=False)
         sender = self.sender
-        problem = payment_problem(
+        problem = find_payment_error(
             self.balance_wei, quote, gas, sender.spending.max_fee_gwei, sender.budget_left_wei
         )
         if problem is not None:
@@ -75,11 +75,11 @@ class AccountBalance:
         with suppress(ChainError, TimeoutError):
             async with asyncio.timeout(0.9 * CHECK_TIMEOUT_S):
                 value = await read
-                await self.chain.check_id()
+                await self.chain.check_chain_id()
                 return value
         return None
 
-    def families(self) -> Iterator[Family]:
+    def metric_families(self) -> Iterator[Family]:
         """Yield the balance and spending as metric families."""
         yield BALANCE.with_value(None if self.balance_wei is None else self.balance_wei / WEI_PER_ETHER)
         spending = self.sender.spending
@@ -89,14 +89,14 @@ class AccountBalance:
         yield UNSPONSORED_SPEND.with_value(spending.third_party_wei / WEI_PER_ETHER)
 
 
-def payment_problem(
+def find_payment_error(
     balance_wei: int, quote: FeeQuote, gas: int, max_fee_gwei: float, budget_wei: int | None
 ) -> ChainError | None:
     """Return the error that prevents the account from paying for `gas`, or None if it can pay."""
     cost = gas * (quote.base_fee_wei + quote.priority_fee_wei)
     summary = f"{balance_wei / WEI_PER_ETHER:.4f} ether; a result costs about {cost / WEI_PER_ETHER:.6f}"
     # Ethereum nodes require a balance that covers the maximum fee, even though the actual fee is lower.
-    if balance_wei < max_cost_wei(plan(0, gas, quote, int(max_fee_gwei * WEI_PER_GWEI))):
+    if balance_wei < max_cost_wei(plan_transaction(0, gas, quote, int(max_fee_gwei * WEI_PER_GWEI))):
         return ChainError(Reason.INSUFFICIENT_FUNDS, f"{summary}.")
     if quote.base_fee_wei > max_fee_gwei * WEI_PER_GWEI:
         charged = quote.base_fee_wei / WEI_PER_GWEI

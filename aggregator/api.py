@@ -25,7 +25,7 @@ from aggregator.stream_routes import stream_routes
 from aggregator.streams import Streams
 from hourglass.errors import ChainError, ConfigError
 from hourglass.monitoring.config import ApiConfig
-from hourglass.monitoring.metrics import Exposition
+from hourglass.monitoring.metrics import MetricsExporter
 from hourglass.monitoring.status_server import (
     MonitoredNode,
     large_json_response,
@@ -52,7 +52,7 @@ class StatusApiNode(MonitoredNode, Protocol):
 async def serve_status(
     node: StatusApiNode,
     approvals: Approvals,
-    exposition: Exposition,
+    exposition: MetricsExporter,
     config: ApiConfig | None,
     console: Console | None,
     extension_routes: Sequence[web.RouteDef] = (),
@@ -65,7 +65,9 @@ async def serve_status(
 
     async def execution(request: web.Request) -> web.Response:
         execution_id = parse_execution_id(request.match_info["id"])
-        status = node.execution_status(execution_id) | {"approvals": approvals.for_execution(execution_id)}
+        status = node.execution_status(execution_id) | {
+            "approvals": approvals.list_execution_approvals(execution_id)
+        }
         return await large_json_response(status)
 
     async def approve(request: web.Request) -> web.Response:
@@ -83,7 +85,7 @@ async def serve_status(
             return web.json_response(refusal, status=HTTPStatus.SERVICE_UNAVAILABLE)
         return web.json_response({"signer": str(signer)})
 
-    guarded = reject_dns_rebinding if console is None else console.guarded_data
+    guarded = reject_dns_rebinding if console is None else console.protect_data_handler
     routes = [
         web.get("/executions/{id}", guarded(execution)),
         web.post("/executions/{id}/approvals", guarded(approve)),
@@ -94,7 +96,7 @@ async def serve_status(
             raise TypeError(f"The handler of {route.path} must be a function, not a class-based view.")
         routes.append(web.route(route.method, route.path, guarded(route.handler), **route.kwargs))
     if streams is not None:
-        guard_stream = reject_dns_rebinding if console is None else console.guarded
+        guard_stream = reject_dns_rebinding if console is None else console.protect_handler
         # Disable HEAD: on an event stream, such a request would never complete.
         routes += [
             web.get(path, guard_stream(handler), allow_head=False) for path, handler in stream_routes(streams)

@@ -48,14 +48,14 @@ class Approvals:
         """
         phase, started = (
             await self._phase_definition(execution_id, index),
-            self._open_attempt(execution_id, index),
+            self._find_open_attempt(execution_id, index),
         )
         conditions = () if phase is None else multisig_conditions(phase)
         if started is None or not conditions:
             raise ConfigError(Reason.NOT_WAITING, f"Phase {index} is not waiting for an approval.")
         digest = approval_digest(self.source.slot(started))
         approvers = {signer for condition in conditions for signer in condition.signers}
-        valid = await verified_approvals([approval], digest, approvers, self._contract_accepts)
+        valid = await verified_approvals([approval], digest, approvers, self._is_contract_approval_valid)
         if not valid:
             detail = f"The signature is not from an allowlisted approver for attempt {started.attempt}."
             raise ConfigError(Reason.UNAUTHORIZED, detail)
@@ -63,7 +63,7 @@ class Approvals:
         earlier = self._by_attempt.get((execution_id, index, started.attempt), {}).get(signer, approval)
         # Keep the shorter signature: anyone can pad a contract signature until it overflows the trigger data.
         if len(earlier) < len(approval) and await verified_approvals(
-            [earlier], digest, approvers, self._contract_accepts
+            [earlier], digest, approvers, self._is_contract_approval_valid
         ):
             return signer
         self._by_attempt = {
@@ -72,7 +72,7 @@ class Approvals:
         self._by_attempt.setdefault((execution_id, index, started.attempt), {})[signer] = approval
         return signer
 
-    def for_execution(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
+    def list_execution_approvals(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
         """Return the approvals stored for an execution's open attempts as JSON-compatible data."""
         return [
             {
@@ -84,7 +84,7 @@ class Approvals:
             if approved_execution == execution_id and self._is_open((approved_execution, index, attempt))
         ]
 
-    async def _contract_accepts(self, digest: Digest, account: Address, signature: bytes) -> bool:
+    async def _is_contract_approval_valid(self, digest: Digest, account: Address, signature: bytes) -> bool:
         now = asyncio.get_running_loop().time()
         if len(self._checked_at) == MAX_CONTRACT_CHECKS and now - self._checked_at[0] < CHECK_WINDOW_S:
             raise ChainError(
@@ -93,7 +93,7 @@ class Approvals:
                 "Retry later, or pass the approval to `workflow trigger --approvals`.",
             )
         self._checked_at.append(now)
-        return await self.source.chain.accepts_approval(digest, account, signature)
+        return await self.source.chain.is_contract_approval_valid(digest, account, signature)
 
     async def _phase_definition(self, execution_id: ExecutionId, index: PhaseIndex) -> PhaseDefinition | None:
         execution = self.source.history.running.get(execution_id)
@@ -103,7 +103,7 @@ class Approvals:
         definition = definitions.get(execution.workflow_id)
         return definition.phases[index] if definition and index < len(definition.phases) else None
 
-    def _open_attempt(self, execution_id: ExecutionId, index: PhaseIndex) -> PhaseStarted | None:
+    def _find_open_attempt(self, execution_id: ExecutionId, index: PhaseIndex) -> PhaseStarted | None:
         """Return the start event of the phase's open attempt, or None if no attempt is open."""
         execution = self.source.history.running.get(execution_id)
         phase = None if execution is None else execution.phase(index)
@@ -111,5 +111,5 @@ class Approvals:
 
     def _is_open(self, attempt_id: AttemptId) -> bool:
         execution_id, index, attempt = attempt_id
-        started = self._open_attempt(execution_id, index)
+        started = self._find_open_attempt(execution_id, index)
         return started is not None and started.attempt == attempt

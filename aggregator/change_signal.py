@@ -44,6 +44,6 @@ class ChangeSignal:
             del self._watchers[event]
 
     @property
-    def watchers(self) -> int:
+    def watcher_count(self) -> int:
         """The number of registered watchers."""
         return len(self._watchers)

@@ -5,7 +5,7 @@ from pydantic import Field, model_validator
 from aggregator.leader_rotation import TimingConfig
 from hourglass.bus.config import BusConfig
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.destination_config import OtherChainConfig, check_chains
+from hourglass.chain.destination_config import OtherChainConfig, check_destination_chains
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
 from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel
@@ -23,7 +23,7 @@ class PaceConfig(StrictModel):
     resubmit_s: float = Field(default=3.0, gt=0)
     redeliver_s: float = Field(default=15.0, gt=0)
 
-    def pace(self) -> TimingConfig:
+    def to_timing_config(self) -> TimingConfig:
         """Convert these settings to the `TimingConfig` object that sessions use."""
         return TimingConfig(**self.model_dump())
 
@@ -90,12 +90,12 @@ class AggregatorConfig(StrictModel):
     """
 
     @model_validator(mode="after")
-    def _has_reports_for_other_chains(self) -> "AggregatorConfig":
-        check_chains(self.chain, self.chains)
+    def _validate_destination_chains(self) -> "AggregatorConfig":
+        check_destination_chains(self.chain, self.chains)
         return self
 
     @model_validator(mode="after")
-    def _has_a_mailbox_for_tasks(self) -> "AggregatorConfig":
+    def _require_task_mailbox(self) -> "AggregatorConfig":
         if self.tasks is not None and self.chain.task_mailbox is None:
             raise ValueError("`tasks` requires `chain.task_mailbox`: set it to the TaskMailbox address")
         return self

@@ -15,7 +15,7 @@ from hourglass.certificate.slots import Slot
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.speculation import round_name
+from hourglass.workflow.speculation import format_round
 
 MAX_EVIDENCE_ENTRIES = 256
 """Maximum evidence entries in memory, one per operator and offense. The oldest are evicted."""
@@ -36,7 +36,7 @@ class EvidenceStore:
 
     def add(self, evidence: Equivocation) -> None:
         """Store verified evidence. Further evidence for the same operator and offense is ignored."""
-        name = (evidence.operator, evidence.offence)
+        name = (evidence.operator, evidence.offence_slot)
         if name in self.found:
             return
         self.found[name] = evidence
@@ -48,8 +48,8 @@ class EvidenceStore:
             operator=str(evidence.operator),
             execution=evidence.slot.execution_id.hex(),
             phase=evidence.slot.phase_index,
-            round=round_name(evidence.slot.round),
-            second_round=round_name(evidence.second_slot.round),
+            round=format_round(evidence.slot.round),
+            second_round=format_round(evidence.second_slot.round),
             file=None if path is None else str(path),
             advice=Reason.EQUIVOCATED.advice,
         )

@@ -15,7 +15,7 @@ from typing import Any, Protocol
 import structlog
 
 from aggregator.leader_rotation import retry_forever
-from hourglass.chain.past_events import FIRST_BLOCKS, AllEvents, BackfillBatch, watch_from_now
+from hourglass.chain.past_events import FIRST_BLOCKS, AllEvents, BackfillBatch, watch_with_backfill
 from hourglass.chain.watcher import HeadAdvanced, Reorged
 from hourglass.workflow.execution import IllegalTransitionError
 from hourglass.workflow.history import RewindError
@@ -34,7 +34,7 @@ class EventSubscriber(Protocol):
     mixes two forks.
     """
 
-    async def begin(self, first: BlockNumber) -> None:
+    async def reset_from_block(self, first: BlockNumber) -> None:
         """Discard all state. The dispatcher then sends events from block `first` onward, and backfills older events
         later.
         """
@@ -44,7 +44,7 @@ class EventSubscriber(Protocol):
         """Apply the next event, from any contract, in chain order."""
         ...
 
-    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
+    def add_backfilled(self, earlier: BackfillBatch[Any]) -> None:
         """Apply backfilled events that immediately precede all known ones."""
         ...
 
@@ -82,7 +82,7 @@ class EventDispatcher:
         """Dispatch events until cancelled, restarting after a deep reorg or an inconsistent history."""
         while True:
             try:
-                await self._follow()
+                await self._follow_chain()
                 log.warning("an endpoint has left out events; the chain's history is read again")
             except RewindError as error:
                 detail = str(error)
@@ -93,16 +93,21 @@ class EventDispatcher:
                 log.error("the chain's history does not fit together; it is read again", detail=str(error))
             await asyncio.sleep(self.poll_interval_s)
 
-    async def _follow(self) -> None:
+    async def _follow_chain(self) -> None:
         """Dispatch events, and return when the history must be reread."""
         earliest = await retry_forever(self.first_block, what="the first block")
         newest = (await retry_forever(self.events.head, what="the newest block")).number - self.confirmations
         first = BlockNumber(max(earliest, newest - FIRST_BLOCKS))
         self._failed.clear()
         for follower in self.subscribers:
-            await follower.begin(first)
-        following = watch_from_now(
-            self.events, first, earliest, self.poll_interval_s, self.confirmations, self.events.chain.heads
+            await follower.reset_from_block(first)
+        following = watch_with_backfill(
+            self.events,
+            first,
+            earliest,
+            self.poll_interval_s,
+            self.confirmations,
+            self.events.chain.head_notifier,
         )
         clock = asyncio.get_running_loop().time
         async with aclosing(following) as events:
@@ -128,7 +133,7 @@ class EventDispatcher:
                 case Reorged(first_removed):
                     follower.rewind(first_removed)
                 case BackfillBatch():
-                    follower.add_earlier(event)
+                    follower.add_backfilled(event)
                 case _:
                     follower.add(event)
         except (RewindError, IllegalTransitionError):

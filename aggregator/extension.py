@@ -1,6 +1,6 @@
 """The interface between the aggregator and the features that are built on it.
 
-`aggregator.node.run` calls each `ExtensionFactory` once with the node's `Core`, and runs the resulting `Extension`.
+`aggregator.node.run` calls each `ExtensionFactory` once with the node's `NodeCore`, and runs the resulting `Extension`.
 The production list is in `hourglass/extensions/registry.py`. `tests/toy_extension` is a minimal example.
 """
 
@@ -28,13 +28,13 @@ from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import Call
 from hourglass.chain.past_events import EventContract
 from hourglass.chain.port import Chain
-from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Core:
+class NodeCore:
     """The components of a node that extensions build on."""
 
     config: AggregatorConfig
@@ -85,15 +85,15 @@ class Extension(Protocol):
         """Return handlers for operators' responses, by the contract kind of their slot."""
         return {}
 
-    def call_names(self) -> Mapping[type[Call], str]:
+    def transaction_labels(self) -> Mapping[type[Call], str]:
         """Return the `call` label of the transactions metric for each of the extension's calls."""
         return {}
 
-    async def cause_of(self, call: Call) -> Cause | None:
+    async def classify_sponsor(self, call: Call) -> TransactionCause | None:
         """Return the sponsor category of a contract call that this extension makes, or None for any other call.
 
         The category determines which spending limit applies. A call that no extension classifies counts as
-        `Cause.CREATOR`.
+        `TransactionCause.CREATOR`.
         """
         return None
 
@@ -122,4 +122,4 @@ class Extension(Protocol):
         return {}
 
 
-ExtensionFactory = Callable[[Core], Extension]
+ExtensionFactory = Callable[[NodeCore], Extension]

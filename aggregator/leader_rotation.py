@@ -23,7 +23,7 @@ from hourglass.certificate.slots import ObservationSlot
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import aggregators_before
+from hourglass.workflow.aggregator_order import preceding_aggregators
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from messages.subjects import VERB_OF
 from messages.types import Attestation
@@ -242,7 +242,7 @@ class RetryState:
             least_s, backoff_s(self.delays, FIRST_DELAY_S, self.policy.max_local_backoff_s)
         )
 
-    def end(self, state: WorkState, error: str) -> None:
+    def mark_terminal(self, state: WorkState, error: str) -> None:
         """Put the job in a terminal state, so that it is not retried."""
         self.tries += 1
         self.state, self.error = state, error
@@ -329,7 +329,7 @@ class LeaderRotation:
     """The contract's aggregator allowlist. Empty until it has been read."""
 
     @property
-    def turn_s(self) -> float:
+    def leader_turn_s(self) -> float:
         """The time that an aggregator has to act before the next one in the rotation takes over."""
         return max(self.pace.turn_s, self.pace.inclusion_time_s)
 
@@ -337,7 +337,7 @@ class LeaderRotation:
         self, rotation_seed: ExecutionId, index: PhaseIndex = FIRST_PHASE
     ) -> tuple[Address, ...]:
         """Return the aggregators that precede this node in the rotation. A node that is not allowlisted comes last."""
-        return aggregators_before(self.me, self.allowlist, rotation_seed, index)
+        return preceding_aggregators(self.me, self.allowlist, rotation_seed, index)
 
     def turn_starts_at(
         self, progress: RetryState, rotation_seed: ExecutionId, index: PhaseIndex = FIRST_PHASE
@@ -347,7 +347,7 @@ class LeaderRotation:
             return float("inf")
         if progress.turn is None or progress.turn[0] is not self.allowlist:
             progress.turn = self.allowlist, len(self.predecessors(rotation_seed, index))
-        return max(progress.since, progress.next_try) + progress.turn[1] * self.turn_s
+        return max(progress.since, progress.next_try) + progress.turn[1] * self.leader_turn_s
 
     def set_block_time(self, block_s: float) -> None:
         """Update the measured block time, so that a turn is long enough to mine a transaction."""

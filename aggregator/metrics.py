@@ -12,7 +12,7 @@ from aggregator.operator_intake import OTHERS, OperatorTraffic
 from aggregator.sending_order import SendFor
 from hourglass.chain.calls import Call, CheckPhaseTimeout, Receipt, SubmitPhaseResult, SubmitTaskResult
 from hourglass.chain.tasks.port import CacheNonSigners
-from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import ChainError
 from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, count_by_reason
 from hourglass.reasons import Reason
@@ -134,7 +134,7 @@ STALE = define_metric(
     "operator_set",
 )
 METRICS = (
-    *COMMON.all,
+    *COMMON.all_metrics,
     *(MESSAGES, OPERATOR_MESSAGES, OPERATOR_BYTES, OPERATOR_IGNORED),
     *(REFUSALS, PHASES, STEPS, OPEN, AT_RISK, INBOX, FOLLOWED_BLOCK, EVIDENCE, EVIDENCE_AT),
     *(TRANSACTIONS, GAS, SPENT, CREDITED, UNSPONSORED_SPEND, BALANCE),
@@ -176,12 +176,12 @@ class MonitoredAttempt(Protocol):
         ...
 
     @property
-    def open_s(self) -> float:
+    def open_duration_s(self) -> float:
         """Seconds for which the session has been open, or was open before it closed."""
         ...
 
     @property
-    def closed_for_s(self) -> float:
+    def seconds_since_close(self) -> float:
         """Seconds since the session closed, or 0 while it is open."""
         ...
 
@@ -214,7 +214,7 @@ class AggregatorMetrics:
         """Count a received message by its kind."""
         self._messages[KINDS.get(type(message), "other")] += 1
 
-    def record_closed(self, attempt: MonitoredAttempt) -> None:
+    def record_closed_attempt(self, attempt: MonitoredAttempt) -> None:
         """Count a closed phase attempt or task, and record its step durations."""
         self._phases[UNDECIDED if attempt.session.decision is None else DECIDED] += 1
         at = attempt.steps.at
@@ -226,7 +226,7 @@ class AggregatorMetrics:
     def instrument_send(self, send: SendFor) -> SendFor:
         """Wrap `send` so that the outcome of every transaction is counted."""
 
-        async def counted(call: Call, cause: Cause) -> Receipt:
+        async def counted(call: Call, cause: TransactionCause) -> Receipt:
             name = self._call_names.get(type(call), "other")
             try:
                 receipt = await send(call, cause)
@@ -238,14 +238,14 @@ class AggregatorMetrics:
 
         return counted
 
-    def events(self) -> Iterator[Family]:
+    def event_metric_families(self) -> Iterator[Family]:
         """Yield the metric families for messages, phases, step durations and transactions."""
         yield MESSAGES.with_samples({(kind,): self._messages[kind] for kind in KINDS.values()})
         yield PHASES.with_samples({(outcome,): self._phases[outcome] for outcome in (DECIDED, UNDECIDED)})
         yield from self._steps.collect()
         yield TRANSACTIONS.with_samples(self._transactions)
 
-    def refusals(self, refused: Counter[Reason]) -> Family:
+    def refusal_metric_family(self, refused: Counter[Reason]) -> Family:
         """Return the metric that counts refusals and rejected responses by reason code.
 
         The metric sums the problems that sessions recorded and `refused`, which counts messages rejected before they

@@ -25,7 +25,7 @@ from aggregator.console.node_data import ConsoleData
 from aggregator.console.routes import Console
 from aggregator.equivocations import EvidenceStore
 from aggregator.event_dispatcher import EventDispatcher
-from aggregator.extension import Core, Extension, ExtensionFactory, Job
+from aggregator.extension import Extension, ExtensionFactory, Job, NodeCore
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.metrics import COMMON, AggregatorMetrics
 from aggregator.non_signer_proofs import GasCosts, NonSignerProofs
@@ -55,10 +55,10 @@ from hourglass.chain.port import Block, Chain
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.monitoring.alerts.watch import send_alerts
-from hourglass.monitoring.metrics import Exposition
+from hourglass.monitoring.metrics import MetricsExporter
 from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck
 from hourglass.monitoring.tracing import Tracer
-from hourglass.monitoring.tracing_setup import tracing
+from hourglass.monitoring.tracing_setup import open_tracer
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber
 from messages.subjects import STREAMS
@@ -85,7 +85,7 @@ class Contracts:
 
     If None, the node collects no evidence of equivocation across rounds.
     """
-    number_of: SequenceNumberReader | None = None
+    get_execution_number: SequenceNumberReader | None = None
     """Reads an execution's sequence number. Without it, streams run but the API serves no proofs of their values."""
 
 
@@ -106,7 +106,7 @@ async def run(
     """
     sender = TransactionSender.from_config(chain, account, config.chain, config.strangers_ether_per_day)
     costs = CachedRead(partial(_gas_costs, chain), GAS_COST_TTL_S)
-    async with tracing(config.tracing, "aggregator", str(account.address)) as tracer:
+    async with open_tracer(config.tracing, "aggregator", str(account.address)) as tracer:
         node = _build_node(
             config, chain, bus, sender, costs, tracer, contracts, extensions, stopping or asyncio.Event()
         )
@@ -127,7 +127,9 @@ async def run(
             lambda: node.turns.allowlist,
         )
         readiness = Readiness(node.not_ready_reason, (*dependencies.checks, funds_check, allowlist_check))
-        exposition = Exposition(COMMON, config, dependencies, readiness, partial(report.families, balance))
+        exposition = MetricsExporter(
+            COMMON, config, dependencies, readiness, partial(report.metric_families, balance)
+        )
         data = ConsoleData(report, node.source, node.edges.changes, approvals)
         pages = [page for extension in node.extensions for page in extension.console_pages()]
         routes = [route for extension in node.extensions for route in extension.routes()]
@@ -137,11 +139,11 @@ async def run(
             serve_status(
                 report, approvals, exposition, config.api, console, routes, node.edges.streams
             ) as port,
-            send_alerts(config.alerts, exposition, alert_labels, report.cause_of),
+            send_alerts(config.alerts, exposition, alert_labels, report.alert_cause),
             asyncio.TaskGroup() as group,
         ):
             await wait_for_streams(bus, STREAMS)
-            await node.work(group, port, ready)
+            await node.run_tasks(group, port, ready)
             log.info("aggregator stops", address=str(account.address))
 
 
@@ -162,11 +164,14 @@ def _build_node(
     missed_events: Signal[[]] = Signal()
 
     account, metrics = sender.account, AggregatorMetrics()
-    turns, accusations = LeaderRotation(account.address, config.pace.pace()), EvidenceStore(config.evidence)
+    turns, accusations = (
+        LeaderRotation(account.address, config.pace.to_timing_config()),
+        EvidenceStore(config.evidence),
+    )
     source = PhaseSource(chain, turns, initiators=contracts.initiators)
-    order = SendingOrder(metrics.instrument_send(sender.send), source.causes.cause_of)
+    order = SendingOrder(metrics.instrument_send(sender.send), source.causes.classify_sponsor)
     speculation = SpeculativeExecutor(source, order.send_urgent, forecast.emit)
-    streams = Streams(chain, contracts.number_of)
+    streams = Streams(chain, contracts.get_execution_number)
     edges = SessionDependencies(
         bus,
         speculation.submit,
@@ -208,7 +213,7 @@ def _build_node(
         )
         jobs.append(sessions[ContractKind.TASK])
 
-    core = Core(
+    core = NodeCore(
         config=config,
         chain=chain,
         sender=sender,
@@ -229,21 +234,21 @@ def _build_node(
         jobs += extension.jobs()
         followed += extension.contracts()
         handlers |= extension.response_handlers()
-        source.causes.register(extension.cause_of)
-        metrics.register_calls(extension.call_names())
+        source.causes.register(extension.classify_sponsor)
+        metrics.register_calls(extension.transaction_labels())
     if mailbox is not None:
         # Any position is correct. This one keeps the order of requests in the simulator's recorded traces.
         followed.insert(1, mailbox)
 
     feed = EventDispatcher(
-        AllEvents(chain, tuple(followed), source.new_block),
+        AllEvents(chain, tuple(followed), source.on_new_block),
         partial(_first_block, chain, mailbox),
         config.chain.poll_interval_s,
         config.chain.confirmations,
         subscribers=jobs,
     )
-    forecast.connect(phases.open_speculative)
-    conflict_proven.connect(phases.show_conflict)
+    forecast.connect(phases.open_speculative_attempt)
+    conflict_proven.connect(phases.add_conflict_to_status)
     missed_events.connect(feed.request_resync)
     return AggregatorNode(
         turns=turns,
@@ -300,7 +305,7 @@ class AggregatorNode:
         """The jobs that collect operators' signatures: phases, and tasks if configured."""
         return (self.phases,) if self.tasks is None else (self.phases, self.tasks)
 
-    async def work(
+    async def run_tasks(
         self, group: asyncio.TaskGroup, port: int | None, ready: Callable[["AggregatorNode"], None] | None
     ) -> None:
         """Run the node's tasks until `stopping` is set. Work started in `group` continues to drain afterwards."""
@@ -345,4 +350,4 @@ async def _first_block(chain: Chain, mailbox: TaskMailbox | None) -> BlockNumber
 
 
 async def _gas_costs(chain: Chain) -> GasCosts:
-    return await chain.fees(), await chain.new_slot_gas()
+    return await chain.fees(), await chain.new_storage_slot_gas()

@@ -56,54 +56,54 @@ class NonSignerProofs:
         if absent:
             self._absent[execution_id] = absent
 
-    def absent_in(self, execution_id: ExecutionId) -> frozenset[Address]:
+    def non_responders_in_execution(self, execution_id: ExecutionId) -> frozenset[Address]:
         """Return the operators that missed the signing grace period in an earlier phase of this execution."""
         return self._absent.get(execution_id, frozenset())
 
-    def record_proven(self, terms: AttemptContext, decision: Decision) -> None:
+    def record_proven_non_signers(self, terms: AttemptContext, decision: Decision) -> None:
         """Record that the non-signers of a closed phase's certificate have been proven to the verifier."""
         absent = terms.table.members - set(decision.signers)
         if not absent:
             return
-        self._proven.put_newest(_table_of(terms), self.proven(terms) | absent)
+        self._proven.put_most_recent(_table_key(terms), self.proven_non_signers(terms) | absent)
         for evicted in self._stored.keys() - self._proven.keys():
             del self._stored[evicted]
 
-    def proven(self, terms: AttemptContext) -> frozenset[Address]:
+    def proven_non_signers(self, terms: AttemptContext) -> frozenset[Address]:
         """Return the non-signers already proven under this phase's operator table."""
-        return self._proven.get(_table_of(terms), frozenset())
+        return self._proven.get(_table_key(terms), frozenset())
 
-    def cost(self, terms: AttemptContext, quote: FeeQuote, slot_gas: int) -> ProofCostRead:
+    def proof_cost(self, terms: AttemptContext, quote: FeeQuote, slot_gas: int) -> ProofCostRead:
         """Return the cost of proving non-signers for this phase at the given prices."""
         price_wei = quote.base_fee_wei + quote.priority_fee_wei
-        return ProofCostRead(price_wei, non_signer_gas(slot_gas), self.proven(terms))
+        return ProofCostRead(price_wei, non_signer_gas(slot_gas), self.proven_non_signers(terms))
 
     async def strip_stored_proofs(self, terms: AttemptContext, certificate: AnyCertificate) -> AnyCertificate:
         """Return the certificate without the proofs of operators that the verifier has already stored, to save gas."""
         if self.read_stored is None or not isinstance(certificate, Certificate):
             return certificate
-        table = _table_of(terms)
+        table = _table_key(terms)
         proven = certificate.non_signer_indices & {
-            terms.table.index_of(operator) for operator in self.proven(terms)
+            terms.table.index_of(operator) for operator in self.proven_non_signers(terms)
         }
-        if unconfirmed := proven - self._stored_in(table):
+        if unconfirmed := proven - self._stored_indices(table):
             with suppress(ChainError):
                 confirmed = await self.read_stored(*table, unconfirmed)
                 if table in self._proven:
-                    self._stored[table] = self._stored_in(table) | confirmed
-        stored = proven & self._stored_in(table)
-        return certificate.without_proofs_of(stored) if stored else certificate
+                    self._stored[table] = self._stored_indices(table) | confirmed
+        stored = proven & self._stored_indices(table)
+        return certificate.without_stored_proofs(stored) if stored else certificate
 
     def invalidate(self, terms: AttemptContext) -> None:
         """Forget which non-signers the verifier has cached.
 
         Called after a failed submission, because a reorg may have removed the transactions that cached them.
         """
-        self._stored.pop(_table_of(terms), None)
+        self._stored.pop(_table_key(terms), None)
 
-    def _stored_in(self, table: Table) -> frozenset[int]:
+    def _stored_indices(self, table: Table) -> frozenset[int]:
         return self._stored.get(table, frozenset())
 
 
-def _table_of(terms: AttemptContext) -> Table:
+def _table_key(terms: AttemptContext) -> Table:
     return terms.operator_set, terms.started.reference_timestamp

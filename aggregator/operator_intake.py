@@ -56,7 +56,7 @@ class OperatorIntake:
     _period_ends_at: float = 0.0
     _ignored_until: dict[str, float] = field(default_factory=dict)
 
-    def count(self, subject: str, size: int, now: float) -> None:
+    def count_message(self, subject: str, size: int, now: float) -> None:
         """Count a received message against the operator in its subject."""
         if now >= self._period_ends_at:
             self._period_ends_at = now + PERIOD_S
@@ -75,7 +75,7 @@ class OperatorIntake:
         """Return True if the backlog is small and no operator is being ignored."""
         return waiting <= BACKLOG_THRESHOLD and all(until <= now for until in self._ignored_until.values())
 
-    def ignored(self, members: Collection[str], waiting: int, now: float) -> frozenset[str]:
+    def throttled_operators(self, members: Collection[str], waiting: int, now: float) -> frozenset[str]:
         """Return the operators to ignore now, given all known `members` and the backlog size `waiting`."""
         if waiting > BACKLOG_THRESHOLD and len(members) > 1:
             limit = FREE_BYTES + MEDIAN_MULTIPLIER * median_low(

@@ -35,7 +35,7 @@ def participation_metrics(closed: Iterable[MonitoredAttempt]) -> Iterator[Family
     signed: Counter[Address] = Counter()
     stakes: dict[str, float] = {}
     thresholds: dict[str, float] = {}
-    found = _latest_by_set(closed)
+    found = _recent_sessions_by_set(closed)
     members_now = {
         name: max((recent.terms.table for recent, _ in latest), key=lambda table: table.reference_timestamp)
         for name, latest in found.items()
@@ -67,7 +67,7 @@ def participation_metrics(closed: Iterable[MonitoredAttempt]) -> Iterator[Family
     yield THRESHOLD.with_samples({(name,): threshold for name, threshold in thresholds.items()})
 
 
-def _latest_by_set(
+def _recent_sessions_by_set(
     closed: Iterable[MonitoredAttempt],
 ) -> Mapping[str, Sequence[tuple[PhaseSession, frozenset[Address]]]]:
     """Return each operator set's recent sessions with their signers. `closed` must be ordered oldest first."""
@@ -89,7 +89,7 @@ def operator_table_metrics(known: Iterable[MonitoredAttempt]) -> Iterator[Family
         table, name = attempt.session.terms.table, str(attempt.session.terms.operator_set)
         if name not in newest or table.reference_timestamp > newest[name].reference_timestamp:
             newest[name] = table
-        if attempt.closed_for_s < IDLE_AFTER_S:
+        if attempt.seconds_since_close < IDLE_AFTER_S:
             active_sets.add(name)
     yield TABLE.with_samples({(name,): table.reference_timestamp for name, table in newest.items()})
     yield STALE.with_samples(

@@ -56,7 +56,7 @@ def open_phase_metrics(
     """Yield the open, at-risk and inbox gauges. A yielded None lets the caller return control to the event loop."""
     drivers = list(running)
     # Cache per phase definition, since hundreds of open attempts usually share a few definitions.
-    longest = cache(partial(_slowest_for_phase, closed))
+    longest = cache(partial(_slowest_times_for_phase, closed))
     yield OPEN.with_value(len(drivers))
     at_risk = 0
     for attempt in drivers:
@@ -72,13 +72,17 @@ def _is_at_risk(attempt: MonitoredAttempt, longest: Callable[[PhaseDefinition], 
     # A speculative phase is not at risk: if speculation fails, it is signed after its on-chain start.
     if is_long_running or terms.is_speculative or session.decision is not None:
         return False
-    if session.chain_time - terms.started_at > terms.length_s / 2:
+    if session.chain_time - terms.started_at > terms.duration_s / 2:
         return True
     threshold = terms.phase.consensus_threshold
-    return is_quorum_unlikely(terms.table, threshold, session.signers(), attempt.open_s, longest(terms.phase))
+    return is_quorum_unlikely(
+        terms.table, threshold, session.signers(), attempt.open_duration_s, longest(terms.phase)
+    )
 
 
-def _slowest_for_phase(closed: Sequence[MonitoredAttempt], phase: PhaseDefinition) -> SigningTimes | None:
+def _slowest_times_for_phase(
+    closed: Sequence[MonitoredAttempt], phase: PhaseDefinition
+) -> SigningTimes | None:
     alike = (attempt for attempt in reversed(closed) if attempt.session.terms.phase == phase)
     return slowest_signing_times(
         [

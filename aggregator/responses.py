@@ -21,7 +21,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, Tick
 from messages.subjects import (
     RESPONSES,
-    aggregator_consumer,
+    aggregator_consumer_name,
     check_subject,
     operator_response_filters,
     responses_filter,
@@ -58,7 +58,7 @@ class ResponseRouter:
 
     async def receive_all(self) -> None:
         """Consume and route responses until cancelled."""
-        durable = aggregator_consumer(self.me)
+        durable = aggregator_consumer_name(self.me)
         subscription = self.bus.subscribe(
             RESPONSES.name, durable, responses_filter(), only=self._subject_filters
         )
@@ -75,12 +75,12 @@ class ResponseRouter:
         drivers = (driver for work in self.sessions.values() for driver in work.all_drivers())
         tables = {id(driver.session.terms.table): driver.session.terms.table for driver in drivers}
         members = {member.hex() for table in tables.values() for member in table.members}
-        ignored = self.intake.ignored(members, waiting, now)
+        ignored = self.intake.throttled_operators(members, waiting, now)
         return operator_response_filters(members - ignored) if ignored else ()
 
     def _receive(self, delivery: Delivery) -> None:
         now = asyncio.get_running_loop().time()
-        self.intake.count(delivery.subject, len(delivery.data), now)
+        self.intake.count_message(delivery.subject, len(delivery.data), now)
         for work in self.sessions.values():
             if work.failover.observe_response(delivery.subject, now):
                 return
@@ -122,5 +122,5 @@ class ResponseRouter:
     def _reject(self, reason: Reason, subject: str, detail: str) -> None:
         self.refused[reason] += 1
         operator = subject.rpartition(".")[2]
-        if times := self.repeated.times((reason, operator)):
+        if times := self.repeated.count_if_due((reason, operator)):
             log.info("answer refused", reason=reason.code, subject=subject, detail=detail, times=times)

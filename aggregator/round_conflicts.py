@@ -1,4 +1,5 @@
-"""Detects operators that sign different results in rounds that must have the same result (see `shares_result`).
+"""Detects operators that sign different results in rounds that must have the same result (see
+`is_single_result_round`).
 
 One session sees only a phase's speculative rounds or only its regular rounds, so this module compares signatures across
 sessions.
@@ -18,8 +19,13 @@ import structlog
 from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import retry_forever
 from hourglass.bls.curve import Backend
-from hourglass.certificate.evidence import Equivocation, is_covered, key_of, statement_of
-from hourglass.certificate.slots import ObservationSlot, shares_result
+from hourglass.certificate.evidence import (
+    Equivocation,
+    build_statement,
+    is_covered_by_commitment,
+    member_signing_key,
+)
+from hourglass.certificate.slots import ObservationSlot, is_single_result_round
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import RefusedError, RevertedError
 from hourglass.workflow.identifiers import Address, ChainTime, InputsHash, ReferenceTimestamp
@@ -75,10 +81,10 @@ class RecentSignatures:
             return []
         conflicting = [known for known in earlier if known.slot != attestation.slot]
         earlier.append(attestation)
-        self.size_bytes += _size(attestation)
+        self.size_bytes += _attestation_size(attestation)
         while self.size_bytes > MAX_BYTES_PER_OPERATOR:
             _, evicted = self.by_subject.popitem(last=False)
-            self.size_bytes -= sum(map(_size, evicted))
+            self.size_bytes -= sum(map(_attestation_size, evicted))
         return conflicting
 
 
@@ -101,7 +107,7 @@ class RoundConflicts:
         """Compare an unverified attestation with the operator's earlier ones. `terms` describes its phase attempt."""
         operator, table, slot = attestation.operator, terms.table, attestation.slot
         if (
-            not shares_result(slot)
+            not is_single_result_round(slot)
             or attestation.operator_set != terms.operator_set
             or attestation.reference_timestamp != table.reference_timestamp
             or len(attestation.result) > slot.kind.max_result_bytes
@@ -111,13 +117,13 @@ class RoundConflicts:
         recent = self.operators.get(operator)
         if recent is None:
             recent = RecentSignatures()
-        self.operators.put_newest(operator, recent)
+        self.operators.put_most_recent(operator, recent)
         for earlier in recent.add(attestation):
             first, second = (
-                statement_of(table, operator, signed.inputs_hash, signed.result, signed.signature)
+                build_statement(table, operator, signed.inputs_hash, signed.result, signed.signature)
                 for signed in (earlier, attestation)
             )
-            key = key_of(table, operator)
+            key = member_signing_key(table, operator)
             recent.suspects.append(
                 Equivocation(operator, earlier.slot, terms.operator_set, key, first, second, slot.round)
             )
@@ -128,26 +134,26 @@ class RoundConflicts:
         while True:
             await self._has_suspects.wait()
             self._has_suspects.clear()
-            await self.verify_suspects()
+            await self.verify_pending_conflicts()
 
-    async def verify_suspects(self) -> None:
+    async def verify_pending_conflicts(self) -> None:
         """Verify all waiting conflicts, taking operators in rotation so that none can starve another."""
         while waiting := [recent for recent in self.operators.values() if recent.suspects]:
             for recent in waiting:
                 evidence = recent.suspects.popleft()
-                if await self._is_covered(evidence, recent) and await asyncio.to_thread(
+                if await self._is_covered_by_commitment(evidence, recent) and await asyncio.to_thread(
                     self._verify_and_store, evidence
                 ):
                     self.announce(evidence)
 
-    async def _is_covered(self, evidence: Equivocation, recent: RecentSignatures) -> bool:
+    async def _is_covered_by_commitment(self, evidence: Equivocation, recent: RecentSignatures) -> bool:
         timestamp = evidence.first.reference_timestamp
         if recent.coverage is None or recent.coverage[0] != timestamp:
             operator = evidence.operator
             committed_at = await retry_forever(
                 partial(self._read_commitment, operator), operator=str(operator)
             )
-            recent.coverage = timestamp, is_covered(timestamp, committed_at)
+            recent.coverage = timestamp, is_covered_by_commitment(timestamp, committed_at)
             if not recent.coverage[1]:
                 log.info(
                     "an operator signed two results across rounds, but had not committed to the judge",
@@ -172,5 +178,5 @@ class RoundConflicts:
         return True
 
 
-def _size(attestation: Attestation) -> int:
+def _attestation_size(attestation: Attestation) -> int:
     return ATTESTATION_BYTES + len(attestation.result)

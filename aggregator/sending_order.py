@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from hourglass.chain.calls import Call, Receipt
-from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.pricing import TransactionCause
 
 MAX_YIELD_S = 10.0
 """Maximum time that a transaction waits for higher-priority transactions. The limit prevents starvation."""
@@ -18,7 +18,7 @@ MAX_UNSPONSORED_IN_FLIGHT = 64
 An account's transactions are mined in nonce order, so each of these delays all later ones.
 """
 
-SendFor = Callable[[Call, Cause], Awaitable[Receipt]]
+SendFor = Callable[[Call, TransactionCause], Awaitable[Receipt]]
 
 
 class Priority(IntEnum):
@@ -32,8 +32,8 @@ class Priority(IntEnum):
     """All calls for unsponsored executions that paid no fee."""
 
 
-async def _always_sponsored(_call: Call) -> Cause:
-    return Cause.CREATOR
+async def _classify_as_sponsored(_call: Call) -> TransactionCause:
+    return TransactionCause.CREATOR
 
 
 @dataclass(slots=True)
@@ -41,7 +41,7 @@ class SendingOrder:
     """The priority queue for one account's transactions."""
 
     send: SendFor
-    cause_of: Callable[[Call], Awaitable[Cause]] = _always_sponsored
+    cause_of: Callable[[Call], Awaitable[TransactionCause]] = _classify_as_sponsored
     _in_flight: Counter[Priority] = field(default_factory=Counter)
     _queues: dict[Priority, asyncio.Lock] = field(
         default_factory=lambda: {priority: asyncio.Lock() for priority in Priority}
@@ -63,12 +63,12 @@ class SendingOrder:
 
     async def _send(self, call: Call, priority: Priority) -> Receipt:
         cause = await self.cause_of(call)
-        if cause is not Cause.STRANGER:
+        if cause is not TransactionCause.STRANGER:
             return await self._send_with_priority(call, cause, priority)
         async with self._unsponsored_slots:
             return await self._send_with_priority(call, cause, Priority.STRANGERS)
 
-    async def _send_with_priority(self, call: Call, cause: Cause, priority: Priority) -> Receipt:
+    async def _send_with_priority(self, call: Call, cause: TransactionCause, priority: Priority) -> Receipt:
         clock = asyncio.get_running_loop().time
         until = clock() + MAX_YIELD_S
         # Keep FIFO order: delivering a later result first would make the consumer reject the earlier one.

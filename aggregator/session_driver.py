@@ -74,7 +74,7 @@ from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import Address, ChainTime
 from hourglass.workflow.tick_clock import TickClock
 from messages.subjects import subject_of
-from messages.types import Proposal, SeriesProposal, digest_of
+from messages.types import Proposal, SeriesProposal, proposal_signing_digest
 from messages.wire import encode
 
 MAX_INBOX_BYTES_PER_OPERATOR = 1024 * 1024
@@ -165,14 +165,14 @@ class SessionDriver:
         return None if self.transaction is None else self.transaction.gas_used
 
     @property
-    def open_s(self) -> float:
+    def open_duration_s(self) -> float:
         """Seconds for which the session has been open, or was open before it closed."""
         now = asyncio.get_running_loop().time()
         until = now if self.closed_at is None else self.closed_at
         return until - self.steps.at.get(Step.OPENED, until)
 
     @property
-    def closed_for_s(self) -> float:
+    def seconds_since_close(self) -> float:
         """Seconds since the session closed, or 0 while it is open."""
         return 0.0 if self.closed_at is None else asyncio.get_running_loop().time() - self.closed_at
 
@@ -189,22 +189,22 @@ class SessionDriver:
     def put(self, event: Event) -> None:
         """Queue an event. A response is dropped and counted if its operator's inbox quota is full."""
         # Internal events are few and are never resent, so they bypass the quota.
-        if not isinstance(event, ResponseEvent) or self._has_room(event):
+        if not isinstance(event, ResponseEvent) or self._has_inbox_capacity(event):
             self._inbox.append(event)
             self._wake_runner()
 
     def advance_chain_time(self, chain_time: ChainTime) -> None:
         """Pass a new chain time to the session, queuing an event only if the session must act on it."""
-        if not self.session.absorb_chain_time(chain_time):
+        if not self.session.try_update_chain_time(chain_time):
             self.put(ChainTimeAdvanced(chain_time, self._tick_time(chain_time)))
 
-    def _has_room(self, response: ResponseEvent) -> bool:
+    def _has_inbox_capacity(self, response: ResponseEvent) -> bool:
         sender = response.message.operator
         quota_key = sender if sender in self.session.terms.table.members else None
-        waiting = self._queued_bytes.get(quota_key, 0) + _size(response)
+        waiting = self._queued_bytes.get(quota_key, 0) + _response_size(response)
         if waiting > MAX_INBOX_BYTES_PER_OPERATOR:
             self.dropped += 1
-            self._log(quota_key, Reason.INBOX_FULL, f"{self.dropped} responses dropped so far.")
+            self._log_problem(quota_key, Reason.INBOX_FULL, f"{self.dropped} responses dropped so far.")
             return False
         self._queued_bytes[quota_key] = waiting
         return True
@@ -232,7 +232,7 @@ class SessionDriver:
                 events, self._inbox = self._inbox, []
                 self._queued_bytes.clear()
                 for effect in self._receive(events, loop.time()):
-                    work = self._perform(effect)
+                    work = self._perform_effect(effect)
                     if work is None:
                         continue
                     task = group.create_task(work)
@@ -241,7 +241,7 @@ class SessionDriver:
                         task.add_done_callback(tasks.discard)
             self.closed_at = loop.time()
             if self.session.decision is not None:
-                self.edges.proofs.record_proven(self.session.terms, self.session.decision)
+                self.edges.proofs.record_proven_non_signers(self.session.terms, self.session.decision)
             if self._timer is not None:
                 self._timer.cancel()
             for task in tasks:
@@ -251,7 +251,7 @@ class SessionDriver:
         """Apply a batch of events to the session, record timings, and notify watchers."""
         had_quorum = Step.QUORUM in self.steps.at
         for event in events:
-            self.steps.note(event, now)
+            self.steps.record_step_for_event(event, now)
             if isinstance(event, ResponseEvent):
                 self.answers.record(event, now)
         was_decided = self.session.decision is not None
@@ -259,15 +259,15 @@ class SessionDriver:
         if not was_decided and self.session.decision is not None:
             self.edges.proofs.record_non_responders(self.session.terms, self.session.non_responders())
         for effect in effects:
-            self.steps.note(effect, now)
+            self.steps.record_step_for_event(effect, now)
         if not had_quorum:
-            self._update_load()
+            self._update_operator_load()
         if self.session.is_speculation_blocked:
             self.close()
         self.edges.changes.notify(self.session.terms.slot.execution_id)
         return effects
 
-    def _update_load(self) -> None:
+    def _update_operator_load(self) -> None:
         """Update the shared estimate of the operators' load from this session's response times."""
         load, terms = self.session.pace.load, self.session.terms
         if Step.ASKED in self.steps.at and not self.answers.at:
@@ -277,12 +277,12 @@ class SessionDriver:
         if Step.QUORUM in self.steps.at and not terms.awaits_condition:
             load.quorum_latencies_s.extend(self.steps.quorum_latency_s)
 
-    def _wake_after(self, seconds: float) -> None:
+    def _schedule_timer(self, seconds: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._timer = asyncio.get_running_loop().call_later(seconds, self._wake)
+        self._timer = asyncio.get_running_loop().call_later(seconds, self._on_timer_fired)
 
-    def _wake(self) -> None:
+    def _on_timer_fired(self) -> None:
         self.put(TimerFired(self._tick_time(self.session.chain_time)))
 
     def _tick_time(self, newest: ChainTime) -> float:
@@ -290,13 +290,13 @@ class SessionDriver:
         edges = self.edges
         return 0.0 if self.session.tick_tracker is None else edges.tick_clock.now(edges.clock(), newest)
 
-    def _perform(self, effect: Effect) -> Coroutine[Any, Any, None] | None:
+    def _perform_effect(self, effect: Effect) -> Coroutine[Any, Any, None] | None:
         """Execute a fast effect and return None, or return a coroutine for a slow effect to run as a task."""
         match effect:
             case WakeAfter(seconds):
-                self._wake_after(seconds)
+                self._schedule_timer(seconds)
             case RecordProblem(operator, reason, detail):
-                self._log(operator, reason, detail)
+                self._log_problem(operator, reason, detail)
             case PublishRequest(message):
                 return self._publish(message)
             case PublishStreamValue(decision) if self.edges.streams is not None:
@@ -320,9 +320,9 @@ class SessionDriver:
         self._publishing.add(message)
         try:
             publish = partial(self.edges.bus.publish, str(subject_of(message)), encode(message))
-            await self.spans.publishing(message, publish)
+            await self.spans.publish_with_span(message, publish)
         except (BusError, DecodeError) as error:
-            self._log(operator=None, reason=error.reason, detail=error.detail)
+            self._log_problem(operator=None, reason=error.reason, detail=error.detail)
         finally:
             self._publishing.discard(message)
 
@@ -331,7 +331,7 @@ class SessionDriver:
         try:
             self.put(ProposalSigned(await asyncio.to_thread(self._sign, effect)))
         except SignerError as error:
-            self._log(operator=None, reason=error.reason, detail=error.detail)
+            self._log_problem(operator=None, reason=error.reason, detail=error.detail)
 
     def _sign(self, effect: SignProposal | SignSeries) -> Proposal | SeriesProposal:
         """Build and sign a proposal. This blocks on the signer, so run it in a thread."""
@@ -344,10 +344,10 @@ class SessionDriver:
             unsigned = Proposal(
                 *common_fields, effect.observations, terms.me, signature=b"", certified=terms.certified
             )
-        return replace(unsigned, signature=self.edges.account.sign(digest_of(unsigned)))
+        return replace(unsigned, signature=self.edges.account.sign(proposal_signing_digest(unsigned)))
 
     async def _certify(self, effect: Certify) -> None:
-        self.put(await self.spans.certifying(effect.slot, partial(self._make_certificate, effect)))
+        self.put(await self.spans.certify_with_span(effect.slot, partial(self._make_certificate, effect)))
 
     async def _make_certificate(self, effect: Certify) -> CertificateVerified | BadSigners:
         """Verify the aggregate signature, and identify the invalid signers only if that fails."""
@@ -382,17 +382,17 @@ class SessionDriver:
         costs = self.edges.proofs.costs
         if costs is None:
             return None
-        if (known := costs.known) is None:
+        if (known := costs.cached_value) is None:
             return self._read_proof_cost(costs)
-        self.put(self.edges.proofs.cost(self.session.terms, *known))
+        self.put(self.edges.proofs.proof_cost(self.session.terms, *known))
         return None
 
     async def _read_proof_cost(self, costs: CachedRead[GasCosts]) -> None:
         """Read gas prices and queue the proof cost. On failure, the session keeps its default grace period."""
         try:
-            self.put(self.edges.proofs.cost(self.session.terms, *await costs.read()))
+            self.put(self.edges.proofs.proof_cost(self.session.terms, *await costs.read()))
         except ChainError as error:
-            self._log(operator=None, reason=error.reason, detail=error.detail)
+            self._log_problem(operator=None, reason=error.reason, detail=error.detail)
 
     def _verify_and_store_evidence(self, evidence: Equivocation) -> None:
         """Verify and store equivocation evidence. This blocks on pairings and file I/O, so run it in a thread."""
@@ -406,7 +406,7 @@ class SessionDriver:
     async def send(self, call: Call) -> None:
         """Send a transaction for this phase or task, and report the outcome to the session. Raises ChainError."""
         try:
-            self.transaction = await self.spans.sending(self.edges.send, call)
+            self.transaction = await self.spans.send_with_span(self.edges.send, call)
         except ChainError as error:
             is_foretold = isinstance(error, RevertedError) and error.is_foretold
             if error.reason in ALREADY_CLOSED_REASONS and not is_foretold and self.reported_closed_at is None:
@@ -415,15 +415,15 @@ class SessionDriver:
             self.put(SubmissionFailed(error.reason, error.detail))
             raise
         self.reported_closed_at = None
-        self.steps.mark(Step.MINED, asyncio.get_running_loop().time())
+        self.steps.record_step_time(Step.MINED, asyncio.get_running_loop().time())
         self.put(SubmissionMined())
 
-    def _log(self, operator: Address | None, reason: Reason, detail: str) -> None:
+    def _log_problem(self, operator: Address | None, reason: Reason, detail: str) -> None:
         slot = self.session.terms.slot
         self.edges.metrics.session_problems[reason] += 1
         self.diagnostics.record(operator, reason, detail)
         is_node_wide = operator is None and reason in NODE_BLOCKING_REASONS
-        times = (self.edges.repeated if is_node_wide else self.repeated).times((reason, operator))
+        times = (self.edges.repeated if is_node_wide else self.repeated).count_if_due((reason, operator))
         if not times:
             return
         log_method = partial(log.warning, advice=reason.advice) if is_node_wide else log.info
@@ -438,7 +438,7 @@ class SessionDriver:
         )
 
 
-def _size(response: ResponseEvent) -> int:
+def _response_size(response: ResponseEvent) -> int:
     match response:
         case AttestationReceived(message):
             return RESPONSE_OVERHEAD_BYTES + len(message.result)

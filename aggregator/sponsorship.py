@@ -14,7 +14,7 @@ from aggregator.sources.chain_cache import ChainCache
 from hourglass.chain.authorization import Accounts, Authorization
 from hourglass.chain.calls import Call, CheckPhaseTimeout, SubmitPhaseResult
 from hourglass.chain.port import Chain
-from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import ChainError
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
@@ -22,7 +22,7 @@ from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 READ_TIMEOUT_S = 1.0
 """Timeout for sponsorship reads. On timeout, the current transaction is treated as unsponsored."""
 
-Classifier = Callable[[Call], Awaitable[Cause | None]]
+Classifier = Callable[[Call], Awaitable[TransactionCause | None]]
 """A function that returns the sponsor category of an extension's contract call, or None for any other call."""
 
 
@@ -31,7 +31,7 @@ class Executions(Protocol):
 
     chain: Chain
 
-    def creator_that_started(self, execution_id: ExecutionId) -> Address | None:
+    def creator_if_initiator(self, execution_id: ExecutionId) -> Address | None:
         """Return the workflow's creator if the node already knows that they started the execution."""
         ...
 
@@ -52,7 +52,7 @@ class Initiators(Accounts, Protocol):
 class ExecutionSponsorship:
     """The sponsorship class of an execution, and the creator of its workflow."""
 
-    cause: Cause
+    cause: TransactionCause
     creator: Address
     """The creator of the execution's workflow."""
 
@@ -74,35 +74,35 @@ class SponsorshipResolver:
         """Add a classifier for an extension's calls."""
         self._classifiers.append(classifier)
 
-    async def cause_of(self, call: Call) -> Cause:
+    async def classify_sponsor(self, call: Call) -> TransactionCause:
         """Return the sponsor category of a contract call.
 
         If the execution's sponsor cannot be read in time, the call counts as unsponsored.
         """
         if isinstance(call, SubmitPhaseResult | CheckPhaseTimeout):
             started = await self.sponsorship_of(call.execution_id)
-            return Cause.STRANGER if started is None else started.cause
+            return TransactionCause.STRANGER if started is None else started.cause
         for classify in self._classifiers:
             if (cause := await classify(call)) is not None:
                 return cause
-        return Cause.CREATOR
+        return TransactionCause.CREATOR
 
     async def is_sponsored(self, execution_id: ExecutionId) -> bool:
         """Return True if the workflow's creator or a sponsored account started the execution. Raises ChainError."""
-        if self.source.creator_that_started(execution_id) is not None:
+        if self.source.creator_if_initiator(execution_id) is not None:
             return True
         found = await self._read_sponsorship(execution_id)
-        return found is not None and found.cause is Cause.CREATOR
+        return found is not None and found.cause is TransactionCause.CREATOR
 
     def prefetch(self, execution_id: ExecutionId) -> None:
         """Prefetch an execution's sponsorship, so that its transactions do not wait for the read."""
-        if self.source.creator_that_started(execution_id) is None:
+        if self.source.creator_if_initiator(execution_id) is None:
             self._executions.prefetch({execution_id})
 
     async def sponsorship_of(self, execution_id: ExecutionId) -> ExecutionSponsorship | None:
         """Return the execution's sponsor category and its workflow's creator, or None if the chain read times out."""
-        if (creator := self.source.creator_that_started(execution_id)) is not None:
-            return ExecutionSponsorship(Cause.CREATOR, creator)
+        if (creator := self.source.creator_if_initiator(execution_id)) is not None:
+            return ExecutionSponsorship(TransactionCause.CREATOR, creator)
         return (await self._executions.look_up((execution_id,), READ_TIMEOUT_S)).get(execution_id)
 
     async def _read_sponsorship(self, execution_id: ExecutionId) -> ExecutionSponsorship | None:
@@ -110,10 +110,12 @@ class SponsorshipResolver:
         if execution is None:
             return None
         creator = (await self.source.workflow(execution.workflow_id)).creator
-        if await self.authorization.sponsors(creator, execution):
-            return ExecutionSponsorship(Cause.CREATOR, creator)
+        if await self.authorization.is_sponsored_execution(creator, execution):
+            return ExecutionSponsorship(TransactionCause.CREATOR, creator)
         has_paid = self.initiators is not None and await self.initiators.has_paid(execution_id)
-        return ExecutionSponsorship(Cause.PAYING_STRANGER if has_paid else Cause.STRANGER, creator)
+        return ExecutionSponsorship(
+            TransactionCause.PAYING_STRANGER if has_paid else TransactionCause.STRANGER, creator
+        )
 
     @property
     def authorization(self) -> Authorization:
@@ -121,7 +123,7 @@ class SponsorshipResolver:
         return Authorization(self.source.chain, self.initiators)
 
 
-async def confirmed_in_time(read: Awaitable[bool]) -> bool:
+async def read_bool_with_timeout(read: Awaitable[bool]) -> bool:
     """Return the result of a chain read, or False if the read fails or times out."""
     with suppress(ChainError, TimeoutError):
         return await asyncio.wait_for(read, READ_TIMEOUT_S)

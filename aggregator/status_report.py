@@ -11,7 +11,7 @@ from typing import Any, Protocol
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.account_balance import AccountBalance
-from aggregator.attempt.snapshot import known_ticks, snapshot
+from aggregator.attempt.snapshot import build_attempt_status, iter_tick_statuses
 from aggregator.attempt.timings import Step
 from aggregator.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
 from aggregator.extension import Extension
@@ -93,9 +93,11 @@ class NodeReport:
 
     def evidence(self) -> list[dict[str, Any]]:
         """Return all stored equivocation evidence, in the same format as the evidence files."""
-        return [_as_data(equivocation) for equivocation in tuple(self.node.accusations.found.values())]
+        return [
+            _evidence_to_json(equivocation) for equivocation in tuple(self.node.accusations.found.values())
+        ]
 
-    def cause_of(self, label: str, value: str) -> HourglassError | None:
+    def alert_cause(self, label: str, value: str) -> HourglassError | None:
         """Return the error that explains an alert about an operator: the latest reason why the operator did not sign.
 
         Returns None unless `label` is "operator". The operator's free-text detail is omitted, because alerts must not
@@ -145,11 +147,11 @@ class NodeReport:
             status.update(extension.execution_status(execution_id))
         return status
 
-    def families(self, balance: AccountBalance) -> Iterator[Family | None]:
+    def metric_families(self, balance: AccountBalance) -> Iterator[Family | None]:
         """Yield the aggregator's current metrics. A yielded None lets the caller return control to the event loop."""
         node, metrics, closed = self.node, self.node.edges.metrics, self.closed_attempts()
-        yield from metrics.events()
-        yield metrics.refusals(node.answers.refused)
+        yield from metrics.event_metric_families()
+        yield metrics.refusal_metric_family(node.answers.refused)
         yield from operator_traffic_metrics(node.answers.intake.traffic)
         yield from open_phase_metrics(
             [driver for work in node.sessions for driver in work.drivers.values()], closed
@@ -159,13 +161,13 @@ class NodeReport:
         yield FOLLOWED_BLOCK.with_value(None if node.head is None else node.head.number)
         yield EVIDENCE.with_value(len(node.accusations.found))
         yield EVIDENCE_AT.with_value(node.accusations.found_at)
-        yield from balance.families()
+        yield from balance.metric_families()
         for extension in node.extensions:
             yield from extension.metrics()
 
 
 @lru_cache(MAX_EVIDENCE_ENTRIES)
-def _as_data(evidence: Equivocation) -> dict[str, Any]:
+def _evidence_to_json(evidence: Equivocation) -> dict[str, Any]:
     """Convert evidence to JSON-compatible data. It is cached so that polling a long evidence list stays cheap."""
     found: dict[str, Any] = json.loads(encode_evidence(evidence))
     return found
@@ -176,8 +178,8 @@ async def attempt_statuses(
 ) -> AsyncIterator[tuple[SessionDriver, AttemptStatus]]:
     """Yield each driver with its session's status, returning control to the event loop between drivers."""
     for driver in tuple(drivers):
-        ticks = await share.collect(known_ticks(driver.session))
-        attempt_status = snapshot(driver.session, ticks, is_over=driver.closed_at is not None)
+        ticks = await share.collect(iter_tick_statuses(driver.session))
+        attempt_status = build_attempt_status(driver.session, ticks, is_over=driver.closed_at is not None)
         await share.pause()
         yield driver, attempt_status
         await share.pause()
@@ -188,11 +190,11 @@ async def attempt_details(drivers: Iterable[SessionDriver]) -> AsyncIterator[dic
     clock, share = time.time() - asyncio.get_running_loop().time(), LoopThrottle()
     async for driver, attempt_status in attempt_statuses(drivers, share):
         details = driver.diagnostics.annotate(attempt_status) | {
-            "journey": driver.steps.seconds(),
-            "answers": driver.answers.as_data(driver.steps.at.get(Step.OPENED, 0.0)),
+            "journey": driver.steps.seconds_per_step(),
+            "answers": driver.answers.to_json(driver.steps.at.get(Step.OPENED, 0.0)),
             "opened_at": clock + driver.steps.at.get(Step.OPENED, 0.0),
             "opened_by": driver.opened_by,
-            "open_s": driver.open_s,
+            "open_s": driver.open_duration_s,
             "is_waiting": driver.is_waiting,
             "gas_used": driver.gas_used,
         }

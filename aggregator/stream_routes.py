@@ -36,13 +36,13 @@ def stream_routes(streams: Streams) -> list[tuple[str, RequestHandler]]:
         key = _requested_stream(request, streams)
         if key is None:
             return _not_found(streams)
-        return web.json_response(streams.latest[key].as_data())
+        return web.json_response(streams.latest[key].to_json())
 
     async def events(request: web.Request) -> web.StreamResponse:
         key = _requested_stream(request, streams)
         if key is None:
             return _not_found(streams)
-        if streams.watchers >= MAX_WATCHERS:
+        if streams.watcher_count >= MAX_WATCHERS:
             return web.json_response(
                 {"error": f"Too many subscribers: the limit is {MAX_WATCHERS} connections."}, status=503
             )
@@ -53,7 +53,7 @@ def stream_routes(streams: Streams) -> list[tuple[str, RequestHandler]]:
             while is_open:
                 try:
                     async with asyncio.timeout(KEEPALIVE_INTERVAL_S):
-                        value = await streams.wait_for_newer(key, time)
+                        value = await streams.wait_for_newer_value(key, time)
                 except TimeoutError:
                     await response.write(b": nothing new\n\n")
                     continue
@@ -69,13 +69,13 @@ def stream_routes(streams: Streams) -> list[tuple[str, RequestHandler]]:
 
 
 def _encode_event(value: ProvenStreamValue) -> bytes:
-    return f"id: {value.time}\ndata: {json.dumps(value.as_data())}\n\n".encode()
+    return f"id: {value.time}\ndata: {json.dumps(value.to_json())}\n\n".encode()
 
 
 def _not_found(streams: Streams) -> web.Response:
     detail = (
         "This aggregator cannot prove stream values, because `chain.deliveries` is not configured."
-        if streams.number_of is None
+        if streams.get_execution_number is None
         else 'No value is available yet for a phase with keep="latest" in this workflow with this payload.'
     )
     return web.json_response({"error": detail}, status=404)

@@ -15,14 +15,14 @@ from aggregator.attempt.terms import AttemptContext
 from aggregator.signals import Signal
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.port import Chain
-from hourglass.chain.transactions.measured_gas import certificate_allowance
+from hourglass.chain.transactions.measured_gas import max_certificate_gas
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
-from hourglass.workflow.series import decode_continuous
+from hourglass.workflow.series import decode_continuous_metadata
 from hourglass.workflow.streams import StreamValue
 
 MAX_STREAMS = 4_096
@@ -58,7 +58,7 @@ class ProvenStreamValue:
         """The Unix timestamp of the value."""
         return self.proof.signed.time
 
-    def as_data(self) -> dict[str, Any]:
+    def to_json(self) -> dict[str, Any]:
         """Return the value and its proof in the API's JSON format."""
         signed = self.proof.signed
         return {
@@ -88,7 +88,7 @@ class Streams:
     """The latest value of each stream on this node. Use it only from the event loop."""
 
     chain: Chain
-    number_of: SequenceNumberReader | None
+    get_execution_number: SequenceNumberReader | None
     """Reads an execution's sequence number. If None, no proofs can be built and no values are published."""
     latest: BoundedCache[StreamKey, ProvenStreamValue] = field(
         default_factory=lambda: BoundedCache(MAX_STREAMS)
@@ -104,10 +104,10 @@ class Streams:
 
     async def publish(self, terms: AttemptContext, decision: Decision) -> None:
         """Build the proof for a certified value and publish it. The value is skipped if a required chain read fails."""
-        if self.number_of is None or terms.phase.dependencies:
+        if self.get_execution_number is None or terms.phase.dependencies:
             return
         try:
-            start = await self._read_start(terms.slot.execution_id, self.number_of)
+            start = await self._read_execution_start(terms.slot.execution_id, self.get_execution_number)
         except ChainError as error:
             log.info("a stream's value is not told", reason=error.reason.code, detail=error.detail)
             return
@@ -125,7 +125,7 @@ class Streams:
         key = start.workflow_id, slot.phase_index, keccak(terms.payload)
         before = self.latest.get(key)
         if before is None or before.time < proof.signed.time:
-            plan = decode_continuous(terms.phase.metadata)
+            plan = decode_continuous_metadata(terms.phase.metadata)
             new = ProvenStreamValue(
                 slot.execution_id,
                 terms.phase.name,
@@ -133,9 +133,9 @@ class Streams:
                 start.creator,
                 plan.interval_s,
                 plan.deliver_when,
-                certificate_allowance(decision.certificate, len(terms.table.operators)),
+                max_certificate_gas(decision.certificate, len(terms.table.operators)),
             )
-            self.latest.put_newest(key, new)
+            self.latest.put_most_recent(key, new)
             self._notify(key)
             self.certified.emit(key, new)
 
@@ -151,7 +151,7 @@ class Streams:
         ]
         return min(found, default=None)
 
-    async def wait_for_newer(self, key: StreamKey, time: int) -> ProvenStreamValue | None:
+    async def wait_for_newer_value(self, key: StreamKey, time: int) -> ProvenStreamValue | None:
         """Wait for a value newer than `time` and return it, or return None when the node stops."""
         while not self.closed:
             latest = self.latest.get(key)
@@ -169,7 +169,7 @@ class Streams:
         return None
 
     @property
-    def watchers(self) -> int:
+    def watcher_count(self) -> int:
         """The number of subscribers waiting for a value."""
         return sum(map(len, self._waiting.values()))
 
@@ -184,7 +184,7 @@ class Streams:
             if not wakeup.done():
                 wakeup.set_result(None)
 
-    async def _read_start(
+    async def _read_execution_start(
         self, execution_id: ExecutionId, number_of: SequenceNumberReader
     ) -> _ExecutionStart:
         if execution_id not in self._starts:

@@ -35,7 +35,7 @@ class AggregatorSpans:
 
     tracer: Tracer = NOOP_TRACER
 
-    def begin(self, slot: ObservationSlot) -> "AttemptSpans":
+    def start_trace(self, slot: ObservationSlot) -> "AttemptSpans":
         """Start the trace of a phase attempt or task. It records nothing if the execution is not sampled."""
         if not self.tracer.is_sampled(slot.execution_id):
             return AttemptSpans()
@@ -62,46 +62,48 @@ class AttemptSpans:
             self.root.attributes = {**self.root.attributes, "hourglass.decided": is_decided}
             self.tracer.export(self.root)
 
-    def step(self, name: str) -> AbstractContextManager[None]:
+    def step_span(self, name: str) -> AbstractContextManager[None]:
         """Return a context manager that traces one step."""
-        return report_span(self.tracer, self._new_child(name))
+        return report_span(self.tracer, self._new_child_span(name))
 
-    def publishing(
+    def publish_with_span(
         self, message: Published, publish: Callable[[str | None], Awaitable[None]]
     ) -> Awaitable[None]:
         """Publish a message, passing the `traceparent` of its span."""
-        return publish(None) if self.root is None else self._publishing(message, publish)
+        return publish(None) if self.root is None else self._trace_publish(message, publish)
 
-    async def _publishing(self, message: Published, publish: Callable[[str | None], Awaitable[None]]) -> None:
+    async def _trace_publish(
+        self, message: Published, publish: Callable[[str | None], Awaitable[None]]
+    ) -> None:
         slot = message.slot
         kind = type(message), slot.tick, slot.round if isinstance(slot, Slot) else Round(0)
         known = self._publish_spans.get(kind)
-        span = None if known is not None else self._new_child(f"publish {type(message).__name__}", slot)
+        span = None if known is not None else self._new_child_span(f"publish {type(message).__name__}", slot)
         if span is not None:
             self._publish_spans[kind] = span
         belongs_to = span or known or self.root
         with report_span(self.tracer, span):
             await publish(None if belongs_to is None else belongs_to.context.traceparent)
 
-    def certifying(self, slot: Slot, certify: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+    def certify_with_span(self, slot: Slot, certify: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Run `certify` in a span, and also record a span for the time from the request to quorum."""
-        return certify() if self.root is None else self._certifying(slot, certify)
+        return certify() if self.root is None else self._trace_certification(slot, certify)
 
-    async def _certifying(self, slot: Slot, certify: Callable[[], Awaitable[T]]) -> T:
+    async def _trace_certification(self, slot: Slot, certify: Callable[[], Awaitable[T]]) -> T:
         request_span = self._publish_spans.get((PhaseRequest, slot.tick, Round(0)))
-        reached = None if request_span is None else self._new_child("reach threshold", slot)
+        reached = None if request_span is None else self._new_child_span("reach threshold", slot)
         if request_span is not None and reached is not None:
             reached.started_at = request_span.started_at
             self.tracer.export(reached)
-        with report_span(self.tracer, self._new_child("certify", slot)):
+        with report_span(self.tracer, self._new_child_span("certify", slot)):
             return await certify()
 
-    def sending(self, send: Callable[[Call], Awaitable[Receipt]], call: Call) -> Awaitable[Receipt]:
+    def send_with_span(self, send: Callable[[Call], Awaitable[Receipt]], call: Call) -> Awaitable[Receipt]:
         """Send a transaction in a span that ends when the transaction is mined."""
-        return send(call) if self.root is None else self._sending(send, call)
+        return send(call) if self.root is None else self._trace_transaction(send, call)
 
-    async def _sending(self, send: Callable[[Call], Awaitable[Receipt]], call: Call) -> Receipt:
-        span = self._new_child(f"send {type(call).__name__}")
+    async def _trace_transaction(self, send: Callable[[Call], Awaitable[Receipt]], call: Call) -> Receipt:
+        span = self._new_child_span(f"send {type(call).__name__}")
         with report_span(self.tracer, span):
             receipt = await send(call)
             if span is not None:
@@ -113,14 +115,16 @@ class AttemptSpans:
         if self.root is None:
             return
         parent = SpanContext.from_traceparent(traceparent, response.slot.execution_id)
-        span = None if parent is None else self._new_child(f"hear {type(response).__name__}", response.slot)
+        span = (
+            None if parent is None else self._new_child_span(f"hear {type(response).__name__}", response.slot)
+        )
         if span is not None:
             span.parent, span.ended = parent, span.started_at
             span.attributes = {**span.attributes, "hourglass.operator": str(response.operator)}
             span.reason = reason_by_code(response.reason_code) if isinstance(response, Refusal) else None
             self.tracer.export(span)
 
-    def _new_child(self, name: str, slot: ObservationSlot | Slot | None = None) -> Span | None:
+    def _new_child_span(self, name: str, slot: ObservationSlot | Slot | None = None) -> Span | None:
         """Create a child span, or return None if tracing is off or `MAX_STEPS` is reached."""
         if self.root is None or self._steps >= MAX_STEPS:
             return None

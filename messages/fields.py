@@ -53,7 +53,7 @@ DECODE_CACHE_SIZE = 4_096
 
 
 @dataclass(frozen=True, slots=True)
-class Shape:
+class FieldCodec:
     """A field codec. `pack` returns a msgpack value, and `unpack` raises DecodeError for an invalid value."""
 
     pack: Callable[[Any], object]
@@ -64,79 +64,79 @@ class Shape:
     """True if a None value is omitted from the message. Fields that earlier releases do not send decode as None."""
 
 
-def malformed(detail: str) -> DecodeError:
+def malformed_error(detail: str) -> DecodeError:
     """Build the DecodeError for a malformed field."""
     return DecodeError(Reason.MALFORMED, detail)
 
 
-def integer(most: int) -> Shape:
+def integer_codec(most: int) -> FieldCodec:
     """Return a codec for integers from 0 to `most`."""
 
     def unpack(value: object) -> int:
         if type(value) is not int or not 0 <= value <= most:
-            raise malformed(f"Expected an integer from 0 to {most}.")
+            raise malformed_error(f"Expected an integer from 0 to {most}.")
         return value
 
-    return Shape(unpack, unpack, {"type": "integer", "minimum": 0, "maximum": most})
+    return FieldCodec(unpack, unpack, {"type": "integer", "minimum": 0, "maximum": most})
 
 
-def _bytes(minimum: int, most: int) -> Mapping[str, Any]:
+def _bytes_schema(minimum: int, most: int) -> Mapping[str, Any]:
     return {"type": "string", "format": "binary", "minLength": minimum, "maxLength": most}
 
 
-def fixed_bytes(length: int) -> Shape:
+def fixed_bytes(length: int) -> FieldCodec:
     """Return a codec for bytes of a fixed length."""
 
     def unpack(value: object) -> bytes:
         if not isinstance(value, bytes) or len(value) != length:
-            raise malformed(f"Expected {length} bytes.")
+            raise malformed_error(f"Expected {length} bytes.")
         return value
 
-    return Shape(unpack, unpack, _bytes(length, length))
+    return FieldCodec(unpack, unpack, _bytes_schema(length, length))
 
 
-def bytes_of_lengths(*lengths: int) -> Shape:
+def bytes_codec_for_lengths(*lengths: int) -> FieldCodec:
     """Return a codec for bytes with one of the given lengths."""
 
     def unpack(value: object) -> bytes:
         if not isinstance(value, bytes) or len(value) not in lengths:
-            raise malformed(f"Expected {' or '.join(map(str, lengths))} bytes.")
+            raise malformed_error(f"Expected {' or '.join(map(str, lengths))} bytes.")
         return value
 
-    return Shape(unpack, unpack, {"oneOf": [_bytes(length, length) for length in lengths]})
+    return FieldCodec(unpack, unpack, {"oneOf": [_bytes_schema(length, length) for length in lengths]})
 
 
-def bounded_bytes(length: int) -> Shape:
+def bounded_bytes(length: int) -> FieldCodec:
     """Return a codec for bytes with a maximum length."""
 
     def unpack(value: object) -> bytes:
         if not isinstance(value, bytes):
-            raise malformed("Expected bytes.")
+            raise malformed_error("Expected bytes.")
         if len(value) > length:
             raise DecodeError(
                 Reason.OVERSIZED, f"A field has {len(value)} bytes, but at most {length} are allowed."
             )
         return value
 
-    return Shape(unpack, unpack, _bytes(0, length))
+    return FieldCodec(unpack, unpack, _bytes_schema(0, length))
 
 
-def text(length: int) -> Shape:
+def text_codec(length: int) -> FieldCodec:
     """Return a codec for strings with a maximum length."""
 
     def unpack(value: object) -> str:
         if not isinstance(value, str):
-            raise malformed("Expected text.")
+            raise malformed_error("Expected text.")
         if len(value) > length:
             raise DecodeError(
                 Reason.OVERSIZED, f"A string has {len(value)} characters, but at most {length} are allowed."
             )
         return value
 
-    return Shape(unpack, unpack, {"type": "string", "maxLength": length})
+    return FieldCodec(unpack, unpack, {"type": "string", "maxLength": length})
 
 
-def list_of(shape: Shape, most: int) -> Shape:
+def list_codec(shape: FieldCodec, most: int) -> FieldCodec:
     """Return a codec for lists with a maximum length."""
 
     def pack(values: tuple[Any, ...]) -> object:
@@ -144,7 +144,7 @@ def list_of(shape: Shape, most: int) -> Shape:
 
     def unpack(value: object) -> tuple[Any, ...]:
         if not isinstance(value, list):
-            raise malformed("Expected a list.")
+            raise malformed_error("Expected a list.")
         return tuple(shape.unpack(item) for item in bounded(value))
 
     def bounded(values: Any) -> Any:
@@ -154,10 +154,12 @@ def list_of(shape: Shape, most: int) -> Shape:
             )
         return values
 
-    return Shape(pack, unpack, {"type": "array", "items": shape, "maxItems": most})
+    return FieldCodec(pack, unpack, {"type": "array", "items": shape, "maxItems": most})
 
 
-def row(make: Callable[..., Any], take: Callable[[Any], tuple[Any, ...]], **fields: Shape) -> Shape:
+def record_codec(
+    make: Callable[..., Any], take: Callable[[Any], tuple[Any, ...]], **fields: FieldCodec
+) -> FieldCodec:
     """Return a codec for a record encoded as a fixed-order list. Field names are used only for documentation."""
     packs = tuple(shape.pack for shape in fields.values())
     unpacks = tuple(shape.unpack for shape in fields.values())
@@ -167,16 +169,16 @@ def row(make: Callable[..., Any], take: Callable[[Any], tuple[Any, ...]], **fiel
 
     def unpack(value: object) -> Any:
         if not isinstance(value, list) or len(value) != len(unpacks):
-            raise malformed(f"Expected {len(unpacks)} fields.")
+            raise malformed_error(f"Expected {len(unpacks)} fields.")
         return make(*[unpack(part) for unpack, part in zip(unpacks, value, strict=True)])
 
     items = [{"title": name, "allOf": [shape]} for name, shape in fields.items()]
-    return Shape(
+    return FieldCodec(
         pack, unpack, {"type": "array", "items": items, "minItems": len(items), "maxItems": len(items)}
     )
 
 
-def cached(shape: Shape) -> Shape:
+def with_decode_cache(shape: FieldCodec) -> FieldCodec:
     """Add a decode cache to a record codec, for values that recur in many messages, such as a phase's slot.
 
     The cache is typed, because 1 compares equal to True and 1.0, which must be rejected.
@@ -192,8 +194,8 @@ def cached(shape: Shape) -> Shape:
     return replace(shape, unpack=unpack)
 
 
-def cached_pair(shape: Shape) -> Shape:
-    """Add a decode cache, like `cached`, to a record that consists of a list and one scalar."""
+def with_pair_decode_cache(shape: FieldCodec) -> FieldCodec:
+    """Add a decode cache, like `with_decode_cache`, to a record that consists of a list and one scalar."""
     read = lru_cache(DECODE_CACHE_SIZE, typed=True)(lambda last, *first: shape.unpack([[*first], last]))
 
     def unpack(value: Any) -> Any:
@@ -206,9 +208,9 @@ def cached_pair(shape: Shape) -> Shape:
     return replace(shape, unpack=unpack)
 
 
-def optional(shape: Shape) -> Shape:
+def optional_codec(shape: FieldCodec) -> FieldCodec:
     """Return a codec that also accepts None."""
-    return Shape(
+    return FieldCodec(
         lambda value: None if value is None else shape.pack(value),
         lambda value: None if value is None else shape.unpack(value),
         {"oneOf": [shape, {"type": "null"}]},
@@ -216,11 +218,11 @@ def optional(shape: Shape) -> Shape:
     )
 
 
-UINT32_FIELD = integer(UINT32)
+UINT32_FIELD = integer_codec(UINT32)
 WORD = fixed_bytes(WORD_BYTES)
 _ADDRESS = fixed_bytes(ADDRESS_BYTES)
 _address = lru_cache(DECODE_CACHE_SIZE)(Address)
-ADDRESS = Shape(bytes, lambda value: _address(_ADDRESS.unpack(value)), _ADDRESS.schema)
+ADDRESS = FieldCodec(bytes, lambda value: _address(_ADDRESS.unpack(value)), _ADDRESS.schema)
 PAYLOAD = bounded_bytes(ContractKind.TASK.max_payload_bytes)
 """The codec for payloads. It applies the size limit of tasks, which is larger than that of phases. Agents verify a
 phase's payload against the on-chain inputs hash.
@@ -230,16 +232,16 @@ ATTESTED = bounded_bytes(ContractKind.TASK.max_result_bytes)
 OBSERVED = bounded_bytes(MAX_LARGE_OBSERVATION_BYTES)
 """The largest limit of any phase. Agents and aggregators enforce each attempt's `observation_limit`."""
 ECDSA_SIGNATURE = fixed_bytes(ECDSA_SIGNATURE_BYTES)
-SIGNATURE = bytes_of_lengths(BLS_SIGNATURE_BYTES, ECDSA_SIGNATURE_BYTES)
+SIGNATURE = bytes_codec_for_lengths(BLS_SIGNATURE_BYTES, ECDSA_SIGNATURE_BYTES)
 """A BLS or ECDSA signature by an operator set key. The operator table determines the curve."""
-OPERATOR_SET = cached(row(OperatorSetId, tuple, avs=ADDRESS, number=UINT32_FIELD))
-PHASE_SLOT = cached(
-    row(
+OPERATOR_SET = with_decode_cache(record_codec(OperatorSetId, tuple, avs=ADDRESS, number=UINT32_FIELD))
+PHASE_SLOT = with_decode_cache(
+    record_codec(
         lambda chain, machine, execution, phase, attempt, tick: ObservationSlot(
             ChainId(chain), machine, ExecutionId(execution), PhaseIndex(phase), Attempt(attempt), Tick(tick)
         ),
         attrgetter("chain_id", "state_machine", "execution_id", "phase_index", "attempt", "tick"),
-        chain_id=integer(MSGPACK_UINT),
+        chain_id=integer_codec(MSGPACK_UINT),
         state_machine=ADDRESS,
         execution_id=WORD,
         phase_index=UINT32_FIELD,
@@ -247,20 +249,20 @@ PHASE_SLOT = cached(
         tick=UINT32_FIELD,
     )
 )
-TASK_SLOT = cached(
-    row(
+TASK_SLOT = with_decode_cache(
+    record_codec(
         task_slot,
         attrgetter("chain_id", "state_machine", "execution_id"),
-        chain_id=integer(MSGPACK_UINT),
+        chain_id=integer_codec(MSGPACK_UINT),
         task_mailbox=ADDRESS,
         task_hash=WORD,
     )
 )
-REPORT_SLOT = cached(
-    row(
+REPORT_SLOT = with_decode_cache(
+    record_codec(
         report_slot,
         attrgetter("chain_id", "state_machine", "execution_id", "attempt"),
-        chain_id=integer(MSGPACK_UINT),
+        chain_id=integer_codec(MSGPACK_UINT),
         reports=ADDRESS,
         report_id=WORD,
         reference_timestamp=UINT32_FIELD,
@@ -272,7 +274,7 @@ SLOT_SHAPES = {
     ContractKind.REPORT: REPORT_SLOT,
 }
 SHORT_SLOTS = {TASK_SLOT_FIELDS: TASK_SLOT, REPORT_SLOT_FIELDS: REPORT_SLOT}
-OBSERVATION_SLOT = Shape(
+OBSERVATION_SLOT = FieldCodec(
     lambda slot: SLOT_SHAPES[slot.kind].pack(slot),
     lambda value: (SHORT_SLOTS.get(len(value), PHASE_SLOT) if isinstance(value, list) else PHASE_SLOT).unpack(
         value
@@ -280,33 +282,33 @@ OBSERVATION_SLOT = Shape(
     {"oneOf": [PHASE_SLOT, TASK_SLOT, REPORT_SLOT]},
 )
 """A slot has six fields on the wire for a phase, three for a task and four for a report. Omitted fields are 0."""
-SLOT = cached_pair(
-    row(
+SLOT = with_pair_decode_cache(
+    record_codec(
         lambda observed, round: observed.in_round(Round(round)),
         lambda slot: (slot, slot.round),  # a Slot has all fields of its observation slot
         slot=OBSERVATION_SLOT,
         round=UINT32_FIELD,
     )
 )
-SIGNED_OBSERVATION = row(
+SIGNED_OBSERVATION = record_codec(
     SignedObservation,
     lambda observation: (observation.operator, observation.value, observation.signature),
     operator=ADDRESS,
     value=OBSERVED,
     signature=ECDSA_SIGNATURE,
 )
-DEPENDENCY_RESULTS = list_of(
-    row(
+DEPENDENCY_RESULTS = list_codec(
+    record_codec(
         lambda index, result: (PhaseIndex(index), result),
         lambda pair: pair,
         phase_index=UINT32_FIELD,
-        result=optional(RESULT),
+        result=optional_codec(RESULT),
     ),
     MAX_PHASES,
 )
-PHASE_CERTIFICATES = optional(
-    list_of(
-        row(
+PHASE_CERTIFICATES = optional_codec(
+    list_codec(
+        record_codec(
             lambda index, round, result, certificate: PhaseCertificate(
                 PhaseIndex(index), Round(round), result, certificate
             ),
@@ -319,13 +321,13 @@ PHASE_CERTIFICATES = optional(
         MAX_SPECULATIVE_CERTIFICATES,
     )
 )
-TRIGGER_DATA = optional(bounded_bytes(MAX_TRIGGER_DATA_BYTES))
-CERTIFIED_TICK = row(
+TRIGGER_DATA = optional_codec(bounded_bytes(MAX_TRIGGER_DATA_BYTES))
+CERTIFIED_TICK = record_codec(
     lambda tick, round, value, signers, signature: CertifiedTick(
         Tick(tick), Round(round), value, signers, signature
     ),
     lambda tick: (tick.tick, tick.round, tick.value, tick.signers, tick.signature),
-    tick=integer(MAX_STREAM_TICKS),
+    tick=integer_codec(MAX_STREAM_TICKS),
     round=UINT32_FIELD,
     value=bounded_bytes(MAX_OBSERVATION_BYTES),
     signers=bounded_bytes(MAX_OPERATORS // 8),

@@ -12,8 +12,8 @@ from messages.subjects import (
     RESPONSE_VERBS,
     RESPONSES,
     STREAMS,
-    agent_consumer,
-    aggregator_consumer,
+    agent_consumer_name,
+    aggregator_consumer_name,
     requests_filter,
     set_token,
 )
@@ -29,7 +29,7 @@ def agent_access(operator: Address, operator_sets: tuple[OperatorSetId, ...]) ->
             for operator_set in operator_sets
             for verb in RESPONSE_VERBS
         ),
-        consumers=((PHASES.name, agent_consumer(operator)),),
+        consumers=((PHASES.name, agent_consumer_name(operator)),),
         inspects=STREAM_NAMES,
     )
 
@@ -38,7 +38,7 @@ def aggregator_access(aggregator: Address, operator_sets: tuple[OperatorSetId, .
     """Return an aggregator's access: send requests to these sets, receive all responses and recreate lost streams."""
     return Access(
         publishes=requests_filter(operator_sets),
-        consumers=((RESPONSES.name, aggregator_consumer(aggregator)),),
+        consumers=((RESPONSES.name, aggregator_consumer_name(aggregator)),),
         inspects=STREAM_NAMES,
         creates=STREAM_NAMES,
         deletes=tuple(stream.name for stream in STREAMS if stream.in_memory),

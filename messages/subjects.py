@@ -190,12 +190,12 @@ def operator_response_filters(operators: Iterable[str]) -> tuple[str, ...]:
     return tuple(f"*.*.*.*.{operator}" for operator in sorted(operators))
 
 
-def agent_consumer(operator: Address) -> str:
+def agent_consumer_name(operator: Address) -> str:
     """The durable consumer that keeps an agent's position in PHASES."""
     return f"agent-{operator.hex()}"
 
 
-def aggregator_consumer(aggregator: Address) -> str:
+def aggregator_consumer_name(aggregator: Address) -> str:
     """The durable consumer that keeps an aggregator's position in RESPONSES."""
     return f"aggregator-{aggregator.hex()}"
 
@@ -221,7 +221,7 @@ def serving_metadata(definitions: Iterable[bytes], takes_anything: bool = False)
     return {SERVES_METADATA_KEY: ",".join(entries)} if entries else {}
 
 
-def serves(notes: Mapping[str, str], definition: bytes) -> bool | None:
+def serves_definition(notes: Mapping[str, str], definition: bytes) -> bool | None:
     """Return whether the agent with this metadata serves the definition, or None if it advertises nothing."""
     if SERVES_METADATA_KEY not in notes:
         return None

@@ -120,7 +120,7 @@ class SeriesProposal:
     """The aggregator's signature over the series proposal's digest."""
 
 
-def digest_of(proposal: Proposal | SeriesProposal) -> Digest:
+def proposal_signing_digest(proposal: Proposal | SeriesProposal) -> Digest:
     """Return the digest that the proposing aggregator signs."""
     context = proposal.slot, proposal.operator_set, proposal.inputs_hash
     if isinstance(proposal, Proposal):

@@ -37,12 +37,12 @@ from messages.fields import (
     TRIGGER_DATA,
     UINT32_FIELD,
     WORD,
-    Shape,
-    integer,
-    list_of,
-    malformed,
-    optional,
-    text,
+    FieldCodec,
+    integer_codec,
+    list_codec,
+    malformed_error,
+    optional_codec,
+    text_codec,
 )
 from messages.types import (
     Attestation,
@@ -76,7 +76,7 @@ Message = (
     | Refusal
 )
 
-MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, Shape]]] = {
+MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]] = {
     "phase_request": (
         PhaseRequest,
         {
@@ -87,10 +87,10 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, Shape]]] = {
             "payload": PAYLOAD,
             "dependency_results": DEPENDENCY_RESULTS,
             "trigger_data": TRIGGER_DATA,
-            "wanted": list_of(ADDRESS, MAX_OPERATORS),
+            "wanted": list_codec(ADDRESS, MAX_OPERATORS),
             "aggregator": ADDRESS,
             "certified": PHASE_CERTIFICATES,
-            "round": optional(UINT32_FIELD),
+            "round": optional_codec(UINT32_FIELD),
         },
     ),
     "report_request": (
@@ -98,12 +98,12 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, Shape]]] = {
         {
             "slot": OBSERVATION_SLOT,
             "operator_set": OPERATOR_SET,
-            "chain_id": integer(MSGPACK_UINT),
+            "chain_id": integer_codec(MSGPACK_UINT),
             "execution_id": WORD,
             "phase_index": UINT32_FIELD,
-            "number": integer(MSGPACK_UINT),
+            "number": integer_codec(MSGPACK_UINT),
             "result": RESULT,
-            "wanted": list_of(ADDRESS, MAX_OPERATORS),
+            "wanted": list_codec(ADDRESS, MAX_OPERATORS),
             "aggregator": ADDRESS,
         },
     ),
@@ -113,7 +113,7 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, Shape]]] = {
             "slot": SLOT,
             "operator_set": OPERATOR_SET,
             "inputs_hash": WORD,
-            "observations": list_of(SIGNED_OBSERVATION, MAX_OPERATORS),
+            "observations": list_codec(SIGNED_OBSERVATION, MAX_OPERATORS),
             "aggregator": ADDRESS,
             "signature": ECDSA_SIGNATURE,
             "certified": PHASE_CERTIFICATES,
@@ -134,8 +134,8 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, Shape]]] = {
             "slot": SLOT,
             "operator_set": OPERATOR_SET,
             "inputs_hash": WORD,
-            "ticks": integer(MAX_STREAM_TICKS),
-            "certified": list_of(CERTIFIED_TICK, MAX_TICKS),
+            "ticks": integer_codec(MAX_STREAM_TICKS),
+            "certified": list_codec(CERTIFIED_TICK, MAX_TICKS),
             "aggregator": ADDRESS,
             "signature": ECDSA_SIGNATURE,
         },
@@ -167,8 +167,8 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, Shape]]] = {
             "slot": OBSERVATION_SLOT,
             "operator_set": OPERATOR_SET,
             "operator": ADDRESS,
-            "reason_code": text(MAX_CODE_CHARACTERS),
-            "detail": text(MAX_DETAIL_CHARACTERS),
+            "reason_code": text_codec(MAX_CODE_CHARACTERS),
+            "detail": text_codec(MAX_DETAIL_CHARACTERS),
         },
     ),
 }
@@ -208,14 +208,14 @@ def decode(data: bytes) -> Message:
     envelope = _unpack(data)
     version, kind, body = envelope.get("v"), envelope.get("t"), envelope.get("b")
     if type(version) is not int or version < 1:
-        raise malformed("The envelope has no version.")
+        raise malformed_error("The envelope has no version.")
     if version > VERSION:
         raise DecodeError(
             Reason.UNSUPPORTED_VERSION,
             f"The message has version {version}, but this node supports version {VERSION}.",
         )
     if not isinstance(kind, str) or not isinstance(body, dict):
-        raise malformed("The envelope has no kind or no body.")
+        raise malformed_error("The envelope has no kind or no body.")
     if kind not in MESSAGE_CODECS:
         raise DecodeError(
             Reason.UNKNOWN_MESSAGE, f"The message type {kind[:MAX_CODE_CHARACTERS]!r} is unknown."
@@ -224,7 +224,7 @@ def decode(data: bytes) -> Message:
     if not fields.keys() <= body.keys():
         missing = [name for name, field in fields.items() if name not in body and not field.optional]
         if missing:
-            raise malformed(f"{kind} lacks {', '.join(missing)}.")
+            raise malformed_error(f"{kind} lacks {', '.join(missing)}.")
     message: Message = message_class(**{name: unpack(body.get(name)) for name, unpack in UNPACKS[kind]})
     return message
 
@@ -237,9 +237,11 @@ def _unpack(data: bytes) -> dict[str, Any]:
     try:
         envelope = unpack(data, MAX_VALUES, max_array_len=MAX_NESTED_LENGTH, max_map_len=MAX_NESTED_LENGTH)
     except ValueError as error:
-        raise malformed(f"The message is not valid msgpack, or exceeds a decoding limit: {error}.") from error
+        raise malformed_error(
+            f"The message is not valid msgpack, or exceeds a decoding limit: {error}."
+        ) from error
     if not isinstance(envelope, dict):
-        raise malformed("The envelope is not a map.")
+        raise malformed_error("The envelope is not a map.")
     return envelope
 
 

@@ -47,8 +47,8 @@ def secret_key(number: int) -> SecretKey:
 def public_keys() -> tuple[PublicKey, ...]:
     """Of all operators there can be."""
     g1, g2 = (
-        BACKEND.g1_combine([G1_GENERATOR], [BASE]),
-        BACKEND.g2_combine([G2_GENERATOR], [BASE]),
+        BACKEND.g1_linear_combination([G1_GENERATOR], [BASE]),
+        BACKEND.g2_linear_combination([G2_GENERATOR], [BASE]),
     )
     step = SecretKey(STEP).public_key(BACKEND)
     keys = []
@@ -83,7 +83,7 @@ def signatures(
 ) -> dict[Address, G1Point]:
     """Of the operators at these rising indices of a table that `table_of` made."""
     point = hash_to_g1(table.digest(message_hash))
-    signature, step = (BACKEND.g1_combine([point], [scalar]) for scalar in (BASE, STEP))
+    signature, step = (BACKEND.g1_linear_combination([point], [scalar]) for scalar in (BASE, STEP))
     found = {}
     wanted = set(signers)
     for number in range(max(signers) + 1):

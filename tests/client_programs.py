@@ -35,4 +35,4 @@ def client_of(world: ChainUnderTest, rpc: Any = None, **settings: Any) -> Client
 
 async def certify(world: ChainUnderTest, execution: Execution, price: int = 4_998) -> None:
     """Complete the first phase."""
-    await world.send(await world.submission(execution.id, agree.index, INT.encode(price)))
+    await world.send(await world.build_result_submission(execution.id, agree.index, INT.encode(price)))

@@ -28,7 +28,7 @@ RECEIVER = bytes.fromhex(
 
 async def deploy(chain: EvmChain, admin: SigningAccount, contract: str, *arguments: object) -> Address:
     """One of the ready-made consumers. The endpoint holds the admin's key."""
-    return await create(chain, admin, load_contract(contract).creation(*arguments))
+    return await create(chain, admin, load_contract(contract).encode_creation_code(*arguments))
 
 
 async def deploy_burner(chain: EvmChain, admin: SigningAccount) -> Address:
@@ -71,7 +71,7 @@ async def set_consumer(
     gas_limit: int = GAS_LIMIT,
 ) -> None:
     """Name it, or nobody."""
-    data = load_contract("Deliveries").call(
+    data = load_contract("Deliveries").encode_call(
         "setConsumer", workflow, phase, str(consumer or ZERO_ADDRESS), gas_limit
     )
     await TransactionSender(chain, creator).send(CallContract(deliveries, data))

@@ -9,7 +9,7 @@ import samples
 from agent.checks import AggregatorMessage, ChainSnapshot, Identity, Rejection
 from agent.condition import ConditionMet
 from agent.duty import Duty, Response
-from agent.signer.port import SignedBefore
+from agent.signer.port import SigningHistory
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ObservationSlot
@@ -67,7 +67,7 @@ class Operator:
         self.published: list[Response] = []
         self.reported: list[Rejection] = []
         self.outcomes = {
-            "recall": SignedBefore(None, ()),
+            "read_signed_history": SigningHistory(None, ()),
             "read_snapshot": found,
             "evaluate_condition": ConditionMet(),
             "run_handler": b"result",
@@ -128,7 +128,7 @@ class Operator:
     def record_speculation_base(self, execution, completed) -> None:
         self.built += completed
 
-    def speculation_base(self, slot):
+    def get_speculation_base(self, slot):
         return self.completed
 
     def record_stream_count(self, series: ObservationSlot, count: int) -> None:
@@ -157,4 +157,4 @@ class Operator:
         return Observation(unsigned.slot, unsigned.operator_set, unsigned.inputs_hash, signed)
 
     def _attestation(self, unsigned: UnsignedAttestation) -> Attestation:
-        return unsigned.signed(self.duty.identity.operator, b"signature")
+        return unsigned.with_signature(self.duty.identity.operator, b"signature")

@@ -7,7 +7,7 @@ from hourglass.extensions.schedules.contracts.port import EventSchedule, Occurre
 
 async def event_schedules(schedules: Schedules) -> tuple[EventSchedule, ...]:
     """What aggregators watch for, the first to serve first."""
-    found = await schedules.list_served(for_events=True)
+    found = await schedules.list_served_schedules(for_events=True)
     return tuple(one.awaits for one in found if one.awaits is not None and one.balance_wei)
 
 

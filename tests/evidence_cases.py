@@ -9,7 +9,7 @@ from hourglass.bls.signatures import sign
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import message_hash
 from hourglass.certificate.ecdsa import sign_digest
-from hourglass.certificate.evidence import Equivocation, Statement, key_of, statement_of
+from hourglass.certificate.evidence import Equivocation, Statement, build_statement, member_signing_key
 from hourglass.certificate.slots import Slot, task_slot
 from hourglass.workflow.identifiers import (
     Address,
@@ -38,7 +38,7 @@ def stated(
         signature = sign_digest(secret(number), digest)
     else:
         signature = sign(samples.KEYS[number], digest, samples.BACKEND).to_bytes()
-    return statement_of(table, operator, samples.INPUTS, result, signature)
+    return build_statement(table, operator, samples.INPUTS, result, signature)
 
 
 def equivocation(
@@ -50,7 +50,9 @@ def equivocation(
     """Operator `number` signed both."""
     operator = table.operators[number].address
     first, second = (stated(number, result, slot, table) for result in results)
-    return Equivocation(operator, slot, operator_set_of(table), key_of(table, operator), first, second)
+    return Equivocation(
+        operator, slot, operator_set_of(table), member_signing_key(table, operator), first, second
+    )
 
 
 def across_rounds(

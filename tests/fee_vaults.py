@@ -40,10 +40,10 @@ async def open_vault(chain: EvmChain, admin: SigningAccount, schedule: FeeSchedu
     """Deploy a vault, set its prices, and have the state machine's new executions pay into it. The endpoint holds the
     admin's key, as anvil does."""
     (verifier,) = await chain.view(chain.machine, chain.state_machine, "verifier")
-    code = load_contract("FeeVault").creation(str(chain.state_machine), verifier)
+    code = load_contract("FeeVault").encode_creation_code(str(chain.state_machine), verifier)
     vault = FeeVault(chain, await create(chain, admin, code))
     await set_schedule(vault, admin, schedule)
-    chosen = chain.machine.call("setFeeVault", str(vault.address))
+    chosen = chain.machine.encode_call("setFeeVault", str(vault.address))
     await TransactionSender(chain, admin).send(CallContract(chain.state_machine, chosen))
     return vault
 
@@ -69,4 +69,4 @@ async def create(chain: EvmChain, admin: SigningAccount, code: bytes) -> Address
 
 async def set_schedule(vault: FeeVault, admin: SigningAccount, schedule: FeeSchedule) -> None:
     """Charge so from now on."""
-    await TransactionSender(vault.chain, admin).send(vault.set_schedule_call(schedule))
+    await TransactionSender(vault.chain, admin).send(vault.build_set_schedule_call(schedule))

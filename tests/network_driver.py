@@ -12,7 +12,7 @@ from hourglass.chain.calls import Account, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.port import PhaseView
 from hourglass.chain.registration import register
-from hourglass.chain.results import result_of
+from hourglass.chain.results import read_phase_result
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.executions.status import fetch_phase_reports
@@ -79,7 +79,7 @@ class NetworkDriver:
     async def result(self, execution_id: ExecutionId, index: int) -> bytes:
         """A completed phase's, also where the contract stores its hash alone."""
         view = await self.phase(execution_id, index)
-        found = await result_of(self.chain, execution_id, PhaseIndex(index), view)
+        found = await read_phase_result(self.chain, execution_id, PhaseIndex(index), view)
         assert found is not None
         return found
 

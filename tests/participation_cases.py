@@ -16,7 +16,7 @@ from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import Slot
 from hourglass.records.attempt import CertifiedResult, PhaseAttempt
 from hourglass.records.participation_record import strip_message
-from hourglass.records.standings import JudgedAttempt, judge
+from hourglass.records.standings import ClassifiedAttempt, classify_attempt
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, Round
 from hourglass.workflow.phases import PhaseType
@@ -79,9 +79,9 @@ def answer(
     )
 
 
-def judged(one: PhaseAttempt, said: dict[Message, int]) -> JudgedAttempt:
+def judged(one: PhaseAttempt, said: dict[Message, int]) -> ClassifiedAttempt:
     """Everybody's standing."""
-    return judge(one, said, entropy)
+    return classify_attempt(one, said, entropy)
 
 
 def _kept(message: Message) -> Message:

@@ -35,6 +35,8 @@ async def deploy_released(chain: DevelopmentChain, name: str, *arguments: object
     current = load_contract(name)
     code = bytes.fromhex(json.loads((FIXTURES / "release-0.5.0.json").read_text("utf-8"))[name][2:])
     script = await DeploymentScript.for_account(chain, chain.accounts[0])
-    address = script.create(name, code + current.creation(*arguments).removeprefix(current.bytecode), GAS)
+    address = script.create(
+        name, code + current.encode_creation_code(*arguments).removeprefix(current.bytecode), GAS
+    )
     await script.run()
     return address

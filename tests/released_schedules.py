@@ -25,7 +25,7 @@ async def deployed_beside(chain: DevelopmentChain, state_machine: Address, fixtu
     """Deploy it for this state machine."""
     script = await DeploymentScript.for_account(chain, chain.accounts[0])
     address = script.create(
-        "a released Schedules", released(fixture).creation(str(state_machine)), 12_000_000
+        "a released Schedules", released(fixture).encode_creation_code(str(state_machine)), 12_000_000
     )
     await script.run()
     return address

@@ -19,11 +19,11 @@ from hourglass.certificate.digests import (
 from hourglass.certificate.ecdsa import address_of, sign_digest
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.certificate.slots import ObservationSlot, Slot
-from hourglass.certificate.ticks import CertifiedTick, TickScope, bitmap
+from hourglass.certificate.ticks import CertifiedTick, TickScope, encode_bitmap
 from hourglass.chain.calls import Account
 from hourglass.chain.port import PhaseView
 from hourglass.records.attempt import PhaseAttempt
-from hourglass.records.attempt_events import Inputs
+from hourglass.records.attempt_events import PhaseInputs
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
@@ -44,7 +44,7 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import TickValue, encode_continuous
+from hourglass.workflow.series import TickValue, encode_continuous_metadata
 from hourglass.workflow.streams import StreamValue
 from messages.types import (
     Attestation,
@@ -106,7 +106,7 @@ INTERVAL_S, UPDATES = 50, 12
 
 def continuous(**changes: Any) -> PhaseDefinition:
     """A CONTINUOUS phase."""
-    metadata = encode_continuous(INTERVAL_S, UPDATES, "stake_weighted_median")
+    metadata = encode_continuous_metadata(INTERVAL_S, UPDATES, "stake_weighted_median")
     return phase(PhaseType.CONTINUOUS, **{"metadata": metadata, **changes})
 
 
@@ -115,7 +115,7 @@ STREAM_INTERVAL_S = 1
 
 def streaming(**changes: Any) -> PhaseDefinition:
     """A CONTINUOUS phase that keeps the latest value, one each second."""
-    metadata = encode_continuous(STREAM_INTERVAL_S, 0, "stake_weighted_median", keeps_latest=True)
+    metadata = encode_continuous_metadata(STREAM_INTERVAL_S, 0, "stake_weighted_median", keeps_latest=True)
     return phase(PhaseType.CONTINUOUS, **{"metadata": metadata, **changes})
 
 
@@ -153,7 +153,7 @@ def attempt(**changes: Any) -> PhaseAttempt:
         OBSERVATION_SLOT,
         phase(),
         TABLE,
-        Inputs(INPUTS, PAYLOAD),
+        PhaseInputs(INPUTS, PAYLOAD),
         STARTED_AT,
         DEADLINE,
         PhaseStatus.ACTIVE,
@@ -247,7 +247,7 @@ def streamed_tick(
 def _certified(
     tick: int, data: bytes, signers: Sequence[int], round: int, changes: dict[str, Any]
 ) -> CertifiedTick:
-    made = CertifiedTick(Tick(tick), Round(round), data, bitmap(signers, len(OPERATORS)), b"")
+    made = CertifiedTick(Tick(tick), Round(round), data, encode_bitmap(signers, len(OPERATORS)), b"")
     digest = SCOPE.digest(made)
     signature = BACKEND.g1_sum([sign(KEYS[number], digest, BACKEND) for number in signers])
     return replace(replace(made, signature=signature.to_bytes()), **changes)

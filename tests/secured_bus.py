@@ -1,4 +1,4 @@
-"""Real NATS servers on settings that `write_bus` has written, and nodes that connect to them by these."""
+"""Real NATS servers on settings that `write_bus_config` has written, and nodes that connect to them by these."""
 
 import asyncio
 import shutil
@@ -15,15 +15,15 @@ from effort import PATIENCE
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.port import Delivery
-from hourglass.bus.secured_bus import BusChanges, BusMember, write_bus
-from hourglass.bus.server_files import folder_of
+from hourglass.bus.secured_bus import BusChanges, BusMember, write_bus_config
+from hourglass.bus.server_files import server_folder
 from hourglass.bus.topology import Leaf, Server, Topology
 from hourglass.testing.nats_server import NatsServer, free_port
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import agent_access, aggregator_access, observer_access
 from messages.subjects import (
-    agent_consumer,
-    aggregator_consumer,
+    agent_consumer_name,
+    aggregator_consumer_name,
     requests_filter,
     responses_filter,
     set_token,
@@ -39,11 +39,11 @@ ELECTION_S = 60.0 * PATIENCE
 
 
 def agent(operator: Address, public_key: str | None = None) -> BusMember:
-    return BusMember(agent_consumer(operator), agent_access(operator, (SET,)), public_key)
+    return BusMember(agent_consumer_name(operator), agent_access(operator, (SET,)), public_key)
 
 
 def aggregator(address: Address = AGGREGATOR) -> BusMember:
-    return BusMember(aggregator_consumer(address), aggregator_access(address, (SET,)))
+    return BusMember(aggregator_consumer_name(address), aggregator_access(address, (SET,)))
 
 
 def observer() -> BusMember:
@@ -130,7 +130,7 @@ class SecuredBus:
 
     async def change(self, *members: BusMember, with_former_keys: bool = False) -> BusChanges:
         """Another operator set, which the running server takes."""
-        changes = write_bus(self.folder, members, self.place, datetime.now(UTC), with_former_keys)
+        changes = write_bus_config(self.folder, members, self.place, datetime.now(UTC), with_former_keys)
         await self.server.reload()
         return changes
 
@@ -141,13 +141,13 @@ async def secured_bus(
 ) -> AsyncIterator[SecuredBus]:
     """For these nodes, or for everybody; on one server, unless another place is named, with `more` in its settings."""
     place = place or Topology((Server(HOSTS, await free_port()),))
-    write_bus(folder, members or EVERYBODY, place, datetime.now(UTC))
+    write_bus_config(folder, members or EVERYBODY, place, datetime.now(UTC))
     servers = {}
     async with AsyncExitStack() as running, AsyncExitStack() as connections:
         for one in (*place.servers, *(leaf.server for leaf in place.leaves)):
-            with (folder_of(folder, one.name) / "nats.conf").open("a") as settings:
+            with (server_folder(folder, one.name) / "nats.conf").open("a") as settings:
                 settings.write(more)
-            start = NatsServer.start(folder_of(folder, one.name), one.port, secured=True)
+            start = NatsServer.start(server_folder(folder, one.name), one.port, secured=True)
             servers[one.name] = await running.enter_async_context(start)
         yield SecuredBus(folder, place, servers, connections)
 

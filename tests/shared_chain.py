@@ -14,8 +14,8 @@ from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import (
     THIRD_PARTY,
     ChainUnderTest,
-    chain_with_contracts,
-    registrations,
+    open_anvil_chain,
+    operator_registrations,
 )
 from hourglass.testing.deployment import Deployment, deploy_local
 from hourglass.testing.development_chain import RPC_TIMEOUT_S, DevelopmentChain
@@ -53,7 +53,7 @@ class SharedChain:
     @asynccontextmanager
     async def world(self) -> AsyncIterator[ChainUnderTest]:
         """The chain, and hands to do anything with it."""
-        async with self.as_deployed() as (chain, deployed), chain_with_contracts(chain, deployed) as world:
+        async with self.as_deployed() as (chain, deployed), open_anvil_chain(chain, deployed) as world:
             yield world
 
     @asynccontextmanager
@@ -79,7 +79,7 @@ class SharedChain:
     async def _start(self) -> tuple[Anvil, Deployment]:
         if self._running is None:
             anvil = await self._stack.enter_async_context(Anvil.start())
-            self._running = anvil, await deploy_local(anvil, registrations(), [THIRD_PARTY.address])
+            self._running = anvil, await deploy_local(anvil, operator_registrations(), [THIRD_PARTY.address])
         return self._running
 
     async def _end(self) -> None:

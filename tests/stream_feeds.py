@@ -22,7 +22,7 @@ class FeedChain:
     async def head(self):
         return None
 
-    async def call_at(self, _feed, data, _block):
+    async def call_at_block(self, _feed, data, _block):
         answers = {
             "latestAnswer": self.latest.price.to_bytes(32, "big", signed=True),
             "latestRound": self.latest.time.to_bytes(32, "big"),

@@ -8,7 +8,12 @@ import samples
 from agent.checks import ChainSnapshot, Identity
 from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.operator_table import CurveType
-from hourglass.chain.tasks.as_phase import as_phase_started, definition_of, slot_of, view_of
+from hourglass.chain.tasks.as_phase import (
+    as_phase_started,
+    task_signing_slot,
+    task_to_phase_definition,
+    task_to_phase_view,
+)
 from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskView
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainTime, Round
 from messages.types import PhaseRequest
@@ -27,7 +32,7 @@ CREATED = TaskCreated(
     deadline=samples.DEADLINE,
     payload=PAYLOAD,
 )
-OBSERVATION_SLOT = slot_of(samples.CHAIN_ID, MAILBOX, CREATED)
+OBSERVATION_SLOT = task_signing_slot(samples.CHAIN_ID, MAILBOX, CREATED)
 SLOT = OBSERVATION_SLOT.in_round(Round(0))
 STARTED = as_phase_started(CREATED)
 ME = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE, MAILBOX)
@@ -61,7 +66,7 @@ def task(**changes: Any) -> TaskView:
 def evidence(**changes: Any) -> ChainSnapshot:
     """What an agent finds when it looks."""
     found = task(**changes)
-    return ChainSnapshot(view_of(found), samples.TABLE, definition_of(found))
+    return ChainSnapshot(task_to_phase_view(found), samples.TABLE, task_to_phase_definition(found))
 
 
 def request(**changes: Any) -> PhaseRequest:
@@ -88,7 +93,7 @@ def terms(me: Address) -> AttemptContext:
         slot=OBSERVATION_SLOT,
         started=STARTED,
         started_at=found.created_at,
-        phase=definition_of(found),
+        phase=task_to_phase_definition(found),
         payload=PAYLOAD,
         dependency_results=(),
         trigger_data=None,

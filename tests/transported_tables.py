@@ -56,7 +56,7 @@ class Transported:
         conditions, registry = script.deploy("TriggerConditions"), script.deploy("WorkflowRegistry")
         implementation = script.deploy("WorkflowStateMachine", str(registry), str(conditions))
         listed = [str(one) for one in aggregators or (admin.address,)]
-        initialize = load_contract("WorkflowStateMachine").call(
+        initialize = load_contract("WorkflowStateMachine").encode_call(
             "initialize", str(admin.address), str(verifier), str(LOCAL_AVS), listed
         )
         machine = script.deploy("ERC1967Proxy", str(implementation), initialize)

@@ -18,7 +18,7 @@ from hourglass.workflow.trigger_conditions import (
     Comparison,
     Condition,
     DataHash,
-    DecidedByCode,
+    DynamicCondition,
     MultiSig,
     Not,
     OracleValue,
@@ -30,7 +30,7 @@ from hourglass.workflow.trigger_conditions import (
     TriggerError,
 )
 from hourglass.workflow.trigger_encoding import encode, encode_log
-from hourglass.workflow.trigger_rules import Facts
+from hourglass.workflow.trigger_rules import ConditionFacts
 
 WORD = 32
 LEAST, MOST = -(2**255), 2**255 - 1
@@ -97,7 +97,7 @@ class TriggerCases:
             case TriggerConditionType.CHAIN_EVENT:
                 later = [pick((*TOPICS, bytes(WORD))) for _ in range(self.chance.randrange(4))]
                 event = ChainEvent(pick(EMITTERS), (TOPICS[0], *later))
-                return pick((event, event, self.delivery(), DecidedByCode()))
+                return pick((event, event, self.delivery(), DynamicCondition()))
             case _:
                 return Always()
 
@@ -108,10 +108,10 @@ class TriggerCases:
             self.chance.choice(DEPENDENCIES), None if chain_id is None else ChainId(chain_id)
         )
 
-    def facts(self) -> Facts:
+    def facts(self) -> ConditionFacts:
         """A moment of the chain."""
         results = [self.chance.choice((self.word(0), self.word(0), b"", bytes(33))) for _ in DEPENDENCIES]
-        return Facts(
+        return ConditionFacts(
             timestamp=self.chance.choice(NUMBERS),
             block_number=self.chance.choice(NUMBERS),
             approval_digest=Digest(keccak(bytes([self.chance.randrange(2)]))),
@@ -122,7 +122,7 @@ class TriggerCases:
 
     # ── What it is judged by ──────────────────────────────────────────────────────────────────────────
 
-    def data(self, condition: Condition, facts: Facts) -> bytes:
+    def data(self, condition: Condition, facts: ConditionFacts) -> bytes:
         """Data that nearly fits: at a limit or beside it, seldom none, seldom malformed."""
         match condition:
             case AllOf(children) | AnyOf(children):
@@ -138,7 +138,7 @@ class TriggerCases:
                 data = self.approvals(condition, facts)
             case ChainEvent():
                 data = self.log(condition)
-            case ResultDelivered() | DecidedByCode():
+            case ResultDelivered() | DynamicCondition():
                 data = self.log(condition.event)
             case _:
                 return self.chance.choice((b"", b"anything"))
@@ -158,7 +158,7 @@ class TriggerCases:
         """abi.encode of such a value."""
         return abi.encode(["int256"], [self.value(near)])
 
-    def approvals(self, condition: MultiSig, facts: Facts) -> bytes:
+    def approvals(self, condition: MultiSig, facts: ConditionFacts) -> bytes:
         """Signatures of listed signers, mostly enough and in order, with now and then one that is none."""
         count = min(len(condition.signers), max(0, condition.required + self.chance.choice((-1, 0, 0, 1))))
         signers = sorted(self.chance.sample(condition.signers, count))

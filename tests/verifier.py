@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from eth_hash.auto import keccak
 
 from hourglass.bls.signatures import default_backend
-from hourglass.certificate.certification import AnyTable, decode_certificate, verify_any
+from hourglass.certificate.certification import AnyTable, decode_certificate, verify_certificate_for_curve
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.codec import Contract, load_contract
@@ -64,7 +64,7 @@ class Verifier:
     async def ask(self, table: AnyTable, function: str, *arguments: object) -> tuple[object, ...]:
         """Any view, while this table is shown."""
         return self.contract.decode_result(
-            function, await self._request(self.contract.call(function, *arguments), table)
+            function, await self._request(self.contract.encode_call(function, *arguments), table)
         )
 
     async def _call(
@@ -77,7 +77,7 @@ class Verifier:
     ) -> bytes | str:
         """The calldata is laid around the encoded certificate, so that no encoder of ours stands between."""
         empty = (_set(table), self.empty) if thresholds is None else (_set(table), self.empty, ())
-        head = self.contract.call(function, *empty)[: 4 + 2 * WORD]
+        head = self.contract.encode_call(function, *empty)[: 4 + 2 * WORD]
         words = 3 if thresholds is None else 4
         offset = int.from_bytes(encoded[:WORD], "big") + (words - 1) * WORD
         data = head + _word(offset % 2**256)
@@ -92,7 +92,7 @@ class Verifier:
             if not refused.data:
                 assert "revert" in str(refused), refused
                 return UNREADABLE
-            return self.contract.error(refused.data)[0]
+            return self.contract.decode_error(refused.data)[0]
 
     async def _request(self, data: bytes, table: AnyTable, stored: Collection[int] = ()) -> bytes:
         call = {"to": self.address, "data": "0x" + data.hex(), "gas": hex(CALL_GAS)}
@@ -128,7 +128,7 @@ async def deploy(anvil: Anvil, contract: Contract, *arguments: object) -> str:
     """The address of a contract that anvil's first account has deployed."""
     created = {
         "from": str(anvil.accounts[0].address),
-        "data": "0x" + contract.creation(*arguments).hex(),
+        "data": "0x" + contract.encode_creation_code(*arguments).hex(),
         "gas": hex(DEPLOY_GAS),
     }
     await anvil.set_automine(False)
@@ -145,7 +145,7 @@ async def encoded_by_mailbox(anvil: Anvil, mailbox: str, function: str, encoded:
     """What Solidity's own abi.encode makes of a certificate that it was given as these bytes: a pure function."""
     contract = load_contract("TaskMailbox")
     empty = NO_ECDSA_CERTIFICATE if function == "getECDSACertificateBytes" else NO_CERTIFICATE
-    data = contract.call(function, empty)[:4] + encoded
+    data = contract.encode_call(function, empty)[:4] + encoded
     answer: str = await anvil.rpc.request("eth_call", {"to": mailbox, "data": "0x" + data.hex()}, "latest")
     (found,) = contract.decode_result(function, bytes.fromhex(answer.removeprefix("0x")))
     return bytes(found)
@@ -218,7 +218,7 @@ def judge(encoded: bytes, table: AnyTable, stored: Collection[int] = ()) -> Outc
     except ValueError:
         return UNREADABLE
     try:
-        return verify_any(certificate, table, default_backend(), stored)
+        return verify_certificate_for_curve(certificate, table, default_backend(), stored)
     except RefusedError as refused:
         return refused.detail
 

@@ -23,7 +23,7 @@ from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.address_guard import AddressGuard, Resolve
 from hourglass.runtime.cpu_budget import CpuBudget
-from hourglass.secrets.files import client_tls
+from hourglass.secrets.files import build_client_tls_context
 from hourglass.secrets.known import KNOWN, KnownSecrets
 from hourglass.workflow.permissions import Permissions, covers
 
@@ -59,7 +59,7 @@ class Gateway:
         self._budget = CpuBudget(config.cpu_share)
         from_files = [BoundSecret.from_config(name, secret, known) for name, secret in config.secrets.items()]
         self.secrets = {secret.name: secret for secret in (*from_files, *secrets)}
-        tls = None if config.ca_file is None else client_tls(config.ca_file, None, None)
+        tls = None if config.ca_file is None else build_client_tls_context(config.ca_file, None, None)
         self._guard = AddressGuard(
             config.private_hosts, resolve=resolve, tls=tls, allow_plain_http=True, budget=self._budget
         )

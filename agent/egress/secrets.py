@@ -64,14 +64,14 @@ class BoundSecret:
         value = self._read()
         if [value] != self._values[:1]:
             self._values = [*dict.fromkeys([value, *self._values])][:VALUES_KEPT]
-            self.echoes.remember(self.name, [form for kept in self._values for form in _variants(kept)])
+            self.echoes.register(self.name, [form for kept in self._values for form in _variants(kept)])
             if self._known is not None:
                 source = f"egress.secrets.{self.name}"
-                self._known.remember(source, map(Secret, self._values))
+                self._known.register(source, map(Secret, self._values))
                 if self._known is not KNOWN and isinstance(self.binding, SecretConfig):
                     # Only for logs. An author may have chosen the value, so it must not block others' results.
                     hidden = [Secret(kept, blocks_results=False) for kept in self._values]
-                    KNOWN.remember(f"{source} in {self.binding.file}", hidden)
+                    KNOWN.register(f"{source} in {self.binding.file}", hidden)
         return value
 
 

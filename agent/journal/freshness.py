@@ -26,7 +26,7 @@ RETRY_CEILING_S = 5.0
 log = structlog.get_logger(__name__)
 
 
-def watermark_at_start(alive: ChainTime | None, now: ChainTime, trusted_s: int) -> ChainTime | None:
+def compute_startup_watermark(alive: ChainTime | None, now: ChainTime, trusted_s: int) -> ChainTime | None:
     """Return the new watermark for a journal whose last heartbeat was at `alive`, or None if the journal is fresh.
 
     A journal that has no heartbeat, or none within `trusted_s`, may be an old copy or a replacement for a lost journal.

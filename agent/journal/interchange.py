@@ -34,7 +34,7 @@ from hourglass.workflow.identifiers import (
     ExecutionId,
     PhaseIndex,
 )
-from hourglass.workflow.speculation import round_name
+from hourglass.workflow.speculation import format_round
 from messages.types import Attestation, Observation
 from messages.wire import decode, encode
 
@@ -151,7 +151,7 @@ def merge(contents: JournalContents, into: MergeableJournal) -> int:
             raise SignerError(
                 Reason.WOULD_EQUIVOCATE,
                 f"The two journals hold conflicting signatures for execution 0x{slot.execution_id.hex()}, phase "
-                f"{slot.phase_index}, attempt {slot.attempt}, tick {slot.tick}, {round_name(slot.round)}.",
+                f"{slot.phase_index}, attempt {slot.attempt}, tick {slot.tick}, {format_round(slot.round)}.",
             )
     into.record_all(
         new, contents.observations, contents.alive or ChainTime(0), contents.watermark, contents.past

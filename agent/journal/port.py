@@ -74,7 +74,7 @@ class SlotJournal(Protocol):
         """Durably record the observation unless the slot already has one, and return the slot's stored observation."""
         ...
 
-    def record_time(self, alive: ChainTime, watermark: ChainTime) -> None:
+    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime) -> None:
         """Durably advance the heartbeat time and the watermark. Neither value ever decreases."""
         ...
 

@@ -48,7 +48,7 @@ def inspect_journal(path: Path) -> JournalState | None:
                 return None
             detail = f"{path} is missing, but its high-water mark records {marked_commits} commits."
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
-        state = _read(path)
+        state = _read_journal_state(path)
     except sqlite3.Error as error:
         match getattr(error, "sqlite_errorcode", None):
             case sqlite3.SQLITE_BUSY:
@@ -72,7 +72,7 @@ def inspect_journal(path: Path) -> JournalState | None:
     )
 
 
-def _read(path: Path) -> JournalState:
+def _read_journal_state(path: Path) -> JournalState:
     with closing(sqlite3.connect(f"{path.resolve().as_uri()}?mode=ro", timeout=0, uri=True)) as reader:
         (version,) = reader.execute("PRAGMA user_version").fetchone()
         if version > SCHEMA_VERSION:

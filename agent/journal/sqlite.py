@@ -157,7 +157,7 @@ class Journal:
             detail = f"{path}: the folder {path.parent} does not exist."
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
         try:
-            with _unavailable_if(path, sqlite3.Error, OSError, ValueError):
+            with _translate_storage_errors(path, sqlite3.Error, OSError, ValueError):
                 mark_path = path.with_name(path.name + MARK_SUFFIX)
                 # Create both files with owner-only access: the journal reveals results before they are public on-chain.
                 mark = os.open(mark_path, os.O_RDWR | os.O_CREAT, 0o600)
@@ -166,7 +166,7 @@ class Journal:
                 connection = sqlite3.connect(
                     path, timeout=LOCK_TIMEOUT_S, isolation_level=None, check_same_thread=False
                 )
-                _lock(connection)
+                _lock_journal(connection)
                 generation = _prepare_schema(connection)
                 mark_text = os.pread(mark, 32, 0).decode("ascii")
                 marked = int(mark_text or "0")
@@ -181,17 +181,17 @@ class Journal:
                     f"{path} has {generation} commits, but its high-water mark records {marked}: the journal was "
                     "replaced by an older copy.",
                 )
-            with _unavailable_if(path, sqlite3.Error, OSError):
+            with _translate_storage_errors(path, sqlite3.Error, OSError):
                 # The first commit creates SQLite's rollback file, which must exist whenever the journal is marked as
                 # open.
                 connection.execute("UPDATE generation SET commits = commits + 1")
                 generation += 1
                 # A crash right after a commit leaves the mark behind. Update it before any signature is resent.
-                _write_mark(mark, generation)
+                _write_high_water_mark(mark, generation)
                 has_pruned = connection.execute("SELECT 1 FROM past LIMIT 1").fetchone() is not None
             opened = cls(path, connection, mark, generation, alive, watermark, lock, generation)
             opened._may_have_pruned = has_pruned
-            with _unavailable_if(path, sqlite3.Error):
+            with _translate_storage_errors(path, sqlite3.Error):
                 opened._slots.add(connection.execute(PHASES))
             yield opened
         finally:
@@ -200,7 +200,7 @@ class Journal:
             with lock:
                 if opened is not None:
                     with suppress(OSError):
-                        _write_mark(opened._mark, opened._generation, CLOSED)
+                        _write_high_water_mark(opened._mark, opened._generation, CLOSED)
                 if connection is not None:
                     connection.close()
                 if mark is not None:
@@ -224,14 +224,14 @@ class Journal:
         The freshness check cannot detect this mistake: the journal may be recent, yet lack this operator's signing
         history.
         """
-        row = self._first_row(
+        row = self._fetch_first_row(
             "SELECT operator FROM attestations WHERE operator != ? "
             "UNION ALL SELECT operator FROM observations WHERE operator != ? LIMIT 1",
             (bytes(operator), bytes(operator)),
         )
         if row is not None:
             detail = (
-                f"{self.path} holds signatures of {Address(_blob(row[0]))}, so it is not the journal of "
+                f"{self.path} holds signatures of {Address(_require_blob(row[0]))}, so it is not the journal of "
                 f"{operator}."
             )
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
@@ -244,11 +244,11 @@ class Journal:
         """Return all attestations for this phase attempt and tick, ordered by round."""
         if not self.may_contain(slot):
             return ()
-        with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
-            self._sync_mark()
+        with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
+            self._sync_high_water_mark()
             rows = self._connection.execute(
                 f"SELECT * FROM attestations WHERE ({SLOT_COLUMNS}) = (?, ?, ?, ?, ?, ?) ORDER BY round",
-                _key(slot),
+                _slot_key(slot),
             ).fetchall()
         return tuple(_entry_from_row(slot, row).attestation for row in rows)
 
@@ -256,17 +256,17 @@ class Journal:
         """Return the observation for this slot, or None."""
         if not self.may_contain(slot):
             return None
-        with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
-            self._sync_mark()
-            return self._observation(slot)
+        with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
+            self._sync_high_water_mark()
+            return self._read_observation(slot)
 
     def attestation(self, slot: Slot) -> JournalEntry | None:
         """Return the journal entry for this exact slot and round, or None."""
         if not self.may_contain(slot):
             return None
-        with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
-            self._sync_mark()
-            return self._entry(slot)
+        with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
+            self._sync_high_water_mark()
+            return self._read_entry(slot)
 
     def is_pruned(self, slot: ObservationSlot | Slot) -> bool:
         """Return True if signatures for this attempt or tick may have been pruned, in which case nothing new may be
@@ -278,16 +278,16 @@ class Journal:
             return False
         attempt: PrunedAttempt = (slot.execution_id, slot.phase_index, slot.attempt)
         found = "SELECT 1 FROM past WHERE (execution_id, phase_index, attempt) = (?, ?, ?)"
-        return self._first_row(found, attempt) is not None
+        return self._fetch_first_row(found, attempt) is not None
 
     def _latest_tick(self, slot: ObservationSlot | Slot) -> int:
-        (latest,) = self._first_row(LATEST_TICK, _key(slot)[:-1] * 2)
+        (latest,) = self._fetch_first_row(LATEST_TICK, _slot_key(slot)[:-1] * 2)
         return int(latest)
 
     def size(self) -> tuple[int, int]:
         """Return the number of attestations and the number of observations in the journal."""
         counted = "SELECT (SELECT count(*) FROM attestations), (SELECT count(*) FROM observations)"
-        attested, observed = self._first_row(counted)
+        attested, observed = self._fetch_first_row(counted)
         return attested, observed
 
     def iter_contents(self) -> tuple[Iterator[JournalEntry], Iterator[Observation], Iterator[PrunedAttempt]]:
@@ -307,16 +307,16 @@ class Journal:
         own_write = _QueuedWrite(JournalEntry(digest, attestation))
         self._queued.append(own_write)
         try:
-            with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
+            with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
                 # The previous lock holder may already have committed this entry in its batch.
-                return own_write.recorded or self._record_queued(own_write)
+                return own_write.recorded or self._commit_queued_attestations(own_write)
         finally:
             if own_write.recorded is None:
                 self._queued.remove(own_write)
 
-    def _record_queued(self, own_write: "_QueuedWrite") -> JournalEntry:
+    def _commit_queued_attestations(self, own_write: "_QueuedWrite") -> JournalEntry:
         """Record all queued attestations in one commit, so that they share one fsync (group commit)."""
-        self._sync_mark()
+        self._sync_high_water_mark()
         # An open transaction can still fail, so it must not mark other threads' entries as recorded.
         waiting = tuple(self._queued) if self._transaction is None else (own_write,)
         stored: dict[Slot, JournalEntry] = {}
@@ -324,12 +324,12 @@ class Journal:
         for queued in waiting:
             slot = queued.entry.attestation.slot
             if slot not in stored:
-                found = self._entry(slot)
+                found = self._read_entry(slot)
                 stored[slot] = found or queued.entry
                 if found is None:
                     new.append(queued.entry)
         if new:
-            keys = [_key(entry.attestation.slot) for entry in new]
+            keys = [_slot_key(entry.attestation.slot) for entry in new]
             self._write(
                 (f"INSERT INTO {ATTESTATION_VALUES}", self._attestation_rows(new)),
                 prune_old_ticks("attestations", keys),
@@ -341,23 +341,23 @@ class Journal:
 
     def record_observation(self, observation: Observation) -> Observation:
         """Record the observation unless the slot already has one, and return the slot's stored observation."""
-        with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
-            self._sync_mark()
-            found = self._observation(observation.slot)
+        with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
+            self._sync_high_water_mark()
+            found = self._read_observation(observation.slot)
             if found is not None:
                 return found
             self._write(
                 (f"INSERT INTO {OBSERVATION_VALUES}", self._observation_rows([observation])),
-                prune_old_ticks("observations", [_key(observation.slot)]),
+                prune_old_ticks("observations", [_slot_key(observation.slot)]),
             )
             return observation
 
-    def record_time(self, alive: ChainTime, watermark: ChainTime) -> None:
+    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime) -> None:
         """Durably advance the heartbeat time and the watermark, and prune expired entries. Neither time decreases."""
-        with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
+        with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
             pruning_watermark, changes = plan_pruning(self._connection, alive)
             self._may_have_pruned |= pruning_watermark > 0
-            self._write_with_times(alive, ChainTime(max(watermark, pruning_watermark)), *changes)
+            self._write_with_timestamps(alive, ChainTime(max(watermark, pruning_watermark)), *changes)
 
     def record_all(
         self,
@@ -368,9 +368,9 @@ class Journal:
         past: Iterable[PrunedAttempt] = (),
     ) -> None:
         """Add another journal's entries in one durable, atomic commit. Existing entries are kept."""
-        with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
+        with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
             self._may_have_pruned = True
-            self._write_with_times(
+            self._write_with_timestamps(
                 alive,
                 watermark,
                 (f"INSERT OR IGNORE INTO {ATTESTATION_VALUES}", self._attestation_rows(entries)),
@@ -380,8 +380,8 @@ class Journal:
 
     # ── Internals ─────────────────────────────────────────────────────────────────────────────────────
 
-    def _first_row(self, query: str, values: tuple[object, ...] = ()) -> Any:
-        with self._access_lock, _unavailable_if(self.path, sqlite3.Error):
+    def _fetch_first_row(self, query: str, values: tuple[object, ...] = ()) -> Any:
+        with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error):
             return self._connection.execute(query, values).fetchone()
 
     def _attestation_rows(self, entries: Iterable[JournalEntry]) -> Iterator[tuple[object, ...]]:
@@ -398,18 +398,18 @@ class Journal:
             yield _observation_row(observation)
 
     def _iter_table(self, table: str, read: Callable[[tuple[object, ...]], T]) -> Iterator[T]:
-        with self._access_lock, _unavailable_if(self.path, sqlite3.Error):
+        with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error):
             rows = self._connection.execute(f"SELECT * FROM {table} ORDER BY rowid")
         while True:
             # Release the lock between batches: the caller may abandon the iterator, and closing the journal needs the
             # lock.
-            with self._access_lock, _unavailable_if(self.path, sqlite3.Error, ValueError):
+            with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, ValueError):
                 batch = [read(row) for row in rows.fetchmany(READ_BATCH_SIZE)]
             if not batch:
                 return
             yield from batch
 
-    def _write_with_times(self, alive: ChainTime, watermark: ChainTime, *changes: Change) -> None:
+    def _write_with_timestamps(self, alive: ChainTime, watermark: ChainTime, *changes: Change) -> None:
         later = ChainTime(max(self._last_heartbeat or 0, alive))
         higher = ChainTime(max(self._watermark, watermark))
         self._write(*changes, ("UPDATE times SET alive = ?, watermark = ?", [(later, higher)]))
@@ -422,7 +422,7 @@ class Journal:
         Nothing is durable until the context exits, so no signature may be released before then. If any write failed,
         the exit raises SignerError(JOURNAL_UNAVAILABLE) and nothing is recorded.
         """
-        with self._access_lock, _unavailable_if(self.path, sqlite3.Error, OSError):
+        with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error, OSError):
             shared = self._transaction = _Transaction()
             try:
                 yield
@@ -464,36 +464,36 @@ class Journal:
         # Update the mark after the commit and before any signature is released. A crash in between leaves the mark
         # behind, which is harmless. The opposite order would leave the journal behind its mark and block the next
         # start.
-        self._sync_mark()
+        self._sync_high_water_mark()
 
-    def _sync_mark(self) -> None:
+    def _sync_high_water_mark(self) -> None:
         """Write the current commit counter to the high-water mark file if the file is behind.
 
         This runs before any signature is returned, because an earlier write to the file may have failed.
         """
         if self._marked_generation < self._generation:
-            _write_mark(self._mark, self._generation)
+            _write_high_water_mark(self._mark, self._generation)
             self._marked_generation = self._generation
 
-    def _entry(self, slot: Slot) -> JournalEntry | None:
+    def _read_entry(self, slot: Slot) -> JournalEntry | None:
         if not self.may_contain(slot):
             return None
         row = self._connection.execute(
             f"SELECT * FROM attestations WHERE ({SLOT_COLUMNS}, round) = (?, ?, ?, ?, ?, ?, ?)",
-            (*_key(slot), slot.round),
+            (*_slot_key(slot), slot.round),
         ).fetchone()
         return None if row is None else _entry_from_row(slot.observation_slot, row)
 
-    def _observation(self, slot: ObservationSlot) -> Observation | None:
+    def _read_observation(self, slot: ObservationSlot) -> Observation | None:
         if not self.may_contain(slot):
             return None
         row = self._connection.execute(
-            f"SELECT * FROM observations WHERE ({SLOT_COLUMNS}) = (?, ?, ?, ?, ?, ?)", _key(slot)
+            f"SELECT * FROM observations WHERE ({SLOT_COLUMNS}) = (?, ?, ?, ?, ?, ?)", _slot_key(slot)
         ).fetchone()
         return None if row is None else _observation_from_row(slot, row)
 
 
-def _write_mark(mark: int, generation: int, state: str = OPEN) -> None:
+def _write_high_water_mark(mark: int, generation: int, state: str = OPEN) -> None:
     os.pwrite(mark, f"{generation}{state}".encode("ascii"), 0)
     os.fdatasync(mark)
 
@@ -512,7 +512,7 @@ def may_be_outdated(marked: str, has_rollback_file: bool) -> bool:
     return not int(marked or "0") or (marked.endswith(OPEN) and not has_rollback_file)
 
 
-def _lock(connection: sqlite3.Connection) -> None:
+def _lock_journal(connection: sqlite3.Connection) -> None:
     connection.execute("PRAGMA locking_mode = EXCLUSIVE")
     connection.execute("PRAGMA journal_mode = DELETE")
     connection.execute("PRAGMA synchronous = EXTRA")
@@ -527,12 +527,12 @@ def _prepare_schema(connection: sqlite3.Connection) -> int:
     if version == 0 and connection.execute("SELECT 1 FROM sqlite_master").fetchone() is not None:
         raise ValueError("the file is another program's database, not a journal")
     if version in (0, 1):
-        tables = strict_if_supported(SCHEMA + TIMES if version == 0 else TIMES)
+        tables = strip_strict_if_unsupported(SCHEMA + TIMES if version == 0 else TIMES)
         connection.executescript(f"BEGIN; {tables} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;")
     elif version != SCHEMA_VERSION:
         raise ValueError(f"the journal has schema {version}, but this release reads schema {SCHEMA_VERSION}")
-    connection.execute(strict_if_supported(CREATE_CHECKPOINTS))
-    connection.execute(strict_if_supported(CREATE_PRUNED_ATTEMPTS))
+    connection.execute(strip_strict_if_unsupported(CREATE_CHECKPOINTS))
+    connection.execute(strip_strict_if_unsupported(CREATE_PRUNED_ATTEMPTS))
     (healthy,) = connection.execute("PRAGMA quick_check(1)").fetchone()
     if healthy != "ok":
         raise ValueError(f"the journal is damaged: {healthy}")
@@ -540,7 +540,7 @@ def _prepare_schema(connection: sqlite3.Connection) -> int:
     return int(generation)
 
 
-def _key(slot: ObservationSlot | Slot) -> tuple[object, ...]:
+def _slot_key(slot: ObservationSlot | Slot) -> tuple[object, ...]:
     # Store the chain ID as text, because it can exceed SQLite's integer range.
     return (
         str(slot.chain_id),
@@ -554,7 +554,7 @@ def _key(slot: ObservationSlot | Slot) -> tuple[object, ...]:
 
 def _attestation_row(digest: Digest, attestation: Attestation) -> tuple[object, ...]:
     return (
-        *_key(attestation.slot),
+        *_slot_key(attestation.slot),
         attestation.slot.round,
         digest,
         bytes(attestation.operator_set.avs),
@@ -570,7 +570,7 @@ def _attestation_row(digest: Digest, attestation: Attestation) -> tuple[object, 
 def _observation_row(observation: Observation) -> tuple[object, ...]:
     signed = observation.observation
     return (
-        *_key(observation.slot),
+        *_slot_key(observation.slot),
         bytes(observation.operator_set.avs),
         observation.operator_set.number,
         bytes(signed.operator),
@@ -584,29 +584,29 @@ def _entry_from_row(slot: ObservationSlot, row: tuple[object, ...]) -> JournalEn
     round, digest, avs, number, operator, inputs, timestamp, result, signature = row[6:]
     attestation = Attestation(
         slot.in_round(Round(int(str(round)))),
-        OperatorSetId(Address(_blob(avs)), int(str(number))),
-        Address(_blob(operator)),
-        InputsHash(_blob(inputs)),
+        OperatorSetId(Address(_require_blob(avs)), int(str(number))),
+        Address(_require_blob(operator)),
+        InputsHash(_require_blob(inputs)),
         ReferenceTimestamp(int(str(timestamp))),
-        _blob(result),
-        _blob(signature),
+        _require_blob(result),
+        _require_blob(signature),
     )
-    return JournalEntry(Digest(_blob(digest)), attestation)
+    return JournalEntry(Digest(_require_blob(digest)), attestation)
 
 
 def _observation_from_row(slot: ObservationSlot, row: tuple[object, ...]) -> Observation:
     avs, number, operator, inputs, value, signature = row[6:]
     return Observation(
         slot,
-        OperatorSetId(Address(_blob(avs)), int(str(number))),
-        InputsHash(_blob(inputs)),
-        SignedObservation(Address(_blob(operator)), _blob(value), _blob(signature)),
+        OperatorSetId(Address(_require_blob(avs)), int(str(number))),
+        InputsHash(_require_blob(inputs)),
+        SignedObservation(Address(_require_blob(operator)), _require_blob(value), _require_blob(signature)),
     )
 
 
 def _pruned_attempt_from_row(row: tuple[object, ...]) -> PrunedAttempt:
     execution, phase, attempt = row
-    return ExecutionId(_blob(execution)), PhaseIndex(int(str(phase))), Attempt(int(str(attempt)))
+    return ExecutionId(_require_blob(execution)), PhaseIndex(int(str(phase))), Attempt(int(str(attempt)))
 
 
 def _slot_from_row(row: tuple[object, ...]) -> ObservationSlot:
@@ -615,23 +615,23 @@ def _slot_from_row(row: tuple[object, ...]) -> ObservationSlot:
     number = int(str(attempt))
     return ObservationSlot(
         ChainId(int(str(chain_id))),
-        Address(_blob(machine)),
-        ExecutionId(_blob(execution)),
+        Address(_require_blob(machine)),
+        ExecutionId(_require_blob(execution)),
         PhaseIndex(int(str(phase))),
         Attempt(number),
         Tick(int(str(tick))),
-        ContractKind.of_attempt(number),
+        ContractKind.from_attempt(number),
     )
 
 
-def _blob(value: object) -> bytes:
+def _require_blob(value: object) -> bytes:
     if not isinstance(value, bytes):
         raise sqlite3.DatabaseError("a BLOB column of the journal holds a value that is not bytes")
     return value
 
 
 @contextmanager
-def _unavailable_if(path: Path, *errors: type[Exception]) -> Iterator[None]:
+def _translate_storage_errors(path: Path, *errors: type[Exception]) -> Iterator[None]:
     try:
         yield
     except errors as error:
@@ -640,7 +640,7 @@ def _unavailable_if(path: Path, *errors: type[Exception]) -> Iterator[None]:
         ) from error
 
 
-def strict_if_supported(schema: str, release: tuple[int, ...] = sqlite3.sqlite_version_info) -> str:
+def strip_strict_if_unsupported(schema: str, release: tuple[int, ...] = sqlite3.sqlite_version_info) -> str:
     """Remove STRICT from the schema if this SQLite version lacks it. The journal writes correctly typed values either
     way.
     """

@@ -50,7 +50,7 @@ class CodeFiles:
         return serving_metadata(served, self.serves_any_definition)
 
     @asynccontextmanager
-    async def watching(self, performers: Sequence[PythonPerformer]) -> AsyncIterator[None]:
+    async def watch_source_files(self, performers: Sequence[PythonPerformer]) -> AsyncIterator[None]:
         """Watch these performers' source files for the duration of the context."""
         self._performers = performers
         async with asyncio.TaskGroup() as tasks:
@@ -101,7 +101,7 @@ class CodeFiles:
 
 def hash_files(files: Mapping[str, str]) -> dict[str, str]:
     """Return the current SHA-256 of each file, or an empty string for a file that cannot be read."""
-    return {path: _digest(Path(path)) for path in files}
+    return {path: _hash_file(Path(path)) for path in files}
 
 
 def changed_files(loaded: Mapping[str, str], now: Mapping[str, str]) -> tuple[str, ...]:
@@ -114,7 +114,7 @@ def _code_version(files: Mapping[str, str]) -> str:
     return sha256(repr(sorted(files.items())).encode()).hexdigest()[:8]
 
 
-def _digest(path: Path) -> str:
+def _hash_file(path: Path) -> str:
     try:
         return sha256(path.read_bytes()).hexdigest()
     except OSError:

@@ -75,10 +75,10 @@ class ContainerLauncher:
                         log.info("the performer's image is pulled", image=self.config.image)
                         await self.docker.images.pull(self.config.image)
                 async with asyncio.timeout(ENGINE_TIMEOUT_S):
-                    await self.remove_leftovers()
-                    container = await self.docker.containers.create(self._settings())
+                    await self.remove_leftover_containers()
+                    container = await self.docker.containers.create(self._container_settings())
                     await container.start()
-                    address = await self._address_of(container)
+                    address = await self._container_address(container)
             output = asyncio.create_task(_log_output(container))
             try:
                 yield Container(address, container)
@@ -87,18 +87,18 @@ class ContainerLauncher:
                 await asyncio.wait({output})
         finally:
             if container is not None:
-                await asyncio.shield(_remove(container))
+                await asyncio.shield(_remove_container(container))
 
-    async def remove_leftovers(self) -> None:
+    async def remove_leftover_containers(self) -> None:
         """Remove all containers labeled with this operator's address. An agent runs only one container."""
         found = await self.docker.containers.list(
             all=1, filters=f'{{"label": ["{OWNER_LABEL}={self.operator}"]}}'
         )
         for container in found:
             log.warning("a performer of an earlier run is removed", container=container.id[:12])
-            await _remove(container)
+            await _remove_container(container)
 
-    def _settings(self) -> dict[str, Any]:
+    def _container_settings(self) -> dict[str, Any]:
         config, port = self.config, f"{self.config.port}/tcp"
         host: dict[str, Any] = {
             "RestartPolicy": {"Name": "no"},
@@ -123,7 +123,7 @@ class ContainerLauncher:
             "HostConfig": host,
         }
 
-    async def _address_of(self, container: DockerContainer) -> str:
+    async def _container_address(self, container: DockerContainer) -> str:
         network_settings = (await container.show())["NetworkSettings"]
         if self.config.network is not None:
             # Take the container's only network. The settings may give its ID, while Docker lists it by name.
@@ -136,7 +136,7 @@ class ContainerLauncher:
 
 
 @asynccontextmanager
-async def open_engine(config: ContainerConfig, operator: Address) -> AsyncIterator[ContainerLauncher]:
+async def open_docker_engine(config: ContainerConfig, operator: Address) -> AsyncIterator[ContainerLauncher]:
     """Connect to the Docker engine at DOCKER_HOST, or to the local one, and remove this operator's leftover containers.
 
     Raises ConfigError if the engine is unreachable.
@@ -146,7 +146,7 @@ async def open_engine(config: ContainerConfig, operator: Address) -> AsyncIterat
         try:
             with _translate_docker_errors():
                 async with asyncio.timeout(ENGINE_TIMEOUT_S):
-                    await engine.remove_leftovers()
+                    await engine.remove_leftover_containers()
         except HandlerError as error:
             raise ConfigError(
                 Reason.INVALID_CONFIG, f"The Docker engine is unreachable: {error.detail}"
@@ -202,7 +202,7 @@ def _translate_docker_errors() -> Iterator[None]:
         ) from error
 
 
-async def _remove(container: DockerContainer) -> None:
+async def _remove_container(container: DockerContainer) -> None:
     """Stop and remove a container. A container that no longer exists is ignored."""
     try:
         async with asyncio.timeout(ENGINE_TIMEOUT_S):

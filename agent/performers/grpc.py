@@ -29,7 +29,7 @@ from agent.performers.wire.performer_pb2 import StartSyncRequest, StartSyncRespo
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.phase_payload import PhasePayload, is_phase, task_id, task_id_of_phase
+from hourglass.workflow.phase_payload import PhasePayload, format_task_id, is_phase_payload, task_id_of_phase
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickValue
 
@@ -98,7 +98,7 @@ class GrpcPerformer(BuiltinReducers):
     async def connect(self, address: str) -> None:
         """Switch to the given address. Calls in flight on the previous connection fail."""
         await self.disconnect()
-        self._channel, self._address = _channel_to(address, self.config.ca_file), address
+        self._channel, self._address = _open_channel(address, self.config.ca_file), address
 
     async def disconnect(self) -> None:
         """Close the connection. Calls in flight fail, and new calls wait for the next `connect`."""
@@ -143,12 +143,12 @@ class GrpcPerformer(BuiltinReducers):
                 raise HandlerError(Reason.PERFORMER_WRONG_ANSWER, f"{error}.") from error
         return result
 
-    async def health(self) -> str | None:
+    async def check_health(self) -> str | None:
         """Run only the health check. Return None if the performer is serving, or else a description of the problem.
 
         Raises HandlerError(PERFORMER_UNSUITED | PERFORMER_WRONG_ANSWER) for a permanent failure.
         """
-        return STILL_STARTING if self._channel is None else await self._health(self._channel)
+        return STILL_STARTING if self._channel is None else await self._check_health(self._channel)
 
     async def probe(self) -> str | None:
         """Run the health check, and `StartSync` if needed. Return None if the performer is serving, or else the
@@ -167,9 +167,9 @@ class GrpcPerformer(BuiltinReducers):
     async def _probe(self, channel: grpc.aio.Channel) -> str | None:
         if channel.get_state(try_to_connect=True) is not grpc.ChannelConnectivity.READY:
             self._synced = False
-        problem = await self._health(channel)
+        problem = await self._check_health(channel)
         if problem is None and not self._synced:
-            problem = await self._start(channel)
+            problem = await self._await_start_sync(channel)
         if problem is None and channel is self._channel:
             self._synced = self.has_served = True
             self._served_at = asyncio.get_running_loop().time()
@@ -235,7 +235,7 @@ class GrpcPerformer(BuiltinReducers):
     def _reset_health(self) -> None:
         self._synced, self._served_at = False, float("-inf")
 
-    async def _health(self, channel: grpc.aio.Channel) -> str | None:
+    async def _check_health(self, channel: grpc.aio.Channel) -> str | None:
         try:
             response = await _call(
                 channel, HEALTH, HealthCheckRequest(), HealthCheckResponse, HEALTH_TIMEOUT_S
@@ -255,13 +255,13 @@ class GrpcPerformer(BuiltinReducers):
             return f"The performer's health check returned {states.get(response.status, response.status)}."
         return None
 
-    async def _start(self, channel: grpc.aio.Channel) -> str | None:
+    async def _await_start_sync(self, channel: grpc.aio.Channel) -> str | None:
         if self._starting is None:
-            self._starting = asyncio.create_task(self._sync(channel))
+            self._starting = asyncio.create_task(self._call_start_sync(channel))
         # StartSync may load a lot of state. Shield it, so that a caller's timeout does not make it start over.
         return await asyncio.shield(self._starting)
 
-    async def _sync(self, channel: grpc.aio.Channel) -> str | None:
+    async def _call_start_sync(self, channel: grpc.aio.Channel) -> str | None:
         timeout_s = self.config.start_timeout_s
         try:
             await _call(channel, START_SYNC, StartSyncRequest(), StartSyncResponse, timeout_s)
@@ -279,12 +279,12 @@ class GrpcPerformer(BuiltinReducers):
 def build_task_request(work: PerformerCall) -> TaskRequest:
     """Build the gRPC request for a task or phase. Raises HandlerError(TASK_POSES_AS_PHASE)."""
     if work.kind is ContractKind.TASK:
-        if is_phase(work.payload):
+        if is_phase_payload(work.payload):
             raise HandlerError(Reason.TASK_POSES_AS_PHASE)
-        return TaskRequest(task_id=task_id(work.execution_id), payload=work.payload)
+        return TaskRequest(task_id=format_task_id(work.execution_id), payload=work.payload)
     phase = PhasePayload(**payload_fields(work))
     phase_task_id = task_id_of_phase(work.execution_id, work.phase_index, work.attempt, work.tick)
-    return TaskRequest(task_id=task_id(phase_task_id), payload=phase.encode())
+    return TaskRequest(task_id=format_task_id(phase_task_id), payload=phase.encode())
 
 
 def payload_fields(source: PerformerCall | PhasePayload) -> dict[str, Any]:
@@ -292,7 +292,7 @@ def payload_fields(source: PerformerCall | PhasePayload) -> dict[str, Any]:
     return {payload_field.name: getattr(source, payload_field.name) for payload_field in fields(PhasePayload)}
 
 
-def _channel_to(address: str, ca_file: Path | None) -> grpc.aio.Channel:
+def _open_channel(address: str, ca_file: Path | None) -> grpc.aio.Channel:
     if ca_file is None:
         return grpc.aio.insecure_channel(address, options=OPTIONS)
     try:

@@ -27,7 +27,12 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
     Tick,
 )
-from hourglass.workflow.phase_payload import PhasePayload, UnsupportedVersionError, is_phase, task_id
+from hourglass.workflow.phase_payload import (
+    PhasePayload,
+    UnsupportedVersionError,
+    format_task_id,
+    is_phase_payload,
+)
 from hourglass.workflow.phases import PhaseType
 
 STATUS_BY_REASON = {
@@ -54,7 +59,7 @@ log = structlog.get_logger(__name__)
 
 
 @asynccontextmanager
-async def serving(
+async def serve_performer(
     performer: Performer, listen: str, timeout_s: float, grace_s: float = 10.0
 ) -> AsyncIterator[int]:
     """Serve on host:port for the duration of the context, and yield the port. On exit, calls get `grace_s` to finish.
@@ -116,9 +121,9 @@ def parse_task_request(request: TaskRequest) -> PerformerCall:
         digest = bytes.fromhex(raw_task_id.decode("ascii").removeprefix("0x"))
     except ValueError as error:
         raise ValueError("the task id is not hexadecimal") from error
-    if task_id(digest) != raw_task_id.lower() or len(digest) != WORD_BYTES:
+    if format_task_id(digest) != raw_task_id.lower() or len(digest) != WORD_BYTES:
         raise ValueError("the task id must be 0x followed by 32 bytes in hexadecimal")
-    if is_phase(payload):
+    if is_phase_payload(payload):
         return PerformerCall(**payload_fields(PhasePayload.decode(payload)))
     return PerformerCall(
         definition_hash=bytes(WORD_BYTES),

@@ -70,7 +70,7 @@ async def open_performer(
                 performer = RoutingPerformer(python, performer)
         if files is not None:
             files.serves_any_definition = grpc_performer is not None
-            await stack.enter_async_context(files.watching(pythons))
+            await stack.enter_async_context(files.watch_source_files(pythons))
         yield performer
 
 
@@ -124,13 +124,16 @@ def _group_by_folder(specs: Sequence[str]) -> tuple[list[str], ...]:
 async def _open_grpc_performer(config: PerformerConfig, operator: Address) -> AsyncIterator[Performer]:
     try:
         from agent.performers.grpc import GrpcPerformer
-        from agent.performers.restarts import open_launcher, supervised
+        from agent.performers.restarts import open_launcher, supervise_performer
     except ImportError as error:
         detail = f"`performer` needs {error.name}: install hourglass-workflow[grpc]."
         raise ConfigError(Reason.INVALID_CONFIG, detail) from error
     async with GrpcPerformer.open(config) as performer:
         if config.command or config.container is not None:
-            async with open_launcher(config, operator) as launch, supervised(launch, performer, config):
+            async with (
+                open_launcher(config, operator) as launch,
+                supervise_performer(launch, performer, config),
+            ):
                 yield performer
         else:
             yield performer
@@ -147,7 +150,7 @@ class NoPerformer(BuiltinReducers):
         """Raise HandlerError(UNKNOWN_WORKFLOW)."""
         raise self._refusal()
 
-    async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
+    async def compute_condition(self, work: PerformerCall, timeout_s: float) -> Condition:
         """Raise HandlerError(UNKNOWN_WORKFLOW)."""
         raise self._refusal()
 
@@ -180,24 +183,30 @@ class RoutingPerformer:
 
     def poll_interval_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
         """Return the condition's polling interval from the performer responsible for the phase."""
-        return self._by_definition(definition).poll_interval_s(definition, phase_index)
+        return self._performer_for_definition(definition).poll_interval_s(definition, phase_index)
 
-    async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
+    async def compute_condition(self, work: PerformerCall, timeout_s: float) -> Condition:
         """Compute the condition on the performer responsible for the phase."""
-        return await self._performer_for(work).condition(work, timeout_s)
+        return await self._performer_for(work).compute_condition(work, timeout_s)
 
-    async def first_accepted(
+    async def find_first_accepted_event(
         self, work: PerformerCall, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Run the event filter on the performer responsible for the phase."""
-        return await self._performer_for(work).first_accepted(work, filter_index, events, timeout_s)
+        return await self._performer_for(work).find_first_accepted_event(
+            work, filter_index, events, timeout_s
+        )
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
         """Run the reducer on the performer responsible for the phase."""
-        return await self._by_definition(reduction.definition_hash).reduce(reduction, timeout_s)
+        return await self._performer_for_definition(reduction.definition_hash).reduce(reduction, timeout_s)
 
     def _performer_for(self, work: PerformerCall) -> Performer:
-        return self.fallback if work.kind is ContractKind.TASK else self._by_definition(work.definition_hash)
+        return (
+            self.fallback
+            if work.kind is ContractKind.TASK
+            else self._performer_for_definition(work.definition_hash)
+        )
 
-    def _by_definition(self, definition: bytes) -> Performer:
+    def _performer_for_definition(self, definition: bytes) -> Performer:
         return self.python if definition in self.python.definition_hashes else self.fallback

@@ -93,14 +93,14 @@ class Performer(Protocol):
         """Return the condition's polling interval in seconds, or None to evaluate the condition on every request."""
         ...
 
-    async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
+    async def compute_condition(self, work: PerformerCall, timeout_s: float) -> Condition:
         """Run the workflow code that computes the phase's condition, for a definition that delegates it to code.
 
         Raises HandlerError(INVALID_DEFINITION) if the code returns an invalid or unsatisfiable condition.
         """
         ...
 
-    async def first_accepted(
+    async def find_first_accepted_event(
         self, work: PerformerCall, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Return the index of the first event accepted by the `where` filter at `filter_index`, or None."""

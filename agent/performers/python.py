@@ -46,7 +46,7 @@ from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickValue
 from hourglass.workflow.trigger_conditions import Condition
-from hourglass.workflow.trigger_encoding import decode_filtered
+from hourglass.workflow.trigger_encoding import decode_filtered_condition
 
 START_TIMEOUT_S = 30.0
 CANCEL_TIMEOUT_S = 10.0
@@ -170,7 +170,7 @@ class PythonPerformer:
     async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
         """Run the handler of a phase or task and return its encoded value."""
         kind = "task" if work.kind is ContractKind.TASK else "perform"
-        value = _require_bytes(await self._request_for_call(work, timeout_s, kind=kind))
+        value = _require_bytes(await self._send_call_request(work, timeout_s, kind=kind))
         if PLANS[work.phase_type].ticks:
             try:
                 TickValue.decode(value)
@@ -180,7 +180,7 @@ class PythonPerformer:
 
     async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
         """Run the phase's `watch` function, if it has one."""
-        seen = await self._request_for_call(work, timeout_s, kind="watch")
+        seen = await self._send_call_request(work, timeout_s, kind="watch")
         if isinstance(seen, bytes):
             raise _invalid_value("a list")
         return seen
@@ -189,21 +189,21 @@ class PythonPerformer:
         """Return the condition's polling interval from the loaded workflow, or None."""
         return self._poll_intervals.get((definition, phase_index))
 
-    async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
+    async def compute_condition(self, work: PerformerCall, timeout_s: float) -> Condition:
         """Run the workflow code that computes the phase's condition."""
-        match await self._request_for_call(work, timeout_s, kind="condition"):
+        match await self._send_call_request(work, timeout_s, kind="condition"):
             case [bytes(encoded), bytes(indices)]:
                 with suppress(ValueError):
-                    return decode_filtered(encoded, indices, [index for index, _ in work.results])
+                    return decode_filtered_condition(encoded, indices, [index for index, _ in work.results])
         raise _invalid_value("a valid condition")
 
-    async def first_accepted(
+    async def find_first_accepted_event(
         self, work: PerformerCall, index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Return the index of the first event that the condition's `where` filter accepts, or None."""
         packed = [pack_event(event) for event in events]
         accepted = _require_bytes(
-            await self._request_for_call(work, timeout_s, kind="accept", place=index, events=packed)
+            await self._send_call_request(work, timeout_s, kind="accept", place=index, events=packed)
         )
         if not accepted:
             return None
@@ -257,7 +257,7 @@ class PythonPerformer:
             return {"reason": Reason.NO_HTTP.code, "detail": ""}
         return await egress.serve(message, deadline)
 
-    async def _request_for_call(self, work: PerformerCall, timeout_s: float, **request: Any) -> Value:
+    async def _send_call_request(self, work: PerformerCall, timeout_s: float, **request: Any) -> Value:
         definition = work.definition_hash if work.kind is ContractKind.PHASE else None
         return await self._request(
             definition,
@@ -373,9 +373,9 @@ class PythonPerformer:
         new = await self._start()
         if old is not None and old is not new and old.alive:
             self._draining.add(old)
-            self._tasks.create_task(self._drain(old))
+            self._tasks.create_task(self._drain_worker(old))
 
-    async def _drain(self, worker: PythonProcess) -> None:
+    async def _drain_worker(self, worker: PythonProcess) -> None:
         while worker.pending:
             await asyncio.wait([*worker.pending.values()])
         worker.kill()
@@ -383,14 +383,14 @@ class PythonPerformer:
 
     async def _start(self) -> PythonProcess:
         if self._starting is None:
-            self._starting = self._tasks.create_task(self._new_worker())
+            self._starting = self._tasks.create_task(self._spawn_worker())
         # Shield the startup from the caller's timeout. Otherwise code that loads slowly would never finish loading.
         started = await asyncio.shield(self._starting)
         if isinstance(started, ConfigError):
             raise started
         return started
 
-    async def _new_worker(self) -> PythonProcess | ConfigError:
+    async def _spawn_worker(self) -> PythonProcess | ConfigError:
         try:
             sources = await self._confined_sources()
             worker = await start_process(

@@ -270,13 +270,17 @@ async def start_process(
         source = {} if release is None else {"release": f"0x{release.hex()}"}
         output = tasks.create_task(log_untrusted_lines(output_read_fd, quota.log_lines, **source))
     worker = PythonProcess(
-        process, await _writer(agent_write_fd), *await open_pipe_reader(agent_read_fd), output, quota
+        process,
+        await _open_pipe_writer(agent_write_fd),
+        *await open_pipe_reader(agent_read_fd),
+        output,
+        quota,
     )
     worker.start_supervision(tasks)
     return worker
 
 
-async def _writer(descriptor: int) -> asyncio.StreamWriter:
+async def _open_pipe_writer(descriptor: int) -> asyncio.StreamWriter:
     loop = asyncio.get_running_loop()
     transport, protocol = await loop.connect_write_pipe(
         asyncio.streams.FlowControlMixin, os.fdopen(descriptor, "wb", 0)

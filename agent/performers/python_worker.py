@@ -33,12 +33,12 @@ from hourglass.errors import HandlerError, HourglassError
 from hourglass.project.handler_sources import (
     describe_load_error,
     exception_text,
+    missing_env_variable_hint,
     track_source_hashes,
-    variable_hint,
 )
 from hourglass.project.workflow_files import load_for_handlers
 from hourglass.reasons import Reason
-from hourglass.workflow.authored_phase import ConditionCache, evaluate_when
+from hourglass.workflow.authored_phase import ConditionCache, call_when_function
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.chain_reads import (
     ChainReader,
@@ -56,7 +56,7 @@ from hourglass.workflow.phases import PLANS
 from hourglass.workflow.release import with_release
 from hourglass.workflow.series import TickValue, decode_observations
 from hourglass.workflow.trigger_conditions import Condition
-from hourglass.workflow.trigger_encoding import encode_filtered, filtered_event
+from hourglass.workflow.trigger_encoding import encode_filtered_condition, filtered_event_at
 from hourglass.workflow.value_codecs import BYTES, INT, type_name
 
 READ_BYTES = 65_536
@@ -115,7 +115,7 @@ class HandlerThreadPool(ThreadPoolExecutor):
         return len(lost) >= self._max_workers
 
 
-def describe(workflow: Workflow, release: bytes | None = None) -> Message:
+def describe_workflow(workflow: Workflow, release: bytes | None = None) -> Message:
     """Describe a loaded workflow for the agent. A workflow that has only a task handler has no definition hash."""
     definition = None if workflow.has_only_tasks else workflow.compile()
     if definition is not None and release is not None:
@@ -157,20 +157,20 @@ def _format_error(error: BaseException, code: Any) -> str:
     file = getattr(getattr(code, "__code__", None), "co_filename", "")
     lines = [frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == file]
     location = f" ({Path(file).name}, line {lines[-1]})" if lines else ""
-    return (exception_text(error) + variable_hint(error))[:MAX_ERROR_LENGTH] + location
+    return (exception_text(error) + missing_env_variable_hint(error))[:MAX_ERROR_LENGTH] + location
 
 
 async def perform(workflow: Workflow, request: Message, chain: ChainSource | None = None) -> bytes:
     """Run a phase's handler and return its encoded value. For a CONTINUOUS phase, return one tick's observation."""
     phase = workflow.phases[request["phase"]]
-    stop, context = False, _context(workflow, request, chain)
+    stop, context = False, _build_context(workflow, request, chain)
     with _as_handler_error(phase.handler):
         try:
             value = await phase.handler(context)
         except EarlyStop as early_stop:
             stop, value = True, early_stop.value
     if not PLANS[phase.phase_type].observes:
-        _require_reads(context)
+        _reraise_failed_chain_read(context)
     encoded: bytes = phase.value_type.encode(value)
     if PLANS[phase.phase_type].ticks:
         return TickValue(stop, encoded).encode()
@@ -181,7 +181,7 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
     return encoded
 
 
-def _require_reads(context: Context) -> None:
+def _reraise_failed_chain_read(context: Context) -> None:
     """Re-raise a failed chain read that the code caught. Continuing without it would diverge from other operators."""
     if isinstance(context, SpeculativeContext):
         if context.denied_reads:
@@ -212,7 +212,7 @@ async def watch(workflow: Workflow, request: Message, chain: ChainSource | None 
     if phase.watch is None:
         return None
     with _as_handler_error(phase.watch):
-        seen = await phase.watch(_context(workflow, request, chain))
+        seen = await phase.watch(_build_context(workflow, request, chain))
     listed = seen if isinstance(seen, list) else [seen]
     if all(isinstance(item, bytes) for item in listed):
         return [bytes(item) for item in listed]
@@ -227,27 +227,29 @@ async def watch(workflow: Workflow, request: Message, chain: ChainSource | None 
     )
 
 
-async def condition(workflow: Workflow, request: Message, chain: ChainSource | None = None) -> Condition:
+async def compute_condition(
+    workflow: Workflow, request: Message, chain: ChainSource | None = None
+) -> Condition:
     """Run the workflow function that computes the phase's condition."""
-    phase, context = workflow.phases[request["phase"]], _context(workflow, request, chain)
-    if (known := CONDITION_CACHE.last(phase, context)) is not None:
+    phase, context = workflow.phases[request["phase"]], _build_context(workflow, request, chain)
+    if (known := CONDITION_CACHE.get_cached(phase, context)) is not None:
         return known
     with _as_handler_error(phase.when):
-        given = await evaluate_when(phase, context)
-    _require_reads(context)
-    return CONDITION_CACHE.keep(phase, context, validate_dynamic_condition(given, phase, workflow.compile()))
+        given = await call_when_function(phase, context)
+    _reraise_failed_chain_read(context)
+    return CONDITION_CACHE.store(phase, context, validate_dynamic_condition(given, phase, workflow.compile()))
 
 
 async def first_accepted_event(
     workflow: Workflow, request: Message, chain: ChainSource | None = None
 ) -> int | None:
     """Return the index of the first event that the condition's `where` filter accepts, or None."""
-    wanted = filtered_event(await condition(workflow, request, chain), request["place"])
+    wanted = filtered_event_at(await compute_condition(workflow, request, chain), request["place"])
     with _as_handler_error(wanted.where):
-        return wanted.first_accepted(map(unpack_event, request["events"]))
+        return wanted.find_first_accepted_event(map(unpack_event, request["events"]))
 
 
-def _context(workflow: Workflow, request: Message, chain: ChainSource | None) -> Context:
+def _build_context(workflow: Workflow, request: Message, chain: ChainSource | None) -> Context:
     at = request.get("chain")
     kind = SpeculativeContext if request.get("ahead") else Context
     return kind(
@@ -305,7 +307,7 @@ async def handle_request(workflows: list[Workflow], request: Message, call_agent
             case "watch":
                 value = await watch(workflow, request, chain)
             case "condition":
-                value = [*encode_filtered(await condition(workflow, request, chain))]
+                value = [*encode_filtered_condition(await compute_condition(workflow, request, chain))]
             case "accept":
                 accepted = await first_accepted_event(workflow, request, chain)
                 value = b"" if accepted is None else accepted.to_bytes(EVENT_NUMBER_BYTES, "big")
@@ -393,7 +395,7 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
         if any(workflow.hosts for workflow in workflows):
             # Import httpx now rather than during the first call, which may be a one-second tick.
             import_module("hourglass.workflow.http_client")
-        send({"loaded": [describe(workflow, release) for workflow in workflows], "sources": sources})
+        send({"loaded": [describe_workflow(workflow, release) for workflow in workflows], "sources": sources})
     except Exception as error:
         reason = error.reason if isinstance(error, HourglassError) else Reason.CODE_DOES_NOT_LOAD
         if not isinstance(error, HourglassError):
@@ -403,7 +405,7 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
         return
     async with asyncio.TaskGroup() as group:
         tasks: dict[int, asyncio.Task[None]] = {}
-        async for request in _requests(reader):
+        async for request in _read_requests(reader):
             if request["kind"] == "answer":
                 if (call := calls.get(request["call"])) is not None and not call.done():
                     call.set_result(request["answer"])
@@ -445,7 +447,7 @@ def _exit_if_threads_exhausted(threads: HandlerThreadPool) -> None:
         os.killpg(0, signal.SIGKILL)
 
 
-async def _requests(reader: asyncio.StreamReader) -> AsyncIterator[Message]:
+async def _read_requests(reader: asyncio.StreamReader) -> AsyncIterator[Message]:
     unpacker = msgpack.Unpacker(max_buffer_size=0)
     while data := await reader.read(READ_BYTES):
         unpacker.feed(data)

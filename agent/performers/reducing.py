@@ -28,7 +28,7 @@ from hourglass.workflow.reducers import (
     total,
     trimmed_mean,
 )
-from hourglass.workflow.series import decode_continuous, decode_observations
+from hourglass.workflow.series import decode_continuous_metadata, decode_observations
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.value_codecs import BYTES, INT, TEXT, ValueType
 from hourglass.workflow.votes import weighted_vote
@@ -72,7 +72,7 @@ class BuiltinReducers:
         """Return None, because only Python workflows specify a polling interval."""
         return None
 
-    async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
+    async def compute_condition(self, work: PerformerCall, timeout_s: float) -> Condition:
         """Raise HandlerError(PERFORMER_UNSUITED), because only Python workflows can compute a condition."""
         raise HandlerError(
             Reason.PERFORMER_UNSUITED,
@@ -80,19 +80,19 @@ class BuiltinReducers:
             "the workflow under `workflows`.",
         )
 
-    async def first_accepted(
+    async def find_first_accepted_event(
         self, work: PerformerCall, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Raise HandlerError(PERFORMER_UNSUITED), because only Python workflows can filter events."""
-        await self.condition(work, timeout_s)
+        await self.compute_condition(work, timeout_s)
         return None
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
         """Apply the definition's built-in reducer. Raises HandlerError(REDUCER_UNKNOWN | REDUCER_FAILED)."""
-        return reduce_as_defined(reduction.phase, reduction.observations)
+        return apply_builtin_reducer(reduction.phase, reduction.observations)
 
 
-def reduce_as_defined(phase: PhaseDefinition, observations: Sequence[tuple[bytes, StakeWeight]]) -> bytes:
+def apply_builtin_reducer(phase: PhaseDefinition, observations: Sequence[tuple[bytes, StakeWeight]]) -> bytes:
     """Apply the phase's built-in reducer and return the encoded result. Observations of the wrong type are skipped.
 
     Raises HandlerError(REDUCER_UNKNOWN | REDUCER_FAILED).
@@ -111,7 +111,7 @@ def reduce_as_defined(phase: PhaseDefinition, observations: Sequence[tuple[bytes
 def _reducer_name(phase: PhaseDefinition) -> str:
     try:
         if PLANS[phase.phase_type].ticks:
-            return decode_continuous(phase.metadata).reducer
+            return decode_continuous_metadata(phase.metadata).reducer
         (name,) = abi.decode(["string"], phase.metadata)
     except ValueError as error:
         raise HandlerError(

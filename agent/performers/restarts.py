@@ -43,7 +43,7 @@ Launch = Callable[[], AbstractAsyncContextManager[StartedPerformer]]
 
 
 @asynccontextmanager
-async def supervised(
+async def supervise_performer(
     launch: Launch, performer: GrpcPerformer, config: PerformerConfig
 ) -> AsyncIterator[None]:
     """Keep a performer running and the client connected to it for the duration of the context, then stop it."""
@@ -63,9 +63,9 @@ async def open_launcher(config: PerformerConfig, operator: Address) -> AsyncIter
     if config.container is None:
         yield lambda: launch_command(config)
         return
-    from agent.performers.container import open_engine
+    from agent.performers.container import open_docker_engine
 
-    async with open_engine(config.container, operator) as engine:
+    async with open_docker_engine(config.container, operator) as engine:
         yield engine.launch
 
 
@@ -82,7 +82,7 @@ async def _supervise(launch: Launch, performer: GrpcPerformer, config: Performer
             # OSError occurs when the user's process or file limit is reached.
             why = str(error)
         await performer.disconnect()
-        delay_s = restarts.delay_after(loop.time() - started_at)
+        delay_s = restarts.next_restart_delay(loop.time() - started_at)
         log.warning(
             "the performer is started again", why=why, in_s=delay_s, times=restarts.consecutive_failures
         )
@@ -142,7 +142,7 @@ class RestartBackoff:
 
     consecutive_failures: int = 0
 
-    def delay_after(self, lived_s: float) -> float:
+    def next_restart_delay(self, lived_s: float) -> float:
         """Return the seconds to wait before restarting a performer that ran for `lived_s` seconds."""
         if lived_s >= STABLE_AFTER_S:
             self.consecutive_failures = 0

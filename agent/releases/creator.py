@@ -24,7 +24,7 @@ from hourglass.chain.releases import MAX_ANNOUNCEMENTS, Announcement, Announceme
 from hourglass.errors import HandlerError, HourglassError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KnownSecrets
-from hourglass.secrets.redaction import ConfinedText, truncate, without_secrets
+from hourglass.secrets.redaction import ConfinedText, redact_for_publication, truncate
 from hourglass.workflow.identifiers import Address
 from messages.releases import ReleaseState, ReleaseStatus
 
@@ -547,8 +547,8 @@ class CreatorReleases:
         if isinstance(error, HourglassError):
             detail = error.detail.replace(f"{self._installer.folder.installed}/", "")
             if isinstance(error.detail, ConfinedText):
-                return error.reason, without_secrets(ConfinedText(detail))[:MAX_FAILURE_LENGTH]
-            return error.reason, truncate(without_secrets(detail), MAX_FAILURE_LENGTH)
+                return error.reason, redact_for_publication(ConfinedText(detail))[:MAX_FAILURE_LENGTH]
+            return error.reason, truncate(redact_for_publication(detail), MAX_FAILURE_LENGTH)
         if isinstance(error, OSError):
             return Reason.RELEASE_STORAGE_FAILED, f"{error.strerror}."
         self._log.error("unexpected error while handling a release", exc_info=error)

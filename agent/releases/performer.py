@@ -43,20 +43,20 @@ class ReleasePerformer:
         code = self.creator.running_code(self.digest)
         return None if code is None else code.poll_interval_s(definition_hash, phase_index)
 
-    async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
+    async def compute_condition(self, work: PerformerCall, timeout_s: float) -> Condition:
         """Compute the phase's condition."""
         return await self._call(
-            work.definition_hash, timeout_s, lambda code, left_s: code.condition(work, left_s)
+            work.definition_hash, timeout_s, lambda code, left_s: code.compute_condition(work, left_s)
         )
 
-    async def first_accepted(
+    async def find_first_accepted_event(
         self, work: PerformerCall, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Run the condition's event filter."""
         return await self._call(
             work.definition_hash,
             timeout_s,
-            lambda code, left_s: code.first_accepted(work, filter_index, events, left_s),
+            lambda code, left_s: code.find_first_accepted_event(work, filter_index, events, left_s),
         )
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:

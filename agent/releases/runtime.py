@@ -18,7 +18,7 @@ from hourglass.chain.releases import MAX_ANNOUNCEMENTS, Announcement
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
 from hourglass.runtime.address_guard import AddressGuard
-from hourglass.secrets.files import client_tls
+from hourglass.secrets.files import build_client_tls_context
 from hourglass.secrets.known import KnownSecrets
 from hourglass.secrets.settings import secrets_in_environment
 
@@ -30,7 +30,7 @@ class Downloader:
 
     def __init__(self, config: CreatorConfig, store: BundleStore | None) -> None:
         ca_file = config.egress.ca_file
-        tls = None if ca_file is None else client_tls(ca_file, None, None)
+        tls = None if ca_file is None else build_client_tls_context(ca_file, None, None)
         # Not `egress.private_hosts`: mirrors are requested before the operator has reviewed anything.
         self._guard = AddressGuard(config.private_mirrors, tls=tls, allow_plain_http=True)
         self._store = store
@@ -73,14 +73,14 @@ class ConfinedRuntime(Downloader):
         self._quota = Quota(config.limits, chain_slots=chain_slots)
         self.known_secrets = KnownSecrets()
         for name, secrets in secrets_in_environment(config.environment).items():
-            self.known_secrets.remember(f"environment.{name}", secrets)
+            self.known_secrets.register(f"environment.{name}", secrets)
         self._gateway = Gateway(config.egress, known=self.known_secrets)
         self._egresses: BoundedCache[tuple[Names, Names], Egress] = BoundedCache(MAX_ANNOUNCEMENTS)
 
     def missing_secrets(self, hosts: Names, secrets: Names) -> Names:
         """Return the declared secrets that the operator does not supply for these hosts."""
         if (hosts, secrets) not in self._egresses:
-            self._egresses.put_newest((hosts, secrets), Egress(hosts, secrets, self._gateway))
+            self._egresses.put_most_recent((hosts, secrets), Egress(hosts, secrets, self._gateway))
         return self._egresses[hosts, secrets].missing_secrets()
 
     def start(self, installation: Installation) -> AbstractAsyncContextManager[PythonPerformer]:

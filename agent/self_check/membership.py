@@ -89,7 +89,7 @@ class SetMembership:
             for operator_set, rejection in self.sets.items()
         }
 
-    def cause_of(self, label: str, value: str) -> HourglassError | None:
+    def alert_cause(self, label: str, value: str) -> HourglassError | None:
         """Return the membership error behind an `operator_set` alert for the set named by `value`, or None."""
         rejections: Mapping[str, Rejection | None] = {
             str(operator_set): rejection for operator_set, rejection in self.sets.items()

@@ -45,8 +45,8 @@ COUNTED_FAULTS = frozenset({Fault.OPERATOR, Fault.AUTHOR, Fault.WORLD})
 TRANSIENT_REASONS = UNINFORMATIVE_REASONS | {Reason.BELOW_WATERMARK}
 
 MACHINE = load_contract("WorkflowStateMachine")
-STARTED = frozenset(map(MACHINE.topic, ("PhaseStarted", "ConditionalTriggerSet")))
-COMPLETED = MACHINE.topic("PhaseCompleted")
+STARTED = frozenset(map(MACHINE.event_topic, ("PhaseStarted", "ConditionalTriggerSet")))
+COMPLETED = MACHINE.event_topic("PhaseCompleted")
 
 PhaseAttempt = tuple[ExecutionId, PhaseIndex, Attempt]
 
@@ -118,9 +118,11 @@ class MissedPhases:
             for log in logs:
                 # Decoding every event of a busy chain would cost a tenth of the agent's CPU time.
                 if log.topics[0] in STARTED:
-                    if (attempt := _attempt_of(log)) not in self._received and _set_of(log) in sets:
+                    if (attempt := _decode_attempt(log)) not in self._received and _decode_operator_set(
+                        log
+                    ) in sets:
                         self._started[attempt] = None
-                elif log.topics[0] == COMPLETED and (attempt := _attempt_of(log)) in self._started:
+                elif log.topics[0] == COMPLETED and (attempt := _decode_attempt(log)) in self._started:
                     del self._started[attempt]
                     completed.append(attempt)
         self._next_block = BlockNumber(max(first, head + 1))
@@ -137,13 +139,13 @@ def _counts_as_miss(reason: Reason) -> bool:
     )
 
 
-def _attempt_of(log: ChainLog) -> PhaseAttempt:
+def _decode_attempt(log: ChainLog) -> PhaseAttempt:
     """Decode the attempt from an event's first three fields: two indexed topics and the first data word."""
     _, execution, phase = log.topics
     attempt = int.from_bytes(log.data[:WORD_BYTES], "big")
     return ExecutionId(execution), PhaseIndex(int.from_bytes(phase, "big")), Attempt(attempt)
 
 
-def _set_of(log: ChainLog) -> OperatorSetId | None:
+def _decode_operator_set(log: ChainLog) -> OperatorSetId | None:
     found = MACHINE.event(list(log.topics), log.data)
     return None if found is None else OperatorSetId(found[1]["avs"], found[1]["operatorSetId"])

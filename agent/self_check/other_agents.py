@@ -35,16 +35,16 @@ class DuplicateAgentDetector:
     detected: bool = False
     _sightings: int = 0
 
-    async def wait_until_alone(self, count: CountSubscribers) -> bool:
+    async def wait_until_sole_subscriber(self, count: CountSubscribers) -> bool:
         """Wait until no other process is subscribed, and return True if one was found. Call this before subscribing."""
         found_duplicate, backoff_s = False, RETRY_S
         while True:
             try:
                 if not await count():
-                    self._set_detected(False)
+                    self._set_duplicate_detected(False)
                     return found_duplicate
                 found_duplicate = True
-                self._set_detected(True)
+                self._set_duplicate_detected(True)
             except BusError as error:
                 if error.reason is Reason.BUS_DENIED:
                     return found_duplicate  # the subscription attempt will report the missing permission
@@ -55,9 +55,9 @@ class DuplicateAgentDetector:
     async def poll(self, count: CountSubscribers) -> None:
         """Count the subscribers while this agent is subscribed. Raises BusError."""
         self._sightings = self._sightings + 1 if await count() > 1 else 0
-        self._set_detected(self._sightings >= REQUIRED_SIGHTINGS)
+        self._set_duplicate_detected(self._sightings >= REQUIRED_SIGHTINGS)
 
-    def _set_detected(self, detected: bool) -> None:
+    def _set_duplicate_detected(self, detected: bool) -> None:
         if detected and not self.detected:
             reason = Reason.BUS_KEY_SHARED
             log.error(reason.summary, reason=reason.code, cause=reason.cause, advice=reason.advice)

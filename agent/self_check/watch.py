@@ -34,19 +34,19 @@ log = structlog.get_logger(__name__)
 async def run_self_checks(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
     """Run the self-checks periodically until the node stops."""
     async with asyncio.TaskGroup() as group:
-        task = group.create_task(_check_forever(chain, config, node))
+        task = group.create_task(_run_checks_forever(chain, config, node))
         await node.stopping.wait()
         task.cancel()
 
 
-async def _check_forever(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
+async def _run_checks_forever(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
     sets = configured_operator_sets(config)
 
     tables_due_at = 0.0
 
     async def look_at_own_tables() -> None:
         nonlocal tables_due_at
-        await chain.check_id()
+        await chain.check_chain_id()
         identity, membership = await node.identity_with_keys(), node.membership
         counts_in_all = len(membership.sets) == len(sets) and not any(membership.sets.values())
         if counts_in_all and loop_time() < tables_due_at:
@@ -74,7 +74,7 @@ async def _run_check(check: Callable[[], Awaitable[None]], repeated: LogRateLimi
     try:
         await check()
     except (BusError, ChainError) as error:
-        if repeated.times(error.reason):
+        if repeated.count_if_due(error.reason):
             write_log = log.warning if error.reason in NODE_BLOCKING_REASONS else log.info
             fields = {"reason": error.reason.code, "detail": error.detail}
             write_log("the operator's standing is looked at later", **fields)

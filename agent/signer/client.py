@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 
 from agent.signer.config import RemoteSignerConfig, host_and_port
-from agent.signer.port import SignedBefore
+from agent.signer.port import SigningHistory
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from agent.signer.wire import (
     LENGTH_BYTES,
@@ -28,7 +28,7 @@ from agent.signer.wire import (
     encode_request,
     frame_length,
 )
-from hourglass.certificate.ecdsa import is_authentic
+from hourglass.certificate.ecdsa import is_observation_authentic
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.errors import ConfigError, DecodeError, SignerError
@@ -109,12 +109,12 @@ class RemoteSigner:
         """Return True, because only the signer process knows what its journal holds."""
         return True
 
-    def recall(self, slot: ObservationSlot) -> SignedBefore:
+    def read_signed_history(self, slot: ObservationSlot) -> SigningHistory:
         """Fetch what was signed in the slot. If there are too many rounds for one response, only the latest are
         returned.
         """
         response = self._request(RecallRequest(slot))
-        if not isinstance(response, SignedBefore):
+        if not isinstance(response, SigningHistory):
             raise _invalid_response_error(
                 "The remote signer returned an unexpected response to a journal lookup"
             )
@@ -148,7 +148,9 @@ class RemoteSigner:
             raise _invalid_response_error(
                 "The remote signer did not return this operator's observation for the requested slot"
             )
-        if not is_authentic(response.observation, slot, response.operator_set, response.inputs_hash):
+        if not is_observation_authentic(
+            response.observation, slot, response.operator_set, response.inputs_hash
+        ):
             raise _invalid_response_error("The remote signer's observation is not signed by this operator")
         return response
 
@@ -157,7 +159,7 @@ class RemoteSigner:
         response = self._request(unsigned)
         if (
             not isinstance(response, Attestation)
-            or unsigned.signed(self.operator, response.signature) != response
+            or unsigned.with_signature(self.operator, response.signature) != response
         ):
             raise _invalid_response_error("The remote signer's attestation does not match the request")
         return response
@@ -172,7 +174,7 @@ class RemoteSigner:
         with self._pool_lock:
             pooled = self._idle.pop() if self._idle else None
         try:
-            response = self._exchange(frame, pooled)
+            response = self._send_and_receive(frame, pooled)
         except (OSError, EOFError) as error:
             why = getattr(error, "strerror", None) or str(error) or type(error).__name__
             raise SignerError(Reason.SIGNER_UNREACHABLE, f"{self._location}: {why}.") from error
@@ -188,17 +190,17 @@ class RemoteSigner:
             raise SignerError(reason_by_code(response.reason_code) or Reason.SIGNER_REFUSED, response.detail)
         return response
 
-    def _exchange(self, frame: bytes, pooled: socket.socket | None) -> SignerResponse:
+    def _send_and_receive(self, frame: bytes, pooled: socket.socket | None) -> SignerResponse:
         if pooled is not None:
             try:
-                return self._exchange_on(pooled, frame)
+                return self._send_and_receive_on_socket(pooled, frame)
             except TimeoutError:
                 raise
             except (OSError, EOFError):
                 pass  # the signer may have restarted: retry on a new connection
-        return self._exchange_on(self._connect(), frame)
+        return self._send_and_receive_on_socket(self._connect(), frame)
 
-    def _exchange_on(self, connection: socket.socket, frame: bytes) -> SignerResponse:
+    def _send_and_receive_on_socket(self, connection: socket.socket, frame: bytes) -> SignerResponse:
         try:
             connection.settimeout(self._timeout_s)
             connection.sendall(frame)

@@ -56,7 +56,7 @@ def lock_keys(keys: OperatorKeys, folder: Path | None = None) -> Iterator[None]:
         yield
 
 
-def locked_since(operator: Address, folder: Path | None) -> float | None:
+def get_lock_time(operator: Address, folder: Path | None) -> float | None:
     """Return the Unix time at which a running process locked this operator's key, or None if no process holds it."""
     path = _lock_path(bytes(operator), folder)
     try:
@@ -76,7 +76,7 @@ def _lock_path(public: bytes, folder: Path | None) -> Path:
 
 def _acquire(path: Path, name: str) -> int:
     while True:
-        descriptor = _open(path, name)
+        descriptor = _open_lock_file(path, name)
         with ExitStack() as unless_held:
             unless_held.callback(os.close, descriptor)
             try:
@@ -93,7 +93,7 @@ def _acquire(path: Path, name: str) -> int:
                 return descriptor
 
 
-def _open(path: Path, name: str) -> int:
+def _open_lock_file(path: Path, name: str) -> int:
     try:
         return os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, LOCK_MODE)
     except OSError as error:

@@ -15,7 +15,7 @@ from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import read_keystore
 from hourglass.reasons import Reason
-from hourglass.secrets.files import read_key_file, read_password, remember_key
+from hourglass.secrets.files import read_key_file, read_password, register_secret_key
 from hourglass.secrets.slow_keystores import warn_if_slow
 from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId
 
@@ -74,7 +74,7 @@ async def _open_bls(key: BlsKeyConfig, backend: Backend, connections: ExitStack)
         sealed = read_key_file(key.keystore)
         with warn_if_slow(key.keystore):
             secret = await asyncio.to_thread(read_keystore, sealed, password, backend)
-        remember_key(key.keystore, secret.scalar.to_bytes(WORD_BYTES, "big"))
+        register_secret_key(key.keystore, secret.scalar.to_bytes(WORD_BYTES, "big"))
         return LocalBlsSigner(secret, backend)
     except ConfigError as error:
         raise ConfigError(error.reason, f"{key.keystore}: {error.detail}") from error

@@ -16,7 +16,7 @@ never be lowered, so a wrong block timestamp can block signing for up to this lo
 """
 
 
-class SignedBefore(NamedTuple):
+class SigningHistory(NamedTuple):
     """The observation and attestations that the journal holds for a slot, across all rounds."""
 
     observation: Observation | None
@@ -65,7 +65,7 @@ class OperatorSigner(Protocol):
         """Return False if nothing was signed in the slot, so that `recall` can be skipped. Does not block."""
         ...
 
-    def recall(self, slot: ObservationSlot) -> SignedBefore:
+    def read_signed_history(self, slot: ObservationSlot) -> SigningHistory:
         """Return the observation and attestations signed in this slot, across all rounds."""
         ...
 

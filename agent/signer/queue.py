@@ -39,7 +39,7 @@ class SigningQueue:
     """The timer that starts the next batch."""
 
     @contextmanager
-    def expecting(self) -> Iterator[None]:
+    def expect_signing_call(self) -> Iterator[None]:
         """Mark a phase as about to call the signer, so that the next batch waits briefly for it."""
         self._expected_calls += 1
         try:

@@ -39,8 +39,8 @@ from agent.signer.wire import (
     HeartbeatResponse,
     IdentityRequest,
     IdentityResponse,
+    OperatorSetKey,
     RecallRequest,
-    SetKey,
     SignerRequest,
     SignerResponse,
     build_recall_response,
@@ -88,18 +88,19 @@ class SigningService:
         match request:
             case IdentityRequest():
                 keys = [
-                    SetKey(operator_set, key) for (operator_set, _), key in self.signer.public_keys.items()
+                    OperatorSetKey(operator_set, key)
+                    for (operator_set, _), key in self.signer.public_keys.items()
                 ]
                 return IdentityResponse(self.signer.operator, tuple(keys[:MAX_KEYS]))
             case HeartbeatRequest(now):
                 return HeartbeatResponse(self._record_heartbeat(now))
             case RecallRequest(slot):
-                return build_recall_response(*self.signer.recall(slot))
+                return build_recall_response(*self.signer.read_signed_history(slot))
             case UnsignedObservation():
-                self._require_allowed(request.slot, request.operator_set)
+                self._require_signing_allowed(request.slot, request.operator_set)
                 return self.signer.observe(request)
             case UnsignedAttestation():
-                self._require_allowed(request.slot, request.operator_set)
+                self._require_signing_allowed(request.slot, request.operator_set)
                 return self.signer.attest(request)
 
     def _record_heartbeat(self, now: ChainTime) -> bool:
@@ -116,7 +117,7 @@ class SigningService:
             self._freshness_checked = True
             return may_be_outdated
 
-    def _require_allowed(self, slot: ObservationSlot | Slot, operator_set: OperatorSetId) -> None:
+    def _require_signing_allowed(self, slot: ObservationSlot | Slot, operator_set: OperatorSetId) -> None:
         """Raise SignerError(SIGNER_REFUSED | BELOW_WATERMARK) unless the signer may sign for this slot and operator
         set.
         """
@@ -134,7 +135,7 @@ class SigningService:
                 Reason.SIGNER_REFUSED,
                 f"The request names a round other than 0, but a {slot.kind.value} has only one round.",
             )
-        if slot.kind is not ContractKind.of_attempt(slot.attempt):
+        if slot.kind is not ContractKind.from_attempt(slot.attempt):
             # The journal derives a slot's kind from its attempt number, so the two must match.
             detail = f"A {slot.kind.value} has no attempt {slot.attempt}."
             raise SignerError(Reason.SIGNER_REFUSED, detail)
@@ -210,7 +211,7 @@ class SignerServer:
 
 
 @asynccontextmanager
-async def serving(
+async def serve_signer(
     config: SignerConfig, signer: OperatorSigner, clock: Callable[[], float] = time.time
 ) -> AsyncIterator[int | None]:
     """Serve signer requests for the duration of the context. Yields the TCP port, or None for a Unix socket.

@@ -1,8 +1,8 @@
 """Signs with the operator's keys and enforces slashing protection: at most one digest is ever signed per slot.
 
 `EquivocationJudge` convicts an operator of two offences: signing two different results in one slot, and signing
-different results in rounds that must share a result (`shares_result`), such as a speculative round and round 0. The
-signer prevents both:
+different results in rounds that must share a result (`is_single_result_round`), such as a speculative round and round
+0. The signer prevents both:
 
 - It computes every digest itself from the slot and the result. A digest supplied by a caller could stand for any
   message.
@@ -22,9 +22,9 @@ from dataclasses import dataclass, field
 
 import structlog
 
-from agent.journal.freshness import watermark_at_start
+from agent.journal.freshness import compute_startup_watermark
 from agent.journal.port import SlotJournal
-from agent.signer.port import SignedBefore
+from agent.signer.port import SigningHistory
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.bls.signatures import BlsSigner, LocalBlsSigner
 from hourglass.certificate.digests import (
@@ -36,12 +36,12 @@ from hourglass.certificate.digests import (
 )
 from hourglass.certificate.ecdsa import EcdsaSigner
 from hourglass.certificate.operator_table import CurveType
-from hourglass.certificate.slots import ObservationSlot, Slot, shares_result
+from hourglass.certificate.slots import ObservationSlot, Slot, is_single_result_round
 from hourglass.chain.calls import Account
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainTime, Digest, OperatorSetId
-from hourglass.workflow.speculation import round_name
+from hourglass.workflow.speculation import format_round
 from messages.types import Attestation, Observation
 
 LOCK_STRIPES = 64
@@ -119,9 +119,9 @@ class Signer:
         """Return False if the journal definitely has no entry for the slot."""
         return self.journal.may_contain(slot)
 
-    def recall(self, slot: ObservationSlot) -> SignedBefore:
+    def read_signed_history(self, slot: ObservationSlot) -> SigningHistory:
         """Return the observation and attestations signed in this slot, for resending. Raises SignerError."""
-        return SignedBefore(self.journal.observation(slot), self.journal.attestations(slot))
+        return SigningHistory(self.journal.observation(slot), self.journal.attestations(slot))
 
     def check_freshness(self, now: ChainTime, trusted_s: int) -> bool:
         """Check the journal's freshness at startup. If it may be outdated, raise the watermark and return True.
@@ -129,13 +129,13 @@ class Signer:
         Attempts that started up to chain time `now` then get no new attestations; journaled attestations are still
         resent. Raises SignerError(JOURNAL_UNAVAILABLE).
         """
-        watermark = watermark_at_start(self.journal.last_heartbeat, now, trusted_s)
-        self.journal.record_time(now, watermark or ChainTime(0))
+        watermark = compute_startup_watermark(self.journal.last_heartbeat, now, trusted_s)
+        self.journal.record_heartbeat_time(now, watermark or ChainTime(0))
         return watermark is not None
 
     def record_heartbeat(self, now: ChainTime) -> None:
         """Record a journal heartbeat at chain time `now`. Raises SignerError(JOURNAL_UNAVAILABLE)."""
-        self.journal.record_time(now, ChainTime(0))
+        self.journal.record_heartbeat_time(now, ChainTime(0))
 
     def observe(self, unsigned: UnsignedObservation) -> Observation:
         """Sign and journal an observation, or return the slot's earlier observation. Raises SignerError."""
@@ -161,12 +161,12 @@ class Signer:
             KEY_MISSING: The operator has no key for the operator set.
             SIGNER_UNREACHABLE, SIGNER_REFUSED, SIGNER_FALSE: A remote key failed.
         """
-        slot, digest = unsigned.slot, _digest(unsigned)
+        slot, digest = unsigned.slot, _compute_signing_digest(unsigned)
         entry = self.journal.attestation(slot)
         if entry is None:
             # Rounds that must share a result use the same lock, so they are signed sequentially.
             with self._slot_locks[
-                hash(slot.observation_slot if shares_result(slot) else slot) % LOCK_STRIPES
+                hash(slot.observation_slot if is_single_result_round(slot) else slot) % LOCK_STRIPES
             ]:
                 # Check the journal before signing, so that a conflicting digest never reaches a key, local or remote.
                 entry = self.journal.attestation(slot)
@@ -199,11 +199,11 @@ class Signer:
         result.
         """
         slot = unsigned.slot
-        if not shares_result(slot):
+        if not is_single_result_round(slot):
             return
         for signed in self.journal.attestations(slot.observation_slot):
             if (
-                shares_result(signed.slot)
+                is_single_result_round(signed.slot)
                 and signed.inputs_hash == unsigned.inputs_hash
                 and signed.reference_timestamp == unsigned.reference_timestamp
                 and signed.result != unsigned.result
@@ -213,7 +213,7 @@ class Signer:
                         Reason.TICK_SIGNED,
                         f"Another value was signed for tick {slot.tick} in round {signed.slot.round}.",
                     )
-                detail = f"Another result was signed in {round_name(signed.slot.round)}."
+                detail = f"Another result was signed in {format_round(signed.slot.round)}."
                 raise SignerError(Reason.RESULT_SIGNED, detail)
 
     def _sign(self, digest: Digest, unsigned: UnsignedAttestation) -> Attestation:
@@ -229,16 +229,16 @@ class Signer:
                 f"Operator set {operator_set} requires {curve} signatures, but the signer has no such key for "
                 "this set.",
             )
-        return unsigned.signed(self.operator, signature)
+        return unsigned.with_signature(self.operator, signature)
 
     def _reject_equivocation(self, slot: Slot, signed: bytes, requested: bytes) -> None:
-        where = f"execution 0x{slot.execution_id.hex()}, phase {slot.phase_index}, {round_name(slot.round)}"
+        where = f"execution 0x{slot.execution_id.hex()}, phase {slot.phase_index}, {format_round(slot.round)}"
         log.error(
             "refused to sign a second digest for one slot",
             reason=Reason.WOULD_EQUIVOCATE.code,
             execution=slot.execution_id.hex(),
             phase=slot.phase_index,
-            round=round_name(slot.round),
+            round=format_round(slot.round),
             signed=signed.hex(),
             asked=requested.hex(),
         )
@@ -248,7 +248,7 @@ class Signer:
         return f"Signer({self.operator})"
 
 
-def _digest(unsigned: UnsignedAttestation) -> Digest:
+def _compute_signing_digest(unsigned: UnsignedAttestation) -> Digest:
     """Compute the digest that the operator set's certificate verifier expects, for BN254 or ECDSA."""
     timestamp = unsigned.reference_timestamp
     result_message_hash = message_hash(

@@ -37,7 +37,7 @@ class UnsignedAttestation:
     ecdsa_domain: bytes | None = None
     """The verifier's domain separator for an ECDSA operator set. None if the operator set signs with BN254 keys."""
 
-    def signed(self, operator: Address, signature: bytes) -> Attestation:
+    def with_signature(self, operator: Address, signature: bytes) -> Attestation:
         """Build the attestation from these fields and the given signature."""
         fields = self.inputs_hash, self.reference_timestamp, self.result
         return Attestation(self.slot, self.operator_set, operator, *fields, signature)

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgpack
 
-from agent.signer.port import SignedBefore
+from agent.signer.port import SigningHistory
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ObservationSlot
@@ -29,15 +29,15 @@ from messages.fields import (
     SLOT,
     UINT32_FIELD,
     WORD,
-    Shape,
+    FieldCodec,
     bounded_bytes,
-    bytes_of_lengths,
-    integer,
-    list_of,
-    malformed,
-    optional,
-    row,
-    text,
+    bytes_codec_for_lengths,
+    integer_codec,
+    list_codec,
+    malformed_error,
+    optional_codec,
+    record_codec,
+    text_codec,
 )
 from messages.types import Attestation, Observation
 from messages.wire import MAX_MESSAGE_BYTES, MAX_VALUES, decode, encode, unpack
@@ -84,7 +84,7 @@ class HeartbeatRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class SetKey:
+class OperatorSetKey:
     """The public key for one operator set: a 64-byte G1 point for BN254, or an address for ECDSA."""
 
     operator_set: OperatorSetId
@@ -101,7 +101,7 @@ class IdentityResponse:
     """The response that identifies the signer's operator and public keys."""
 
     operator: Address
-    keys: tuple[SetKey, ...] | None = None
+    keys: tuple[OperatorSetKey, ...] | None = None
     """The signer's current public keys. None for a signer of an earlier release, which does not report them."""
 
 
@@ -123,36 +123,36 @@ class ErrorResponse:
 
 SignerRequest = IdentityRequest | RecallRequest | HeartbeatRequest | UnsignedObservation | UnsignedAttestation
 SignerResponse = (
-    IdentityResponse | SignedBefore | HeartbeatResponse | Observation | Attestation | ErrorResponse
+    IdentityResponse | SigningHistory | HeartbeatResponse | Observation | Attestation | ErrorResponse
 )
 
 
 def _unpack_flag(value: object) -> bool:
     if not isinstance(value, bool):
-        raise malformed("Expected a boolean.")
+        raise malformed_error("Expected a boolean.")
     return value
 
 
-def _unpack_message(kind: type[Any]) -> Shape:
+def _unpack_message(kind: type[Any]) -> FieldCodec:
     def unpack(value: object) -> Any:
         message = decode(bounded_bytes(MAX_MESSAGE_BYTES).unpack(value))
         if not isinstance(message, kind):
-            raise malformed("The embedded message has an unexpected type.")
+            raise malformed_error("The embedded message has an unexpected type.")
         return message
 
-    return Shape(encode, unpack, bounded_bytes(MAX_MESSAGE_BYTES).schema)
+    return FieldCodec(encode, unpack, bounded_bytes(MAX_MESSAGE_BYTES).schema)
 
 
-FLAG = Shape(lambda value: value, _unpack_flag, {"type": "boolean"})
-TIME = integer(LATEST_TIME)
-PUBLIC_KEY = row(
-    SetKey,
+FLAG = FieldCodec(lambda value: value, _unpack_flag, {"type": "boolean"})
+TIME = integer_codec(LATEST_TIME)
+PUBLIC_KEY = record_codec(
+    OperatorSetKey,
     lambda set_key: (set_key.operator_set, set_key.key),
     operator_set=OPERATOR_SET,
-    key=bytes_of_lengths(ADDRESS_BYTES, G1_BYTES),
+    key=bytes_codec_for_lengths(ADDRESS_BYTES, G1_BYTES),
 )
 OBSERVATION, ATTESTATION = _unpack_message(Observation), _unpack_message(Attestation)
-Tables = Mapping[str, tuple[type[Any], Mapping[str, Shape]]]
+Tables = Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]]
 
 REQUESTS: Tables = {
     "who": (IdentityRequest, {}),
@@ -171,41 +171,47 @@ REQUESTS: Tables = {
             "reference_timestamp": UINT32_FIELD,
             "result": ATTESTED,
             "began": TIME,
-            "ecdsa_domain": optional(WORD),
+            "ecdsa_domain": optional_codec(WORD),
         },
     ),
 }
 RESPONSES: Tables = {
-    "named": (IdentityResponse, {"operator": ADDRESS, "keys": optional(list_of(PUBLIC_KEY, MAX_KEYS))}),
+    "named": (
+        IdentityResponse,
+        {"operator": ADDRESS, "keys": optional_codec(list_codec(PUBLIC_KEY, MAX_KEYS))},
+    ),
     "recalled": (
-        SignedBefore,
-        {"observation": optional(OBSERVATION), "attestations": list_of(ATTESTATION, MAX_RECALLED_ROUNDS)},
+        SigningHistory,
+        {
+            "observation": optional_codec(OBSERVATION),
+            "attestations": list_codec(ATTESTATION, MAX_RECALLED_ROUNDS),
+        },
     ),
     "noted": (HeartbeatResponse, {"doubtful": FLAG}),
     "failed": (
         ErrorResponse,
-        {"reason_code": text(MAX_CODE_CHARACTERS), "detail": text(MAX_DETAIL_CHARACTERS)},
+        {"reason_code": text_codec(MAX_CODE_CHARACTERS), "detail": text_codec(MAX_DETAIL_CHARACTERS)},
     ),
 }
-SIGNED: Mapping[str, Shape] = {"observed": OBSERVATION, "attested": ATTESTATION}
+SIGNED: Mapping[str, FieldCodec] = {"observed": OBSERVATION, "attested": ATTESTATION}
 """Response kinds whose body is one signed message in its bus encoding."""
 
 
 def encode_request(request: SignerRequest, is_committed: bool = False) -> bytes:
     """Encode a request as a frame. Raises DecodeError if the request exceeds a size limit."""
     kind, body = _pack_body(request, REQUESTS)
-    return _frame(kind + COMMITTED_SUFFIX if is_committed else kind, body)
+    return _encode_frame(kind + COMMITTED_SUFFIX if is_committed else kind, body)
 
 
 def encode_response(response: SignerResponse) -> bytes:
     """Encode a response as a frame. Raises DecodeError if the response exceeds a size limit."""
     match response:
         case Observation():
-            return _frame("observed", {"message": OBSERVATION.pack(response)})
+            return _encode_frame("observed", {"message": OBSERVATION.pack(response)})
         case Attestation():
-            return _frame("attested", {"message": ATTESTATION.pack(response)})
+            return _encode_frame("attested", {"message": ATTESTATION.pack(response)})
         case _:
-            return _frame(*_pack_body(response, RESPONSES))
+            return _encode_frame(*_pack_body(response, RESPONSES))
 
 
 def decode_request(data: bytes) -> SignerRequest:
@@ -235,7 +241,7 @@ def frame_length(head: bytes) -> int:
 
 def build_recall_response(
     observation: Observation | None, attestations: tuple[Attestation, ...]
-) -> SignedBefore:
+) -> SigningHistory:
     """Build a journal lookup response from the latest rounds that fit within the size limits."""
     latest: list[Attestation] = []
     remaining_bytes = MAX_RECALLED_BYTES
@@ -244,7 +250,7 @@ def build_recall_response(
         if remaining_bytes < 0:
             break
         latest.append(attestation)
-    return SignedBefore(observation, tuple(reversed(latest)))
+    return SigningHistory(observation, tuple(reversed(latest)))
 
 
 def _pack_body(message: Any, tables: Tables) -> tuple[str, dict[str, object]]:
@@ -259,7 +265,7 @@ def _pack_body(message: Any, tables: Tables) -> tuple[str, dict[str, object]]:
     }
 
 
-def _frame(kind: str, body: Mapping[str, object]) -> bytes:
+def _encode_frame(kind: str, body: Mapping[str, object]) -> bytes:
     data: bytes = msgpack.packb({"v": VERSION, "t": kind, "b": body}, use_bin_type=True)
     if len(data) > MAX_FRAME_BYTES:
         raise DecodeError(Reason.OVERSIZED, f"The frame is too large to send: it has {len(data)} bytes.")
@@ -279,12 +285,12 @@ def _decode_envelope(data: bytes) -> tuple[str, dict[str, Any]]:
             max_bin_len=MAX_MESSAGE_BYTES,
         )
     except ValueError as error:
-        raise malformed(f"The frame is not valid msgpack or exceeds a limit: {error}.") from error
+        raise malformed_error(f"The frame is not valid msgpack or exceeds a limit: {error}.") from error
     if not isinstance(envelope, dict):
-        raise malformed("The frame's envelope is not a msgpack map.")
+        raise malformed_error("The frame's envelope is not a msgpack map.")
     version, kind, body = envelope.get("v"), envelope.get("t"), envelope.get("b")
     if type(version) is not int or version < 1 or not isinstance(kind, str) or not isinstance(body, dict):
-        raise malformed("The frame's envelope lacks a valid version (`v`), kind (`t`) or body (`b`).")
+        raise malformed_error("The frame's envelope lacks a valid version (`v`), kind (`t`) or body (`b`).")
     if version > VERSION:
         raise DecodeError(
             Reason.UNSUPPORTED_VERSION,
@@ -299,5 +305,5 @@ def _build_message(kind: str, body: Mapping[str, Any], tables: Tables) -> Any:
     make, fields = tables[kind]
     missing = [name for name, shape in fields.items() if name not in body and not shape.optional]
     if missing:
-        raise malformed(f"The {kind} message lacks required fields: {', '.join(missing)}.")
+        raise malformed_error(f"The {kind} message lacks required fields: {', '.join(missing)}.")
     return make(**{name: shape.unpack(body.get(name)) for name, shape in fields.items()})

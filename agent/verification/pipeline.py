@@ -5,7 +5,8 @@
 Aggregators are untrusted, so every message goes through every stage. Regular phases, speculative phases, ticks, tasks
 and reports differ only in how `PipelineIO.read_snapshot` reads the chain. This module does no I/O itself.
 
-The result, `Verified`, is a capability to sign in the message's slot. Its operator set, inputs hash and operator table
+The result, `SigningPermit`, is a capability to sign in the message's slot. Its operator set, inputs hash and operator
+table
 come from the chain state, so the caller can choose only the handler's or reducer's result. The signer then applies
 slashing protection, which prevents equivocation (signing two results for one slot).
 """
@@ -20,17 +21,17 @@ from agent.checks import (
     Identity,
     Rejection,
     ReportSnapshot,
-    check_address,
+    check_chain_and_contract,
     check_proposal,
     check_report,
     check_request,
     speculative_round,
 )
 from agent.series_checks import (
+    build_tick_scope,
     check_no_ticks_omitted,
     check_series_proposal,
     check_tick_certificate,
-    scope_of,
 )
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.certificate.certification import AnyTable
@@ -75,7 +76,7 @@ KnownTicks = Callable[[TickScope], Mapping[Tick, CertifiedTick]]
 
 
 @dataclass(frozen=True, slots=True)
-class Origin:
+class ExecutionOrigin:
     """The execution or task whose cause must be verified."""
 
     kind: ContractKind
@@ -115,7 +116,7 @@ class PipelineIO(Protocol):
         """Read the slot's state from the chain. The message only identifies what to read and is not trusted."""
         ...
 
-    async def check_cause(self, origin: Origin) -> bytes | Rejection | None:
+    async def check_cause(self, origin: ExecutionOrigin) -> bytes | Rejection | None:
         """Verify the event and the account that started the execution.
 
         If the on-chain payload holds only a hash of the event's data, returns the payload with the full data for
@@ -129,7 +130,7 @@ class PipelineIO(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Verified(Generic[E]):
+class SigningPermit(Generic[E]):
     """Permission to sign in one slot, returned by `verify` for a valid message.
 
     Only `agent.verification` can create the unsigned values that the signer accepts.
@@ -155,36 +156,36 @@ class Verified(Generic[E]):
 @overload
 async def verify(
     message: AggregatorMessage, identity: Identity, io: PipelineIO, known: KnownTicks = ...
-) -> Verified[ChainSnapshot] | Rejection: ...
+) -> SigningPermit[ChainSnapshot] | Rejection: ...
 @overload
 async def verify(
     message: ReportRequest, identity: Identity, io: PipelineIO
-) -> Verified[ReportSnapshot] | Rejection: ...
+) -> SigningPermit[ReportSnapshot] | Rejection: ...
 async def verify(
     message: Message, identity: Identity, io: PipelineIO, known: KnownTicks = lambda _scope: {}
-) -> Verified[ChainSnapshot] | Verified[ReportSnapshot] | Rejection:
+) -> SigningPermit[ChainSnapshot] | SigningPermit[ReportSnapshot] | Rejection:
     """Verify a message against the chain. Return a capability to sign in its slot, or the reason for rejecting it."""
     slot = message.slot.observation_slot if isinstance(message.slot, Slot) else message.slot
-    if rejection := check_address(slot, identity) or _check_kind(message):
+    if rejection := check_chain_and_contract(slot, identity) or _check_slot_kind(message):
         return rejection
     snapshot = await io.read_snapshot(slot, message)
     if isinstance(snapshot, Rejection):
         return snapshot
     if rejection := _check_rules(message, snapshot, identity, known):
         return rejection
-    payload = await io.check_cause(_origin(slot, message, snapshot))
+    payload = await io.check_cause(_execution_origin(slot, message, snapshot))
     if isinstance(payload, Rejection):
         return payload
     if rejection := await _check_tick_signatures(message, snapshot, io, known):
         return rejection
     if isinstance(snapshot, ReportSnapshot):
-        return Verified(snapshot, io.signing, _unsigned_report(slot, snapshot))
-    return _grant_signing(
+        return SigningPermit(snapshot, io.signing, _unsigned_report(slot, snapshot))
+    return _issue_signing_permit(
         message, snapshot if payload is None else replace(snapshot, payload=payload), io.signing
     )
 
 
-def _check_kind(message: Message) -> Rejection | None:
+def _check_slot_kind(message: Message) -> Rejection | None:
     """Check that the message type matches the slot kind. The kind selects the digest format that gets signed."""
     kind = message.slot.kind
     if isinstance(message, ReportRequest) == (kind is ContractKind.REPORT):
@@ -205,19 +206,21 @@ def _check_rules(
         case Proposal():
             return check_proposal(message, snapshot, identity)
         case SeriesProposal():
-            seen = known(scope_of(message.slot.observation_slot, snapshot))
+            seen = known(build_tick_scope(message.slot.observation_slot, snapshot))
             return check_series_proposal(message, snapshot, identity, seen)
         case TickCertificate():
             return check_tick_certificate(message, snapshot)
 
 
-def _origin(slot: ObservationSlot, message: Message, snapshot: ChainSnapshot | ReportSnapshot) -> Origin:
+def _execution_origin(
+    slot: ObservationSlot, message: Message, snapshot: ChainSnapshot | ReportSnapshot
+) -> ExecutionOrigin:
     if isinstance(snapshot, ReportSnapshot):
-        return Origin(slot.kind, snapshot.execution_id, snapshot.head, snapshot.payload)
+        return ExecutionOrigin(slot.kind, snapshot.execution_id, snapshot.head, snapshot.payload)
     # The rules have compared a request's payload with the inputs hash on the chain.
     payload = message.payload if isinstance(message, PhaseRequest) else None
     head = snapshot.view.block, snapshot.view.as_of
-    return Origin(slot.kind, slot.execution_id, head, payload, snapshot.phase.is_stream)
+    return ExecutionOrigin(slot.kind, slot.execution_id, head, payload, snapshot.phase.is_stream)
 
 
 async def _check_tick_signatures(
@@ -226,9 +229,9 @@ async def _check_tick_signatures(
     match message, snapshot:
         case TickCertificate(), ChainSnapshot() as phase:
             ticks: tuple[CertifiedTick, ...] = (message.certified,)
-            scope = scope_of(message.slot, phase)
+            scope = build_tick_scope(message.slot, phase)
         case SeriesProposal(), ChainSnapshot() as phase:
-            ticks, scope = message.certified, scope_of(message.slot.observation_slot, phase)
+            ticks, scope = message.certified, build_tick_scope(message.slot.observation_slot, phase)
         case _:
             return None
     seen = known(scope)
@@ -241,16 +244,18 @@ async def _check_tick_signatures(
     return None
 
 
-def _grant_signing(message: Message, snapshot: ChainSnapshot, signing: SigningIO) -> Verified[ChainSnapshot]:
+def _issue_signing_permit(
+    message: Message, snapshot: ChainSnapshot, signing: SigningIO
+) -> SigningPermit[ChainSnapshot]:
     """Build the capability that the message needs: to sign a result, to sign an observation, or to sign nothing."""
     view, plan, tick = snapshot.view, PLANS[snapshot.view.phase_type], message.slot.tick
     match message:
         case Proposal() | SeriesProposal():
-            return Verified(snapshot, signing, _unsigned_result(message.slot, snapshot, not plan.ticks))
+            return SigningPermit(snapshot, signing, _unsigned_result(message.slot, snapshot, not plan.ticks))
         case PhaseRequest() if not plan.observes:
             slot = message.slot.in_round(speculative_round(message) if snapshot.is_speculative else Round(0))
             can_speculate = can_run_speculatively(snapshot.phase, message.dependency_results)
-            return Verified(snapshot, signing, _unsigned_result(slot, snapshot, can_speculate))
+            return SigningPermit(snapshot, signing, _unsigned_result(slot, snapshot, can_speculate))
         case PhaseRequest() if plan.ticks == (tick != 0) and not snapshot.seconds_until(tick):
             observed = (
                 message.slot.at_tick(SPECULATIVE_OBSERVATION_TICK)
@@ -258,9 +263,9 @@ def _grant_signing(message: Message, snapshot: ChainSnapshot, signing: SigningIO
                 else message.slot
             )
             unsigned = UnsignedObservation(observed, view.operator_set, view.inputs_hash, b"")
-            return Verified(snapshot, signing, _observation=unsigned)
+            return SigningPermit(snapshot, signing, _observation=unsigned)
         case _:
-            return Verified(snapshot, signing)
+            return SigningPermit(snapshot, signing)
 
 
 def _unsigned_result(slot: Slot, snapshot: ChainSnapshot, can_speculate: bool) -> UnsignedAttestation:
@@ -272,7 +277,7 @@ def _unsigned_result(slot: Slot, snapshot: ChainSnapshot, can_speculate: bool) -
         # Round 0 must not contradict a speculative signature, which the journal may have lost before the phase began.
         began = snapshot.speculation_since
     else:
-        began = snapshot.schedule.signable_since(slot.tick) if slot.tick else view.started_at
+        began = snapshot.schedule.earliest_signing_time(slot.tick) if slot.tick else view.started_at
     pinned = view.operator_set, view.inputs_hash, view.reference_timestamp
     return UnsignedAttestation(slot, *pinned, b"", began, _ecdsa_domain(snapshot.table))
 

@@ -9,7 +9,7 @@ from agent.metrics import AgentMetrics
 from agent.signer.port import OperatorSigner
 from agent.signer.queue import SigningQueue
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
-from agent.timed_steps import step
+from agent.timed_steps import timed_step
 from agent.tracing import AgentSpans
 from hourglass.errors import SignerError
 from messages.types import Attestation, Observation
@@ -26,7 +26,7 @@ class NodeSigning:
     metrics: AgentMetrics
     spans: AgentSpans
 
-    @step("sign")
+    @timed_step("sign")
     async def observe(self, unsigned: UnsignedObservation) -> Observation | Rejection:
         """Journal and sign an observation."""
         try:
@@ -34,7 +34,7 @@ class NodeSigning:
         except SignerError as error:
             return Rejection(error.reason, error.detail)
 
-    @step("sign")
+    @timed_step("sign")
     async def attest(self, unsigned: UnsignedAttestation) -> Attestation | Rejection:
         """Journal and sign a result."""
         try:

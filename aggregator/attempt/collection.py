@@ -38,8 +38,8 @@ from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certification import Signature, read_signature
 from hourglass.certificate.digests import SignedObservation, message_hash
-from hourglass.certificate.ecdsa import is_authentic
-from hourglass.certificate.evidence import Equivocation, key_of, statement_of
+from hourglass.certificate.ecdsa import is_observation_authentic
+from hourglass.certificate.evidence import Equivocation, build_statement, member_signing_key
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.stake_tally import (
@@ -51,7 +51,7 @@ from hourglass.certificate.stake_tally import (
 )
 from hourglass.errors import PointError
 from hourglass.reasons import CANNOT_SPECULATE_REASONS, Reason, is_more_informative, reason_by_code
-from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, proposer
+from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, round_leader
 from hourglass.workflow.identifiers import (
     Address,
     Digest,
@@ -168,8 +168,8 @@ class ResponseCollector:
         if terms.is_speculative and (
             operator in self.signed_stale_forecast or message.inputs_hash != terms.inputs_hash
         ):
-            return self._note_stale_forecast(operator)
-        reason = self._context_mismatch(
+            return self._record_stale_forecast_signer(operator)
+        reason = self._find_context_mismatch(
             message.slot.at_tick(self.slot.tick), message.operator_set, message.inputs_hash
         )
         if reason is None and terms.table.index_of(operator) is None:
@@ -177,7 +177,9 @@ class ResponseCollector:
         known = self.observations.get(operator)
         if reason is None and known is not None:
             reason = Reason.DUPLICATE if known.value == observation.value else Reason.CONFLICTING
-        if reason is None and not is_authentic(observation, slot, terms.operator_set, terms.inputs_hash):
+        if reason is None and not is_observation_authentic(
+            observation, slot, terms.operator_set, terms.inputs_hash
+        ):
             reason = Reason.FORGED_OBSERVATION
         if reason is None and len(observation.value) > observation_limit(
             terms.phase, len(terms.table.operators)
@@ -205,7 +207,7 @@ class ResponseCollector:
         pinned = self.terms.inputs_hash, self.terms.started.reference_timestamp
         if self.terms.is_speculative and (message.inputs_hash, message.reference_timestamp) != pinned:
             # Operators resend what they signed for a failed forecast. That blocks only this node's own round.
-            return self._note_stale_forecast(operator) if self._is_own_round(slot) else ()
+            return self._record_stale_forecast_signer(operator) if self._is_own_round(slot) else ()
         signed = slot, message.operator_set, message.inputs_hash, message.reference_timestamp, result
         if self._last_signed is None or self._last_signed[0] != signed:
             reason = self._rejection_reason(message, now, clock)
@@ -223,8 +225,8 @@ class ResponseCollector:
             if digest not in self._candidates:
                 self._candidates[digest] = Candidate(slot, signed_hash, result)
             if len(self._candidates) > 1:
-                self._forget_candidates()
-        effects = self._on_outcome(operator, result, outcome)
+                self._drop_discarded_candidates()
+        effects = self._handle_tally_outcome(operator, result, outcome)
         if outcome in (TallyOutcome.CONFLICTING, TallyOutcome.LATE):
             effects += self._detect_equivocation(message, digest)
         return effects
@@ -237,11 +239,11 @@ class ResponseCollector:
         terms = self.terms
         if self.agreement is AgreementMode.HANDLER or not terms.aggregators:
             return True
-        return terms.me == proposer(
+        return terms.me == round_leader(
             terms.aggregators, slot.execution_id, slot.phase_index, slot.round, slot.tick
         )
 
-    def _note_stale_forecast(self, operator: Address) -> Effects:
+    def _record_stale_forecast_signer(self, operator: Address) -> Effects:
         if operator in self.signed_stale_forecast:
             return ()
         if operator in self.terms.table.members:
@@ -255,7 +257,7 @@ class ResponseCollector:
     def _rejection_reason(self, message: Attestation, now: float, clock: float) -> Reason | None:
         """Return the reason for rejecting the attestation's content, regardless of its signer, or None if valid."""
         slot, result = message.slot, message.result
-        reason = self._context_mismatch(slot.observation_slot, message.operator_set, message.inputs_hash)
+        reason = self._find_context_mismatch(slot.observation_slot, message.operator_set, message.inputs_hash)
         if reason is None and message.reference_timestamp != self.terms.started.reference_timestamp:
             reason = Reason.WRONG_REFERENCE_TIMESTAMP
         if reason is None and not self._is_valid_round(slot.round, now, clock):
@@ -282,16 +284,18 @@ class ResponseCollector:
         self._accusation_counts[operator] += 1
         inputs = self.terms.inputs_hash
         raw = signature if isinstance(signature, bytes) else signature.to_bytes()
-        first = statement_of(table, operator, inputs, candidate.result, raw)
-        second = statement_of(table, operator, inputs, message.result, message.signature)
+        first = build_statement(table, operator, inputs, candidate.result, raw)
+        second = build_statement(table, operator, inputs, message.result, message.signature)
         operator_set = self.terms.operator_set
         return (
             ReportEquivocation(
-                Equivocation(operator, message.slot, operator_set, key_of(table, operator), first, second)
+                Equivocation(
+                    operator, message.slot, operator_set, member_signing_key(table, operator), first, second
+                )
             ),
         )
 
-    def _on_outcome(self, operator: Address, result: bytes, outcome: TallyOutcome) -> Effects:
+    def _handle_tally_outcome(self, operator: Address, result: bytes, outcome: TallyOutcome) -> Effects:
         match outcome:
             case TallyOutcome.COUNTED:
                 self.rejections.pop(operator, None)
@@ -312,7 +316,7 @@ class ResponseCollector:
 
     def add_refusal(self, message: Refusal) -> Effects:
         """Record the reason that an operator gave for refusing to sign."""
-        reason = self._context_mismatch(message.slot, message.operator_set, self.terms.inputs_hash)
+        reason = self._find_context_mismatch(message.slot, message.operator_set, self.terms.inputs_hash)
         if reason is None and self.terms.table.index_of(message.operator) is None:
             reason = Reason.NOT_A_MEMBER
         # A newer agent may send a reason code that this release does not know.
@@ -324,7 +328,7 @@ class ResponseCollector:
             return ()
         return self._reject(message.operator, reason or refusal_reason, message.detail)
 
-    def _context_mismatch(
+    def _find_context_mismatch(
         self, slot: ObservationSlot, operator_set: OperatorSetId, inputs: InputsHash
     ) -> Reason | None:
         terms = self.terms
@@ -341,7 +345,7 @@ class ResponseCollector:
     def _is_valid_round(self, round: Round, now: float, clock: float) -> bool:
         if self.agreement is AgreementMode.HANDLER:
             return round == (self.terms.speculative_round if self.terms.is_speculative else 0)
-        return round <= self._round(now, clock) + ROUND_LOOK_AHEAD
+        return round <= self._current_round(now, clock) + ROUND_LOOK_AHEAD
 
     @property
     def is_quorum_unreachable(self) -> bool:
@@ -351,7 +355,7 @@ class ResponseCollector:
         }
         return not self._is_quorum(self.terms.table.weight_of(self.terms.table.members - refusing))
 
-    def _forget_candidates(self) -> None:
+    def _drop_discarded_candidates(self) -> None:
         """Drop the candidate results that the stake tally no longer tracks.
 
         The tally discards a result when its round is abandoned or when all of its signatures are invalid.
@@ -383,7 +387,7 @@ class ResponseCollector:
             # The signers moved to later rounds during verification, so this round is abandoned.
             return ()
         self.decision = Decision(event.slot, event.digest, candidate.result, event.certificate, event.signers)
-        self.tally.freeze(event.digest)
+        self.tally.freeze_result(event.digest)
         outvoted = [
             operator
             for digest in self._candidates
@@ -399,7 +403,7 @@ class ResponseCollector:
             self._failed_aggregate = (event.digest, len(self.tally.signers_of(event.digest)))
         self._invalid_signers.update(event.operators)
         for operator in event.operators:
-            self.tally.drop(operator, event.digest)
+            self.tally.remove_signature(operator, event.digest)
         notes = tuple(
             note for operator in event.operators for note in self._reject(operator, Reason.INVALID_SIGNATURE)
         )
@@ -444,7 +448,7 @@ class ResponseCollector:
 
     def report_non_responders(self) -> Effects:
         """Report `NO_PRICE` for every operator that had not responded when the collection ended."""
-        responders = self.tally.answered | self.rejections.keys()
+        responders = self.tally.counted_signers | self.rejections.keys()
         missing = [
             member.address for member in self.terms.table.operators if member.address not in responders
         ]
@@ -466,10 +470,10 @@ class ResponseCollector:
         return effects + self._propose(now, clock, series)
 
     def _certify(self, now: float, clock: float) -> Effects:
-        digest = self.tally.quorum()
+        digest = self.tally.quorum_digest()
         if digest is None or self._certifying is not None:
             return ()
-        if not self._has_gathered_signatures(now):
+        if not self._is_signature_collection_done(now):
             return ()
         if not self._is_grace_period_over(digest, now, clock):
             return (ReadProofCost(),) if not self.slot.tick and self.timers.should_read_proof_cost() else ()
@@ -481,15 +485,15 @@ class ResponseCollector:
         signatures = self._without_invalid_signers(self.tally.signatures_of(digest))
         return (Certify(candidate.slot, digest, candidate.message_hash, signatures),)
 
-    def _has_gathered_signatures(self, now: float) -> bool:
+    def _is_signature_collection_done(self, now: float) -> bool:
         """Return False while a phase without a stake threshold is still waiting for more signatures.
 
         Without this wait, the fastest operator would decide the result. With it, the result with the most stake wins.
         """
         if self.terms.phase.consensus_threshold:
             return True
-        everybody = len(self.tally.answered) == len(self.terms.table.operators)
-        return everybody or self.timers.is_over(GracePeriod.ANYBODY, now)
+        everybody = len(self.tally.counted_signers) == len(self.terms.table.operators)
+        return everybody or self.timers.has_grace_period_expired(GracePeriod.ANYBODY, now)
 
     def _is_grace_period_over(self, digest: Digest, now: float, clock: float) -> bool:
         """Return True if the grace period for late signatures is over, or if waiting would save no gas."""
@@ -501,16 +505,22 @@ class ResponseCollector:
         missing = self.pending_operators()
         if self.slot.tick:
             # Tick certificates stay off-chain, except when someone submits a stream's value.
-            is_streamed = self._schedule.keeps_latest
-            return not is_streamed or not missing or self.timers.is_over(GracePeriod.LAST_SIGNATURES, now)
-        return not missing or self.timers.is_grace_over(missing, self._seconds_to_deadline(now, clock), now)
+            is_streamed = self._tick_schedule.keeps_latest
+            return (
+                not is_streamed
+                or not missing
+                or self.timers.has_grace_period_expired(GracePeriod.LAST_SIGNATURES, now)
+            )
+        return not missing or self.timers.has_signature_grace_expired(
+            missing, self._seconds_to_deadline(now, clock), now
+        )
 
     def pending_operators(self) -> set[Address]:
         """Return the operators that have neither signed nor refused."""
         refusing = {
             operator for operator, reason in self.rejections.items() if reason is not Reason.STILL_WORKING
         }
-        return set(self.terms.table.members - self.tally.answered - refusing)
+        return set(self.terms.table.members - self.tally.counted_signers - refusing)
 
     def _seconds_to_deadline(self, now: float, clock: float) -> float:
         """Return the seconds until the deadline.
@@ -518,16 +528,16 @@ class ResponseCollector:
         Chain time advances only with each block, so the local clock is also used, and the smaller estimate is returned.
         """
         terms = self.terms
-        return terms.length_s - max(now - self.opened_at, clock - terms.started_at)
+        return terms.duration_s - max(now - self.opened_at, clock - terms.started_at)
 
     def _request_responses(self) -> Effects:
-        answered = self.observations.keys() if self.observes else self.tally.answered
+        answered = self.observations.keys() if self.has_observation_step else self.tally.counted_signers
         missing = tuple(o.address for o in self.terms.table.operators if o.address not in answered)
         effects: Effects = ()
         # Send the request even with all observations present: after a restart, it recovers earlier attestations.
         if missing or self._proposal is None:
             wanted = missing if answered and len(missing) <= MAX_NAMED_RECIPIENTS else ()
-            effects += (PublishRequest(self.terms.request(self.slot, wanted)),)
+            effects += (PublishRequest(self.terms.build_request(self.slot, wanted)),)
         if self._proposal is not None:
             # Resend our proposal: agents also accept earlier rounds, and the current leader may be down.
             effects += (PublishRequest(self._proposal),)
@@ -542,21 +552,23 @@ class ResponseCollector:
             case AgreementMode.HANDLER:
                 return ()
             case AgreementMode.OBSERVATIONS:
-                if not self._has_gathered_observations(now):
+                if not self._is_observation_collection_done(now):
                     return ()
             case AgreementMode.SERIES:
                 if series is None:
                     return ()
-        current = self._round(now, clock)
-        round = self._leader_rounds.claim(current, self._is_round_used)
+        current = self._current_round(now, clock)
+        round = self._leader_rounds.claim_leader_round(current, self._is_round_used)
         if round is None and self._should_fail_over_early(current, now):
-            round = self._leader_rounds.claim(Round(current + ROUND_LOOK_AHEAD), self._is_round_used)
+            round = self._leader_rounds.claim_leader_round(
+                Round(current + ROUND_LOOK_AHEAD), self._is_round_used
+            )
         if round is None:
             return ()
         if series is not None:
             return (SignSeries(self.slot.in_round(round), series.ticks, series.certified),)
         previous_proposal = self._proposal
-        if self.slot.tick and isinstance(previous_proposal, Proposal) and self.tally.answered:
+        if self.slot.tick and isinstance(previous_proposal, Proposal) and self.tally.counted_signers:
             # Reuse the earlier observations: operators that signed that value will not sign another for this tick.
             return (SignProposal(self.slot.in_round(round), previous_proposal.observations),)
         chosen = tuple(self.observations[operator] for operator in sorted(self.observations))
@@ -580,12 +592,12 @@ class ResponseCollector:
             and self.timers.is_proposer_late(now)
         )
 
-    def _has_gathered_observations(self, now: float) -> bool:
+    def _is_observation_collection_done(self, now: float) -> bool:
         """Return True once a quorum has sent observations and the grace period for the remaining ones is over."""
         if not self._is_quorum(self.observed_weight):
             return False
         everybody = len(self.observations) == len(self.terms.table.operators)
-        return everybody or self.timers.is_over(GracePeriod.LAST_OBSERVATIONS, now)
+        return everybody or self.timers.has_grace_period_expired(GracePeriod.LAST_OBSERVATIONS, now)
 
     def _is_round_used(self, round: Round) -> bool:
         """Return True if operators' signatures show that the round has already had a proposal.
@@ -607,11 +619,11 @@ class ResponseCollector:
 
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
 
-    def candidate(self, digest: Digest) -> Candidate:
+    def get_candidate(self, digest: Digest) -> Candidate:
         """Return the slot and result behind a signed digest. Raises KeyError for an unknown digest."""
         return self._candidates[digest]
 
-    def reason_of(self, operator: Address) -> Reason | None:
+    def operator_problem_reason(self, operator: Address) -> Reason | None:
         """Return the reason code to display for the operator, or None if the operator has no problem."""
         return Reason.CONFLICTING if operator in self.double_signers else self.rejections.get(operator)
 
@@ -621,7 +633,7 @@ class ResponseCollector:
         return self._certifying is not None
 
     @property
-    def observes(self) -> bool:
+    def has_observation_step(self) -> bool:
         """True if operators exchange observations and agree on a value before they attest."""
         return self.agreement is AgreementMode.OBSERVATIONS
 
@@ -634,14 +646,14 @@ class ResponseCollector:
         terms = self.terms
         return quorum_reached(weights, terms.table.total_weights, terms.phase.consensus_threshold)
 
-    def _round(self, now: float, clock: float) -> Round:
+    def _current_round(self, now: float, clock: float) -> Round:
         if self.terms.is_speculative:
             # Each aggregator owns one speculative round, and all of those rounds are open at once.
             return Round(FIRST_SPECULATIVE_ROUND + max(0, len(self.terms.aggregators) - 1))
-        return self.rounds.at(now - self.opened_at, clock)
+        return self.rounds.round_at(now - self.opened_at, clock)
 
     @property
-    def _schedule(self) -> TickSchedule:
+    def _tick_schedule(self) -> TickSchedule:
         terms = self.terms
         return tick_schedule_of(terms.phase.metadata, terms.started_at, terms.started.deadline)
 
@@ -651,7 +663,7 @@ class ResponseCollector:
         The size is checked too, because one oversized value would make the whole series too large to sign.
         """
         try:
-            self._schedule.certified_value(result)
+            self._tick_schedule.decode_certified_value(result)
         except ValueError:
             return False
         return True

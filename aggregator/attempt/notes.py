@@ -45,10 +45,10 @@ class SessionDiagnostics:
             {"reason": remark.reason.code, "detail": remark.detail, "at": remark.at}
             for remark in self.node_problems.values()
         ]
-        operators = [operator | self._details_for(operator) for operator in snapshot["operators"]]
+        operators = [operator | self._problem_details(operator) for operator in snapshot["operators"]]
         return {**snapshot, "operators": operators, "troubles": troubles}
 
-    def _details_for(self, operator: dict[str, Any]) -> dict[str, Any]:
+    def _problem_details(self, operator: dict[str, Any]) -> dict[str, Any]:
         remark = self.operators.get(Address.parse(operator["operator"]))
         if remark is None or remark.reason.code != operator["reason"]:
             return {"detail": "", "at": None}

@@ -86,7 +86,7 @@ class SlotTimers:
     _condition_backoff: float = float("inf")
     """Backoff multiplier for condition polling. It is reset to 1 when an event may have satisfied the condition."""
 
-    def is_over(self, period: GracePeriod, now: float) -> bool:
+    def has_grace_period_expired(self, period: GracePeriod, now: float) -> bool:
         """Return True if the grace period has expired. The first call starts the period."""
         gather_s = self.pace.gather_s if self.terms.phase.consensus_threshold else self.pace.gather_any_s
         return self._has_elapsed(period, gather_s, now)
@@ -95,12 +95,12 @@ class SlotTimers:
         """Return True if the first proposer of a stream's tick has timed out. The first call starts the timeout."""
         return self._has_elapsed(GracePeriod.PROPOSER, self.length_s / PROPOSER_TIMEOUT_DIVISOR, now)
 
-    def is_grace_over(self, missing: Set[Address], left_s: float, now: float) -> bool:
+    def has_signature_grace_expired(self, missing: Set[Address], left_s: float, now: float) -> bool:
         """Return True if the grace period for late signatures has expired. The first call starts the period.
 
         `missing` holds the operators that may still sign, and `left_s` is the time until the deadline.
         """
-        return self._has_elapsed(GracePeriod.LAST_SIGNATURES, self._grace_s(missing, left_s), now)
+        return self._has_elapsed(GracePeriod.LAST_SIGNATURES, self._grace_period_s(missing, left_s), now)
 
     def should_read_proof_cost(self) -> bool:
         """Return True if the caller must read the gas price, which determines the length of the grace period.
@@ -145,21 +145,21 @@ class SlotTimers:
         self.wake_at = min(self.wake_at, until)
         return False
 
-    def _grace_s(self, missing: Set[Address], left_s: float) -> float:
+    def _grace_period_s(self, missing: Set[Address], left_s: float) -> float:
         missing = missing - self.terms.absent_before
         if self.pace.grace_s is not None:
             fixed_s = self.pace.grace_s if missing else min(self.pace.grace_s, MIN_GRACE_S)
             return min(fixed_s, self.length_s / GRACE_PHASE_DIVISOR)
-        turn_s = self.terms.turn_s(self.pace, left_s)
+        turn_s = self.terms.leader_turn_s(self.pace, left_s)
         needed_s = max(len(self.terms.aggregators) * turn_s, self.pace.inclusion_time_s)
         return min(
-            self._justified_wait_s(missing),
+            self._gas_saving_wait_s(missing),
             left_s / GRACE_PHASE_DIVISOR,
             turn_s / GRACE_TURN_DIVISOR,
             max(0.0, left_s - needed_s),
         )
 
-    def _justified_wait_s(self, missing: Set[Address]) -> float:
+    def _gas_saving_wait_s(self, missing: Set[Address]) -> float:
         """Return the seconds worth waiting for the missing signatures, given the gas that they would save."""
         cost = self.proof_cost
         if cost is None:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.workflow.aggregator_order import proposer, round_at
+from hourglass.workflow.aggregator_order import round_at, round_leader
 from hourglass.workflow.identifiers import ChainTime, Round
 
 
@@ -16,7 +16,7 @@ class RoundSchedule:
     began: ChainTime
     length_s: int
 
-    def at(self, waited_s: float, clock: float) -> Round:
+    def round_at(self, waited_s: float, clock: float) -> Round:
         """Return the current round.
 
         `waited_s` is the time since this node opened the slot, and `clock` is the current time on the same clock as
@@ -34,7 +34,7 @@ class LeaderRounds:
     _next: Round | None = None
     """The first round not yet considered, or None before the first call to `claim`."""
 
-    def claim(self, current: Round, is_used: Callable[[Round], bool]) -> Round | None:
+    def claim_leader_round(self, current: Round, is_used: Callable[[Round], bool]) -> Round | None:
         """Return the round in which this node should propose, or None if there is none.
 
         The result is the latest round that this node leads, that began since the last call, and that has had no
@@ -52,7 +52,9 @@ class LeaderRounds:
         self._next = Round(current + 1)
         for number in range(current, max(first, current - len(terms.aggregators) + 1) - 1, -1):
             slot = self.slot.in_round(Round(number))
-            leader = proposer(terms.aggregators, slot.execution_id, slot.phase_index, slot.round, slot.tick)
+            leader = round_leader(
+                terms.aggregators, slot.execution_id, slot.phase_index, slot.round, slot.tick
+            )
             if leader == terms.me and is_used(Round(number)):
                 # Check this round again later, in case its signatures turn out to be invalid.
                 self._next = Round(number)

@@ -59,7 +59,7 @@ from aggregator.leader_rotation import DAY_S, TimingConfig, backoff_s, min_backo
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ContractKind, tick_of
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import aggregators_before
+from hourglass.workflow.aggregator_order import preceding_aggregators
 from hourglass.workflow.identifiers import Address, ChainTime, Round, Tick
 from hourglass.workflow.speculation import SPECULATIVE_HANDLER_ROUNDS
 from hourglass.workflow.tick_clock import TOLERANCE_S
@@ -130,14 +130,14 @@ class PhaseSession:
                     collection = self.collections.get(proposal.slot.tick)
                     effects += collection.on_proposal_signed(proposal) if collection else ()
                 case _:
-                    effects += self._on_outcome(event, now)
+                    effects += self._handle_driver_event(event, now)
                     effects += self._reconcile(now, WHOLE_PHASE)
                     answered.clear()
         for tick in (WHOLE_PHASE,) if WHOLE_PHASE in answered else sorted(answered):
             effects += self._reconcile(now, tick)
         return tuple(effects)
 
-    def absorb_chain_time(self, chain_time: ChainTime) -> bool:
+    def try_update_chain_time(self, chain_time: ChainTime) -> bool:
         """Record a new chain time without running the state machine, and return True.
 
         Return False instead if the new time may affect a tick, round or deadline. The caller must then send
@@ -157,7 +157,7 @@ class PhaseSession:
             self._open_tick(tick, now)
         collection = self.collections.get(tick)
         if collection is None:
-            return self._reject_unexpected(message)
+            return self._reject_unexpected_response(message)
         collection.timers.record_response(now)
         match message:
             case Attestation():
@@ -172,7 +172,7 @@ class PhaseSession:
                     self._reopen_missed_ticks(now)
                 return collection.add_refusal(message)
 
-    def _reject_unexpected(self, message: Observation | Attestation | Refusal) -> Effects:
+    def _reject_unexpected_response(self, message: Observation | Attestation | Refusal) -> Effects:
         """Reject a response for a slot that is not collecting responses.
 
         The slot is either a tick that has ended or is not due yet, or a phase that is still waiting for its trigger.
@@ -194,7 +194,7 @@ class PhaseSession:
         """Return True if the tick is due within the clock tolerance. Operators' clocks may run slightly ahead."""
         if self.tick_tracker is None or not tick or tick in self.collections:
             return False
-        open_soon = self.tick_tracker.open_at(self._tick_time + TOLERANCE_S)
+        open_soon = self.tick_tracker.open_ticks_at(self._tick_time + TOLERANCE_S)
         return bool(open_soon) and tick == open_soon[-1]
 
     def _reopen_missed_ticks(self, now: float) -> None:
@@ -209,7 +209,7 @@ class PhaseSession:
 
     # ── Outcomes ──────────────────────────────────────────────────────────────────────────────────────
 
-    def _on_outcome(self, event: Event, now: float) -> Effects:
+    def _handle_driver_event(self, event: Event, now: float) -> Effects:
         match event:
             case CertificateVerified(slot):
                 return self._on_certified(event, slot.tick, now)
@@ -252,7 +252,7 @@ class PhaseSession:
     def _advance_tick_clock(self, tick_time: float, now: float) -> None:
         self._tick_time = max(self._tick_time, tick_time, self._chain_time)
         if self.tick_tracker is not None and tick_time:
-            change = self.tick_tracker.schedule.next_change(self._tick_time)
+            change = self.tick_tracker.schedule.next_transition_time(self._tick_time)
             self._next_tick_at = NEVER if change is None else now + change - self._tick_time + TIMER_MARGIN_S
 
     def _retry_not_due_ticks(self, now: float) -> None:
@@ -276,13 +276,13 @@ class PhaseSession:
         if self.tick_tracker is None or tick == WHOLE_PHASE:
             # Count the time that this node already waited as a backup, during which the leaders could have submitted.
             passed_s = max(0.0, self.terms.delay_s - (now - collection.opened_at))
-            self._submit_at = now + max(0.0, self._rotation_position() * self._turn_s - passed_s)
+            self._submit_at = now + max(0.0, self._rotation_position() * self._leader_turn_s - passed_s)
             return effects
         certificate = TickCertificate(
             self.terms.slot,
             self.terms.operator_set,
             self.terms.inputs_hash,
-            self.tick_tracker.add_certified(decision),
+            self.tick_tracker.add_certified_tick(decision),
         )
         stream_effects = (PublishStreamValue(decision),) if self.tick_tracker.schedule.keeps_latest else ()
         return (*effects, PublishRequest(certificate), *stream_effects)
@@ -303,10 +303,10 @@ class PhaseSession:
         table = self.terms.table
         if table.curve is not CurveType.BN254 or whole.is_certifying:
             return ()
-        signed = whole.tally.answered | whole.tally.late.keys()
+        signed = whole.tally.counted_signers | whole.tally.late.keys()
         absent = tuple(member.address for member in table.operators if member.address not in signed)
         wanted = absent if len(absent) <= MAX_NAMED_RECIPIENTS else ()
-        return (PublishRequest(self.terms.request(whole.slot, wanted)),) if absent else ()
+        return (PublishRequest(self.terms.build_request(whole.slot, wanted)),) if absent else ()
 
     def _schedule_resubmission(self, now: float, least_s: float = 0.0) -> None:
         """Schedule another submission of the result, with backoff.
@@ -315,7 +315,7 @@ class PhaseSession:
         result's event. If a reorg removed the first transaction, the result is therefore sent again. If that
         transaction is only waiting for confirmations, the second submission fails in simulation and costs no gas.
         """
-        if self.decision is not None and not self.past_deadline:
+        if self.decision is not None and not self.is_past_deadline:
             after_s = backoff_s(self._reverted + 1, self.pace.resubmit_s, DAY_S)
             self._submit_at = now + max(after_s, least_s)
 
@@ -326,7 +326,7 @@ class PhaseSession:
 
         `answered` limits the pass to the tick that received responses. With `WHOLE_PHASE`, every slot is reconciled.
         """
-        if self.past_deadline:
+        if self.is_past_deadline:
             return self._close()
         if self.terms.started.waiting or self.terms.is_declined:
             # The phase awaits its trigger, or is an unsponsored stream. Only an on-chain change makes it runnable.
@@ -342,8 +342,8 @@ class PhaseSession:
             effects = collection.reconcile(now, self._round_clock(answered))
             return effects + self._schedule_wakeup(now, collection.timers.wake_at)
         effects = self._settle_ticks(now)
-        series = None if self.tick_tracker is None else self.tick_tracker.series(self._tick_time)
-        self._open_collections(now, series)
+        series = None if self.tick_tracker is None else self.tick_tracker.completed_series(self._tick_time)
+        self._open_collectors(now, series)
         for tick, collection in self.collections.items():
             effects += collection.reconcile(
                 now, self._round_clock(tick), series if tick == WHOLE_PHASE else None
@@ -351,27 +351,31 @@ class PhaseSession:
         wakes = [collection.timers.wake_at for collection in self.collections.values()]
         return effects + self._schedule_wakeup(now, min((self._next_tick_at, *wakes)))
 
-    def _open_collections(self, now: float, series: ProposedSeries | None) -> None:
+    def _open_collectors(self, now: float, series: ProposedSeries | None) -> None:
         terms, started_at = self.terms, self.terms.started_at
         if self.tick_tracker is None:
             agreement = AgreementMode.OBSERVATIONS if terms.plan.observes else AgreementMode.HANDLER
-            self._open(WHOLE_PHASE, agreement, RoundSchedule(started_at, terms.length_s), now)
+            self._open_collector(WHOLE_PHASE, agreement, RoundSchedule(started_at, terms.duration_s), now)
             return
         if series is not None:
-            self._open(WHOLE_PHASE, AgreementMode.SERIES, RoundSchedule(started_at, terms.length_s), now)
+            self._open_collector(
+                WHOLE_PHASE, AgreementMode.SERIES, RoundSchedule(started_at, terms.duration_s), now
+            )
             return
-        for tick in self.tick_tracker.open_at(self._tick_time):
+        for tick in self.tick_tracker.open_ticks_at(self._tick_time):
             self._open_tick(tick, now)
 
     def _open_tick(self, tick: Tick, now: float) -> None:
         if self.tick_tracker is not None:
             schedule = self.tick_tracker.schedule
-            if tick not in self.collections and self.tick_tracker.is_over(tick, self._tick_time):
+            if tick not in self.collections and self.tick_tracker.is_window_closed(tick, self._tick_time):
                 self._recovered_ticks.add(tick)
-            rounds = RoundSchedule(schedule.due(tick), schedule.interval_s)
-            self._open(tick, AgreementMode.OBSERVATIONS, rounds, now)
+            rounds = RoundSchedule(schedule.due_time(tick), schedule.interval_s)
+            self._open_collector(tick, AgreementMode.OBSERVATIONS, rounds, now)
 
-    def _open(self, tick: Tick, agreement: AgreementMode, rounds: RoundSchedule, now: float) -> None:
+    def _open_collector(
+        self, tick: Tick, agreement: AgreementMode, rounds: RoundSchedule, now: float
+    ) -> None:
         if tick not in self.collections:
             slot = self.terms.slot.at_tick(tick)
             self.collections[tick] = ResponseCollector(self.terms, self.pace, slot, agreement, rounds, now)
@@ -382,7 +386,7 @@ class PhaseSession:
             return ()
         effects: Effects = ()
         for tick, collection in list(self.collections.items()):
-            if tick == WHOLE_PHASE or not self.tick_tracker.is_over(tick, self._tick_time):
+            if tick == WHOLE_PHASE or not self.tick_tracker.is_window_closed(tick, self._tick_time):
                 continue
             if collection.decision is not None:
                 self._release_tick(tick)
@@ -415,10 +419,10 @@ class PhaseSession:
         if now < self._submit_at:
             return self._schedule_wakeup(now, self._submit_at)
         self._submit_at = None
-        is_contested, self._was_submitted = self._is_contested(now), True
+        is_contested, self._was_submitted = self._may_have_competing_submission(now), True
         return (Submit(decision.slot.round, decision.result, decision.certificate, is_contested),)
 
-    def _is_contested(self, now: float) -> bool:
+    def _may_have_competing_submission(self, now: float) -> bool:
         """Return True if another aggregator may already have submitted the result.
 
         The result is False if this node is the only aggregator. It is also False for the first submission of the
@@ -430,7 +434,7 @@ class PhaseSession:
         is_first = bool(terms.aggregators) and not self._rotation_position()
         # Also use local time: chain time stalls while the RPC node is down, but the backups' timers keep running.
         waited_s = max(self._chain_time - terms.started_at, now - self.collections[WHOLE_PHASE].opened_at)
-        return self._was_submitted or not is_first or waited_s >= self._turn_s
+        return self._was_submitted or not is_first or waited_s >= self._leader_turn_s
 
     def _close(self) -> Effects:
         """Report the attempt's outcome once, after its deadline has passed.
@@ -469,7 +473,7 @@ class PhaseSession:
         return self.decision is not None and self._submit_at is None
 
     @property
-    def latest(self) -> ResponseCollector | None:
+    def latest_collector(self) -> ResponseCollector | None:
         """The response collector of the whole phase, or of the latest tick while ticks are still running."""
         if not self.collections:
             return None
@@ -483,11 +487,11 @@ class PhaseSession:
 
     def signers(self) -> frozenset[Address]:
         """Return the signers of the decided result, including late ones. Before quorum, return all signers."""
-        latest = self.latest
+        latest = self.latest_collector
         if latest is None:
             return frozenset()
         if latest.decision is None:
-            return latest.tally.answered
+            return latest.tally.counted_signers
         late = (operator for operator, reason in latest.rejections.items() if reason is Reason.LATE)
         return frozenset((*latest.tally.signers_of(latest.decision.digest), *late))
 
@@ -498,11 +502,11 @@ class PhaseSession:
 
     def expected_signers(self) -> frozenset[Address]:
         """Return the members expected to sign, which excludes those that cannot execute the phase speculatively."""
-        latest, members = self.latest, self.terms.table.members
+        latest, members = self.latest_collector, self.terms.table.members
         if latest is None or not self.terms.is_speculative:
             return members
         unable = {operator for operator, reason in latest.rejections.items() if reason is Reason.NOT_AHEAD}
-        return members - unable - (latest.in_other_round - latest.tally.answered - self.signers())
+        return members - unable - (latest.in_other_round - latest.tally.counted_signers - self.signers())
 
     @property
     def is_speculation_blocked(self) -> bool:
@@ -543,16 +547,16 @@ class PhaseSession:
         return self._tick_time if tick else self._chain_time
 
     @property
-    def past_deadline(self) -> bool:
+    def is_past_deadline(self) -> bool:
         """True if the chain time is past the attempt's deadline."""
         return self._chain_time > self.terms.started.deadline
 
     @property
-    def _turn_s(self) -> float:
-        return self.terms.turn_s(self.pace, self.terms.started.deadline - self._chain_time)
+    def _leader_turn_s(self) -> float:
+        return self.terms.leader_turn_s(self.pace, self.terms.started.deadline - self._chain_time)
 
     def _rotation_position(self) -> int:
         terms, slot = self.terms, self.terms.slot
         if terms.is_speculative:
             return 0  # The node that certified the preceding phases submits the speculative ones too.
-        return len(aggregators_before(terms.me, terms.aggregators, slot.execution_id, slot.phase_index))
+        return len(preceding_aggregators(terms.me, terms.aggregators, slot.execution_id, slot.phase_index))

@@ -14,20 +14,20 @@ from aggregator.status_types import (
     TickStatus,
 )
 from hourglass.certificate.operator_table import Member
-from hourglass.certificate.ticks import indices_in
+from hourglass.certificate.ticks import decode_bitmap
 from hourglass.workflow.identifiers import Address, Digest, Tick
-from hourglass.workflow.series import certified_value
+from hourglass.workflow.series import decode_certified_value
 
 
-def snapshot(
+def build_attempt_status(
     session: PhaseSession, ticks: list[TickStatus] | None = None, is_over: bool = False
 ) -> AttemptStatus:
     """Return the status of one phase attempt.
 
-    `ticks` is the precomputed output of `known_ticks`, if available. `is_over` is True once the attempt has closed
-    on-chain.
+    `ticks` is the precomputed output of `iter_tick_statuses`, if available. `is_over` is True once the attempt has
+    closed on-chain.
     """
-    terms, latest, decision = session.terms, session.latest, session.decision
+    terms, latest, decision = session.terms, session.latest_collector, session.decision
     signed = _digests_by_operator(latest)
     return {
         "execution": "0x" + terms.slot.execution_id.hex(),
@@ -60,7 +60,7 @@ def snapshot(
 
 
 def _observed_weights(latest: ResponseCollector | None) -> list[str] | None:
-    if latest is None or not latest.observes:
+    if latest is None or not latest.has_observation_step:
         return None
     return [str(weight) for weight in latest.observed_weight]
 
@@ -70,14 +70,14 @@ def _ticks_status(session: PhaseSession, known: list[TickStatus] | None) -> Tick
         return None
     schedule = session.tick_tracker.schedule
     return {
-        "scheduled": schedule.ticks,
+        "scheduled": schedule.tick_count,
         "certified": session.tick_tracker.count,
         "interval_s": schedule.interval_s,
-        "known": list(known_ticks(session)) if known is None else known,
+        "known": list(iter_tick_statuses(session)) if known is None else known,
     }
 
 
-def known_ticks(session: PhaseSession) -> Iterator[TickStatus]:
+def iter_tick_statuses(session: PhaseSession) -> Iterator[TickStatus]:
     """Yield the status of each finished tick, or nothing if the phase has no ticks."""
     ticking = session.tick_tracker
     if ticking is None:
@@ -85,20 +85,22 @@ def known_ticks(session: PhaseSession) -> Iterator[TickStatus]:
     terms, schedule = ticking.terms, ticking.schedule
     size = len(terms.table.operators)
     # Ticks that were still open at the deadline count as missed.
-    cut_short = set(session.collections) - {WHOLE_PHASE} if session.past_deadline else set()
+    cut_short = set(session.collections) - {WHOLE_PHASE} if session.is_past_deadline else set()
     for tick in sorted({*ticking.certified, *ticking.abandoned, *cut_short}):
         certified, answers = (
             ticking.certified.get(Tick(tick)),
             _tick_responses_status(session.tick_responses(Tick(tick))),
         )
         if certified is None:
-            yield {"tick": tick, "due": schedule.due(tick), "missed": True, "answers": answers}
+            yield {"tick": tick, "due": schedule.due_time(tick), "missed": True, "answers": answers}
             continue
-        value = certified_value(certified.value)
-        signed = [terms.table.operators[index].address for index in indices_in(certified.signers, size) or ()]
+        value = decode_certified_value(certified.value)
+        signed = [
+            terms.table.operators[index].address for index in decode_bitmap(certified.signers, size) or ()
+        ]
         yield {
             "tick": tick,
-            "due": schedule.due(tick),
+            "due": schedule.due_time(tick),
             "missed": False,
             "value": "0x" + value.value.hex(),
             "signed": "0x" + certified.value.hex(),
@@ -132,8 +134,8 @@ def _tick_responses_status(responses: TickResponses | None) -> TickAnswersStatus
 def _digest_status(collection: ResponseCollector, digest: Digest) -> DigestStatus:
     return {
         "digest": "0x" + digest.hex(),
-        "round": collection.candidate(digest).slot.round,
-        "result": "0x" + collection.candidate(digest).result.hex(),
+        "round": collection.get_candidate(digest).slot.round,
+        "result": "0x" + collection.get_candidate(digest).result.hex(),
         "signed_weights": [str(weight) for weight in collection.tally.stake_of(digest)],
     }
 
@@ -154,7 +156,7 @@ def _operator_status(
     observation = rejection = None
     if collection is not None:
         observation = collection.observations.get(operator.address)
-        rejection = collection.reason_of(operator.address)
+        rejection = collection.operator_problem_reason(operator.address)
     return {
         "operator": str(operator.address),
         "weights": [str(weight) for weight in operator.weights],

@@ -12,7 +12,7 @@ from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.identifiers import Address, ChainTime, InputsHash, OperatorSetId, PhaseIndex, Round
 from hourglass.workflow.phases import PLANS, PhasePlan
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
-from hourglass.workflow.trigger_conditions import DecidedByCode
+from hourglass.workflow.trigger_conditions import DynamicCondition
 from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.trigger_rules import awaited_deliveries, evaluate_from_results
 from messages.types import PhaseRequest
@@ -87,21 +87,21 @@ class AttemptContext:
         if not self.phase.trigger_condition:
             return False
         condition = decode(self.phase.trigger_condition, self.phase.dependencies)
-        return isinstance(condition, DecidedByCode) or bool(awaited_deliveries(condition))
+        return isinstance(condition, DynamicCondition) or bool(awaited_deliveries(condition))
 
     @property
-    def length_s(self) -> int:
+    def duration_s(self) -> int:
         """Seconds from the attempt's start to its deadline: the phase timeout, capped by the execution's deadline."""
         return self.started.deadline - self.started_at
 
-    def turn_s(self, pace: TimingConfig, left_s: float) -> float:
+    def leader_turn_s(self, pace: TimingConfig, left_s: float) -> float:
         """Return the length of one aggregator's submission turn, with `left_s` seconds until the deadline.
 
         A turn is long enough to mine a transaction, provided that the deadline leaves time for every aggregator's turn.
         """
         return pace.turn_length_s(len(self.aggregators), left_s)
 
-    def request(self, slot: ObservationSlot, wanted: tuple[Address, ...] = ()) -> PhaseRequest:
+    def build_request(self, slot: ObservationSlot, wanted: tuple[Address, ...] = ()) -> PhaseRequest:
         """Build the request for the attempt's slot or one of its ticks, addressed to `wanted`, or to all if empty."""
         return PhaseRequest(
             slot=slot,

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from aggregator.attempt.collection import ResponseCollector
 from aggregator.attempt.events import Decision, ProposedSeries
 from aggregator.attempt.terms import AttemptContext
-from hourglass.certificate.ticks import CertifiedTick, bitmap
+from hourglass.certificate.ticks import CertifiedTick, encode_bitmap
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainTime, Digest, Round, Tick
 from hourglass.workflow.series import CertifiedValue, TickSchedule, final_tick, tick_schedule_of
@@ -42,8 +42,8 @@ def summarize_responses(collection: ResponseCollector) -> TickResponses:
         tuple(collection.observations),
         {
             digest: SignedValue(
-                collection.candidate(digest).slot.round,
-                collection.candidate(digest).result,
+                collection.get_candidate(digest).slot.round,
+                collection.get_candidate(digest).result,
                 tuple(tally.signers_of(digest)),
             )
             for digest in tally.digests
@@ -69,19 +69,19 @@ class TickTracker:
         terms = self.terms
         self.schedule = tick_schedule_of(terms.phase.metadata, terms.started_at, terms.started.deadline)
 
-    def open_at(self, now: float) -> tuple[Tick, ...]:
+    def open_ticks_at(self, now: float) -> tuple[Tick, ...]:
         """Return, in order, the ticks that are due at `now` and neither certified nor abandoned."""
         last = min((tick for tick, value in self._values.items() if value.stop), default=None)
         due = self.schedule.tick_at(now) if last is None else last
         return tuple(
             Tick(tick)
-            for tick in range(self._first_kept(due), due + 1)
+            for tick in range(self._first_retained_tick(due), due + 1)
             if tick not in self.certified and tick not in self.abandoned
         )
 
-    def is_over(self, tick: Tick, now: float) -> bool:
+    def is_window_closed(self, tick: Tick, now: float) -> bool:
         """Return True if the tick's signing window has ended."""
-        return now >= self.schedule.closes(tick)
+        return now >= self.schedule.close_time(tick)
 
     def is_missed(self, tick: Tick, now: float, chain_time: ChainTime) -> bool:
         """Return True if it is too late for the tick to reach quorum.
@@ -91,11 +91,11 @@ class TickTracker:
         passed the window.
         """
         if self.schedule.keeps_latest:
-            return self.is_over(tick, now)
+            return self.is_window_closed(tick, now)
         has_ended = final_tick(self.schedule, self._values, now) is not None
-        return self.is_over(tick, chain_time) or (has_ended and self.is_over(tick, now))
+        return self.is_window_closed(tick, chain_time) or (has_ended and self.is_window_closed(tick, now))
 
-    def add_certified(self, decision: Decision) -> CertifiedTick:
+    def add_certified_tick(self, decision: Decision) -> CertifiedTick:
         """Record a tick that reached quorum. The collector has already validated its value."""
         tick, table = decision.slot.tick, self.terms.table
         indices = [index for signer in decision.signers if (index := table.index_of(signer)) is not None]
@@ -103,12 +103,12 @@ class TickTracker:
             tick,
             decision.slot.round,
             decision.result,
-            bitmap(indices, len(table.operators)),
+            encode_bitmap(indices, len(table.operators)),
             decision.certificate.signature_bytes,
         )
         self.certified[tick] = certified_tick
         self.abandoned.discard(tick)
-        self._values[tick] = self.schedule.certified_value(decision.result)
+        self._values[tick] = self.schedule.decode_certified_value(decision.result)
         return certified_tick
 
     @property
@@ -121,23 +121,23 @@ class TickTracker:
 
     def prune(self, now: float) -> None:
         """Prune a stream's history to its recent ticks and latest value. Other phases keep every tick."""
-        first = self._first_kept(self.schedule.tick_at(now))
+        first = self._first_retained_tick(self.schedule.tick_at(now))
         newest = max(self.certified, default=Tick(0))
         for known in (self.certified, self._values, self.responses):
             for tick in [tick for tick in known if tick < first and tick != newest]:
                 del known[tick]
         self.abandoned = {tick for tick in self.abandoned if tick >= first}
 
-    def _first_kept(self, due: int) -> int:
+    def _first_retained_tick(self, due: int) -> int:
         return max(1, due - RETAINED_TICKS + 1) if self.schedule.keeps_latest else 1
 
-    def series(self, now: float) -> ProposedSeries | None:
+    def completed_series(self, now: float) -> ProposedSeries | None:
         """Return the complete series once it has ended and every tick is settled, otherwise None."""
         last = final_tick(self.schedule, self._values, now)
         if last is None:
             return None
         settled = self.certified.keys() | self.abandoned
-        if any(Tick(tick) not in settled for tick in range(self._first_kept(last), last + 1)):
+        if any(Tick(tick) not in settled for tick in range(self._first_retained_tick(last), last + 1)):
             return None
         if self.schedule.keeps_latest:
             newest = max(self.certified, default=None)

@@ -62,11 +62,11 @@ class StepTimes:
 
     at: dict[Step, float] = field(default_factory=dict)
 
-    def mark(self, step: Step, now: float) -> None:
+    def record_step_time(self, step: Step, now: float) -> None:
         """Record the time of a step, unless the step was reached earlier."""
         self.at.setdefault(step, now)
 
-    def note(self, occurrence: Event | Effect, now: float) -> None:
+    def record_step_for_event(self, occurrence: Event | Effect, now: float) -> None:
         """Record the step that this event or effect starts, if any."""
         step = STEP_STARTED_BY.get(type(occurrence))
         if step is None:
@@ -80,7 +80,7 @@ class StepTimes:
         """The time from the first request to quorum as a 1-tuple, or an empty tuple before quorum."""
         return (self.at[Step.QUORUM] - self.at[Step.ASKED],) if Step.QUORUM in self.at else ()
 
-    def seconds(self) -> dict[str, float]:
+    def seconds_per_step(self) -> dict[str, float]:
         """Return the seconds from the session's opening to each step that it reached."""
         opened = self.at.get(Step.OPENED, 0.0)
         return {step.value: self.at[step] - opened for step in Step if step in self.at}
@@ -170,7 +170,7 @@ class ResponseTimes:
         }
         return {operator: at - opened for operator, at in signed.items() if at is not None}
 
-    def as_data(self, opened: float) -> list[dict[str, Any]]:
+    def to_json(self, opened: float) -> list[dict[str, Any]]:
         """Return the responses as JSON-compatible data in arrival order, with times in seconds since `opened`."""
         responses = [
             (at, operator, response) for operator, known in self.at.items() for response, at in known.items()

@@ -45,7 +45,7 @@ PROXY_HEADERS = ("Forwarded", "X-Forwarded-For", "X-Real-IP", "Via")
 """Headers that reveal a proxied request, which would otherwise look local."""
 
 
-class Admission(Enum):
+class AccessDecision(Enum):
     """The access control decision for a request."""
 
     ALLOWED = "allowed"
@@ -74,52 +74,54 @@ class ConsoleAccess:
             )
         return cls(token)
 
-    def authorize(self, headers: Mapping[str, str], cookie: str, peer: str | None) -> Admission:
+    def authorize(self, headers: Mapping[str, str], cookie: str, peer: str | None) -> AccessDecision:
         """Decide whether to admit a request, given its headers, session cookie and remote address (`peer`)."""
         if self.token is None:
             is_direct = not any(name in headers for name in PROXY_HEADERS)
-            is_local = is_direct and _is_local(headers.get("Host", ""), peer)
-            return Admission.ALLOWED if is_local else Admission.LOCAL_ONLY
+            is_local = is_direct and _is_local_request(headers.get("Host", ""), peer)
+            return AccessDecision.ALLOWED if is_local else AccessDecision.LOCAL_ONLY
         presented = headers.get("Authorization", "")
-        if presented.startswith(BEARER) and self.is_token(presented[len(BEARER) :]):
-            return Admission.ALLOWED
-        return Admission.ALLOWED if self._is_session(cookie) else Admission.NEEDS_TOKEN
+        if presented.startswith(BEARER) and self.is_valid_token(presented[len(BEARER) :]):
+            return AccessDecision.ALLOWED
+        return AccessDecision.ALLOWED if self._is_valid_session(cookie) else AccessDecision.NEEDS_TOKEN
 
     @property
-    def cookie(self) -> str:
+    def cookie_name(self) -> str:
         """The name of the session cookie.
 
         Browsers send a host's cookies to all of its ports. The name is derived from the token so that two consoles on
         one host do not overwrite each other's cookie.
         """
-        return f"{COOKIE}-{self._mac('')[:8]}"
+        return f"{COOKIE}-{self._compute_mac('')[:8]}"
 
-    def is_token(self, presented: str) -> bool:
+    def is_valid_token(self, presented: str) -> bool:
         """Compare `presented` with the token in constant time."""
-        return self.token is not None and hmac.compare_digest(_bytes(presented.strip()), self.token)
+        return self.token is not None and hmac.compare_digest(_encode_utf8(presented.strip()), self.token)
 
-    def session(self) -> str:
+    def new_session_cookie(self) -> str:
         """Return a new session cookie value for a user who has entered the token."""
         expires_at = str(int(time.time()) + SESSION_S)
-        return f"{expires_at}.{self._mac(expires_at)}"
+        return f"{expires_at}.{self._compute_mac(expires_at)}"
 
-    def _is_session(self, cookie: str) -> bool:
+    def _is_valid_session(self, cookie: str) -> bool:
         expires_at, _, proof = cookie.partition(".")
-        genuine = hmac.compare_digest(_bytes(proof), self._mac(expires_at).encode())
+        genuine = hmac.compare_digest(_encode_utf8(proof), self._compute_mac(expires_at).encode())
         return genuine and int(expires_at) > time.time()
 
-    def _mac(self, expires_at: str) -> str:
-        return hmac.new(self.token or b"", b"console session until " + _bytes(expires_at), sha256).hexdigest()
+    def _compute_mac(self, expires_at: str) -> str:
+        return hmac.new(
+            self.token or b"", b"console session until " + _encode_utf8(expires_at), sha256
+        ).hexdigest()
 
     def __repr__(self) -> str:
         return "ConsoleAccess(…)"
 
 
-def _bytes(presented: str) -> bytes:
+def _encode_utf8(presented: str) -> bytes:
     """Encode a string as UTF-8, including surrogate escapes from invalid input."""
     return presented.encode("utf-8", "surrogateescape")
 
 
-def _is_local(host: str, peer: str | None) -> bool:
+def _is_local_request(host: str, peer: str | None) -> bool:
     name = host_name(host)
     return is_loopback(peer or "") and (name == "localhost" or is_loopback(name))

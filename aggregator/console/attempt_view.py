@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from aggregator.console.formats import FULL_BPS, OperatorNames, percent, result_label
+from aggregator.console.formats import FULL_BPS, OperatorNames, format_percent, result_label
 from aggregator.console.response_chart import OperatorRow, ResponseChart, build_chart
 from hourglass.records.answers import SignedResult
 from hourglass.records.result_text import (
@@ -18,7 +18,7 @@ from hourglass.records.result_text import (
     decode_for_display,
     truncate,
 )
-from hourglass.records.status_answers import CountedAnswers, Snapshot, decode_hex, tally_snapshot
+from hourglass.records.status_answers import Snapshot, WeightedResponses, decode_hex, tally_snapshot
 
 MAX_NAMES = 12
 """Maximum number of operators named in one sentence."""
@@ -110,10 +110,10 @@ class AttemptView:
 def _format_operators(rows: Sequence[OperatorRow]) -> str:
     """Format operators as a list, naming those with the most stake and summarizing the rest."""
     ordered = sorted(rows, key=lambda row: -row.share)
-    names = [f"{row.name} ({percent(row.share)})" for row in ordered[:MAX_NAMES]]
+    names = [f"{row.name} ({format_percent(row.share)})" for row in ordered[:MAX_NAMES]]
     if len(rows) > MAX_NAMES:
         rest = sum(row.share for row in ordered[MAX_NAMES:])
-        names.append(f"and {len(rows) - MAX_NAMES} more ({percent(rest)})")
+        names.append(f"and {len(rows) - MAX_NAMES} more ({format_percent(rest)})")
     return ", ".join(names)
 
 
@@ -130,7 +130,7 @@ def attempt_view(status: Snapshot, names: OperatorNames) -> AttemptView:
             readings[number].form,
             highlight_difference(readings[number], readings[0]),
             format_difference(readings[number], readings[0]),
-            responses.share(signers),
+            responses.stake_share(signers),
             tuple(map(names.display_name, signers)),
         )
         for number, (result, signers) in enumerate(responses.results.items())
@@ -146,13 +146,13 @@ def attempt_view(status: Snapshot, names: OperatorNames) -> AttemptView:
     )
 
 
-def _tick_view(tick: Mapping[str, Any], responses: CountedAnswers) -> TickView:
+def _tick_view(tick: Mapping[str, Any], responses: WeightedResponses) -> TickView:
     if tick["missed"]:
         return TickView(tick["tick"], None, 0.0)
     return TickView(
         tick["tick"],
         decode_for_display(decode_hex(tick["value"])),
-        responses.min_share(tuple(map(int, tick["signed_weights"]))),
+        responses.min_stake_share(tuple(map(int, tick["signed_weights"]))),
     )
 
 
@@ -161,7 +161,7 @@ def _tick_view(tick: Mapping[str, Any], responses: CountedAnswers) -> TickView:
 
 def highlight_difference(value: DecodedResult, reference: DecodedResult) -> tuple[TextSegment, ...]:
     """Split a value's text into segments, marking the one that differs from `reference`."""
-    text, reference_text = value.whole, reference.whole
+    text, reference_text = value.full_text, reference.full_text
     if text == reference_text:
         return (TextSegment(value.text, False),)
     before = common_prefix_length(text, reference_text)

@@ -60,13 +60,13 @@ class ExecutionList:
         return max(1, -(-self.count // PAGE_SIZE))
 
 
-def find(history: History, search: Search) -> ExecutionList:
+def search_executions(history: History, search: Search) -> ExecutionList:
     """Return the requested page of matching executions, newest first."""
     everything = history.executions
     matching = [
         execution
         for execution in everything.values()
-        if not search.query or _matches(execution, search.query, history.names)
+        if not search.query or _matches_search(execution, search.query, history.names)
     ]
     counts = Counter(execution.status for execution in matching)
     wanted = FILTERS.get(search.state)
@@ -84,7 +84,7 @@ def find(history: History, search: Search) -> ExecutionList:
     )
 
 
-def _matches(execution: ExecutionState, query: str, names: Mapping[WorkflowId, str]) -> bool:
+def _matches_search(execution: ExecutionState, query: str, names: Mapping[WorkflowId, str]) -> bool:
     lowered = query.lower()
     if lowered in names.get(execution.workflow_id, "").lower():
         return True

@@ -18,11 +18,11 @@ from aggregator.console.formats import (
     phase_display_state,
 )
 from aggregator.console.overview import Bar, Events, PhaseGraph, Times, build_gantt_chart, build_phase_graph
-from hourglass.chain.contract_errors import reason_not_started
+from hourglass.chain.contract_errors import reason_for_failed_start
 from hourglass.reasons import Reason
 from hourglass.records.approvals import approval_states, parse_approvals
 from hourglass.records.result_text import DecodedResult, decode_for_display
-from hourglass.records.status_answers import Snapshot, by_phase, decode_hex, describe_progress
+from hourglass.records.status_answers import Snapshot, best_snapshot_per_phase, decode_hex, describe_progress
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.drawing.diagram import format_duration, format_threshold
 from hourglass.workflow.events import (
@@ -102,9 +102,9 @@ def execution_page(
     """
     started, ended = execution_time_span(events, times)
     as_of = now if ended is None else ended
-    known = by_phase(attempt.status for attempt in remembered)
+    known = best_snapshot_per_phase(attempt.status for attempt in remembered)
     states = tuple(
-        _with_progress(state, known.get(index))
+        _most_advanced_state(state, known.get(index))
         for index, state in enumerate(phase_states(execution, definition, as_of))
     )
     chart = build_gantt_chart(
@@ -133,12 +133,12 @@ def execution_page(
             result=None if state.completed is None else decode_for_display(state.completed.result),
             bars=chart.bars.get(index, ()),
             deadline=state.started.deadline if state.started and shown in OPEN_STATES else None,
-            start_failure=reason_not_started(errors[-1])
+            start_failure=reason_for_failed_start(errors[-1])
             if state.status is PhaseStatus.FAILED and errors
             else None,
             notes=tuple(note for noted, note in notes if noted == index),
             approvals=tuple(
-                approval.sentence(names.given)
+                approval.describe(names.given)
                 for approval in approval_states(planned, parse_approvals(status["approvals"], index))
             )
             if planned and state.status in OPEN
@@ -167,7 +167,7 @@ def phase_states(
     return tuple(phase_display_state(execution, PhaseIndex(index), as_of) for index in range(size))
 
 
-def _with_progress(state: DisplayState, known: Snapshot | None) -> DisplayState:
+def _most_advanced_state(state: DisplayState, known: Snapshot | None) -> DisplayState:
     """Return the phase's display state, including progress that this aggregator has made but that is not mined yet."""
     progress_text = (
         describe_progress(known) if known is not None and state.icon in (Icon.WAITING, Icon.RUNNING) else ""

@@ -14,13 +14,13 @@ SHOWN_DIGITS = 4
 """Number of hexadecimal digits kept at each end of a shortened address or ID."""
 
 
-def percent(part: float) -> str:
+def format_percent(part: float) -> str:
     """Format a fraction as a percentage, rounded down: 0.6667 becomes “66.67 %”."""
     hundredths = int(part * FULL_BPS + 1e-6)
     return f"{hundredths / PER_CENT:.2f}".rstrip("0").rstrip(".") + " %"
 
 
-def seconds(length_s: float) -> str:
+def format_seconds(length_s: float) -> str:
     """Format a duration, for example 0.31 s, 12.4 s, 3 min 20 s or 2 h 5 min."""
     if length_s >= 60:
         return format_duration(round(length_s))
@@ -32,7 +32,7 @@ def result_label(number: int) -> str:
     return chr(ord("A") + number) if number < 26 else f"#{number + 1}"
 
 
-def short(identifier: str) -> str:
+def shorten_hex(identifier: str) -> str:
     """Shorten an address or ID to the form 0x1932…19cb."""
     if len(identifier) <= 2 + 2 * SHOWN_DIGITS:
         return identifier
@@ -47,7 +47,7 @@ class OperatorNames:
 
     def display_name(self, address: Address | str) -> str:
         """Return the operator's display name, or its shortened address if it has none."""
-        return self.given.get(str(address)) or short(str(address))
+        return self.given.get(str(address)) or shorten_hex(str(address))
 
 
 class Icon(Enum):

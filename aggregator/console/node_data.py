@@ -81,6 +81,6 @@ class ConsoleData:
         """Return the workflow definitions that are cached or can be read within the timeout."""
         return await self.source.definitions.look_up(ids, READ_TIMEOUT_S)
 
-    async def times(self, blocks: Iterable[BlockNumber]) -> Mapping[BlockNumber, ChainTime]:
+    async def block_timestamps(self, blocks: Iterable[BlockNumber]) -> Mapping[BlockNumber, ChainTime]:
         """Return the block timestamps that are cached or can be read within the timeout."""
         return await self.source.times.look_up(blocks, READ_TIMEOUT_S)

@@ -7,7 +7,7 @@ from typing import Any
 
 from aggregator.attempt.session import WHOLE_PHASE
 from aggregator.attempt.timings import ResponseKind, Step
-from aggregator.console.formats import OperatorNames, seconds
+from aggregator.console.formats import OperatorNames, format_seconds
 from aggregator.metrics import MonitoredAttempt
 from hourglass.reasons import Reason
 from hourglass.records.scores import MEDIAN, P95, P99, percentile
@@ -53,7 +53,9 @@ class OperatorSummary:
     def latency(self) -> Mapping[str, str]:
         """The formatted latency at each of `PERCENTILES`, or an empty mapping without samples."""
         values = {name: percentile(self.latencies_ms, percent) for name, percent in PERCENTILES.items()}
-        return {name: seconds(value / SECOND_MS) for name, value in values.items() if value is not None}
+        return {
+            name: format_seconds(value / SECOND_MS) for name, value in values.items() if value is not None
+        }
 
 
 def summarize_operators(
@@ -73,7 +75,7 @@ def summarize_operators(
                 rows[operator] = OperatorSummary(
                     operator, names.display_name(operator), accused[str(operator)]
                 )
-        _add_attempt(attempt, rows)
+        _add_attempt_to_summaries(attempt, rows)
         yield []
     active_rows = [row for row in rows.values() if row.asked]
     yield sorted(active_rows, key=lambda row: (row.signed / row.asked, row.name))
@@ -92,9 +94,9 @@ def _recent_signed_attempts(closed: Sequence[MonitoredAttempt]) -> Sequence[Moni
     return kept[::-1]
 
 
-def _add_attempt(attempt: MonitoredAttempt, rows: Mapping[Address, OperatorSummary]) -> None:
+def _add_attempt_to_summaries(attempt: MonitoredAttempt, rows: Mapping[Address, OperatorSummary]) -> None:
     session, terms = attempt.session, attempt.session.terms
-    latest, signers, asked_at = session.latest, session.signers(), attempt.steps.at.get(Step.ASKED)
+    latest, signers, asked_at = session.latest_collector, session.signers(), attempt.steps.at.get(Step.ASKED)
     # Measure only the first tick, since later ticks are not due at the time of the first request.
     first_tick = Tick(1) if terms.plan.ticks else WHOLE_PHASE
     phase_label = f"{terms.phase.name}, 0x{terms.slot.execution_id.hex()[:4]}…"

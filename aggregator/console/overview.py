@@ -10,7 +10,7 @@ from functools import lru_cache
 from itertools import starmap
 from typing import Any, NamedTuple
 
-from aggregator.console.formats import DisplayState, Icon, seconds
+from aggregator.console.formats import DisplayState, Icon, format_seconds
 from hourglass.records.attempt_events import reconstruct_attempts
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.drawing.diagram import DiagramNode, build_drawing
@@ -101,7 +101,7 @@ def build_gantt_chart(
     begun = {(chain_attempt.started.phase_index, chain_attempt.started.attempt) for chain_attempt in found}
     seen = {(status["phase"], status["attempt"]) for status in remembered}
     # The attempts in memory may also include speculative phases that have not started on-chain.
-    if _length(spans) < LOCAL_CLOCK_THRESHOLD_S and begun and begun <= seen:
+    if _total_duration(spans) < LOCAL_CLOCK_THRESHOLD_S and begun and begun <= seen:
         spans = [
             _Span(
                 *slot,
@@ -112,18 +112,20 @@ def build_gantt_chart(
             for status in remembered
             for slot in [(status["phase"], status["attempt"])]
         ]
-    began, length_s = min((span.start for span in spans), default=0.0), _length(spans)
+    began, length_s = min((span.start for span in spans), default=0.0), _total_duration(spans)
     bars: dict[int, list[Bar]] = {}
     for span in spans:
-        took, after = seconds(span.end - span.start), seconds(span.start - began)
+        took, after = format_seconds(span.end - span.start), format_seconds(span.start - began)
         tooltip = f"attempt {span.attempt}: took {took}, started at +{after}"
         total_s = length_s or 1.0
         bar = Bar((span.start - began) / total_s, (span.end - span.start) / total_s, span.icon, tooltip)
         bars.setdefault(span.phase, []).append(bar)
-    return BarChart({phase: tuple(phase_bars) for phase, phase_bars in bars.items()}, seconds(length_s))
+    return BarChart(
+        {phase: tuple(phase_bars) for phase, phase_bars in bars.items()}, format_seconds(length_s)
+    )
 
 
-def _length(spans: Sequence[_Span]) -> float:
+def _total_duration(spans: Sequence[_Span]) -> float:
     return max(span.end for span in spans) - min(span.start for span in spans) if spans else 0.0
 
 
@@ -142,12 +144,12 @@ class PhaseGraph:
 
 def build_phase_graph(definition: WorkflowDefinition, states: Sequence[DisplayState]) -> PhaseGraph:
     """Return the workflow's graph, with each phase's display state taken from `states`."""
-    nodes, boxes, arrows, width, height = _layout(definition)
+    nodes, boxes, arrows, width, height = _compute_layout(definition)
     return PhaseGraph(tuple(zip(nodes, states, boxes, strict=True)), arrows, width, height)
 
 
 @lru_cache(LAYOUT_CACHE_SIZE)
-def _layout(definition: WorkflowDefinition) -> tuple[Any, ...]:
+def _compute_layout(definition: WorkflowDefinition) -> tuple[Any, ...]:
     """Compute the graph's layout, which does not depend on the phases' states and can be cached."""
     drawing = build_drawing(definition)
     layout = lay_out(drawing, [(NODE_WIDTH, NODE_HEIGHT)] * len(drawing.nodes))

@@ -11,7 +11,7 @@ from aiohttp import web
 
 from aggregator.attempt.session import PhaseSession
 from aggregator.console.attempt_view import attempt_view
-from aggregator.console.execution_list import Search, find
+from aggregator.console.execution_list import Search, search_executions
 from aggregator.console.execution_view import (
     execution_page,
     execution_time_span,
@@ -57,14 +57,14 @@ class Pages:
     names: OperatorNames
     extension_pages: Sequence[ConsolePage] = ()
 
-    async def executions(self, params: Mapping[str, str]) -> BytesIO:
+    async def render_execution_list(self, params: Mapping[str, str]) -> BytesIO:
         """Render the execution list for the given URL query parameters."""
         history = self.data.history
-        found = find(history, Search.parse(params))
+        found = search_executions(history, Search.parse(params))
         # Copy the events, because a reorg may remove some while block timestamps are being read.
         events = [tuple(history.events[execution.execution_id]) for execution in found.executions]
         times, definitions = await asyncio.gather(
-            self.data.times(
+            self.data.block_timestamps(
                 block
                 for execution_events in events
                 for block, _ in (execution_events[0], execution_events[-1])
@@ -92,22 +92,22 @@ class Pages:
             )
         return await self._render("executions.html", "executions", found=found, rows=rows)
 
-    async def tasks(self) -> BytesIO:
+    async def render_task_list(self) -> BytesIO:
         """Render the list of open and recent TaskMailbox tasks."""
         tasks = self.data.node.mailbox_tasks() or ()
         rows = [_task_row(task.session, self.data.now) for task in reversed(tasks)]
         return await self._render("tasks.html", "tasks", rows=rows)
 
-    async def extension_page(self, page: ConsolePage, request: web.Request) -> BytesIO | None:
+    async def render_extension_page(self, page: ConsolePage, request: web.Request) -> BytesIO | None:
         """Render an extension's page, or return None if its subject does not exist."""
         values = await page.load(self.data, request)
         return None if values is None else await self._render(page.template, page.section, False, **values)
 
-    async def execution(self, execution_id: ExecutionId, alone: bool = False) -> BytesIO | None:
+    async def render_execution(self, execution_id: ExecutionId, alone: bool = False) -> BytesIO | None:
         """Render an execution or task, or return None if it is unknown. `alone` makes a self-contained file."""
         status = self.data.node.execution_status(execution_id)
         notes = self.data.node.phase_notes(execution_id)
-        status["approvals"] = self.data.approvals.for_execution(execution_id)
+        status["approvals"] = self.data.approvals.list_execution_approvals(execution_id)
         attempts = [attempt_view(attempt, self.names) async for attempt in status["phases"]]
         history = self.data.history
         execution = history.executions.get(execution_id)
@@ -119,7 +119,7 @@ class Pages:
             return await self._render("execution.html", "executions", alone, view=view)
         events = tuple(history.events[execution_id])
         times, definitions = await asyncio.gather(
-            self.data.times(block for block, _ in events),
+            self.data.block_timestamps(block for block, _ in events),
             self.data.definitions([execution.workflow_id]),
         )
         workflow = execution.workflow_id
@@ -129,7 +129,7 @@ class Pages:
         )
         return await self._render("execution.html", "executions", alone, view=view)
 
-    async def workflow(self, workflow_id: WorkflowId) -> BytesIO | None:
+    async def render_workflow(self, workflow_id: WorkflowId) -> BytesIO | None:
         """Render a workflow's results over time, or return None if the workflow is unknown."""
         history = self.data.history
         executions = [
@@ -146,11 +146,13 @@ class Pages:
             for execution in executions[-MAX_EXECUTIONS:]
         )
         phases = results_over_time(latest, definition)
-        times = await self.data.times(outcome.block for phase in phases for outcome in phase.listed)
+        times = await self.data.block_timestamps(
+            outcome.block for phase in phases for outcome in phase.listed
+        )
         name = definition.name
         return await self._render("workflow.html", "executions", name=name, phases=phases, times=times)
 
-    async def operators(self) -> BytesIO:
+    async def render_operator_list(self) -> BytesIO:
         """Render the recently active operators and any equivocation evidence against them."""
         evidence = self.data.node.evidence()
         *_, rows = await LoopThrottle().collect(

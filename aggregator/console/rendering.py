@@ -14,10 +14,10 @@ from unicodedata import category
 from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 from markupsafe import Markup
 
-from aggregator.console.formats import percent, seconds, short
+from aggregator.console.formats import format_percent, format_seconds, shorten_hex
 from hourglass.secrets.redaction import redact
 from hourglass.workflow.drawing.diagram import format_duration
-from hourglass.workflow.speculation import round_name
+from hourglass.workflow.speculation import format_round
 
 ASSET_CONTENT_TYPES = {
     "console.css": "text/css",
@@ -67,7 +67,7 @@ def render_page(template: str | Path, **values: Any) -> str:
 def render_chunks(template: str | Path, standalone: bool = False, **values: Any) -> Iterator[str]:
     """Render a template lazily in chunks. With `standalone`, assets are inlined and the page can load nothing else."""
     inline = {name: Markup(asset.content.decode()) for name, asset in assets().items()} if standalone else {}
-    page = _template(template)
+    page = _load_template(template)
     stream = page.stream(assets=assets(), inline=inline, standalone=standalone, **values)
     stream.enable_buffering(FRAGMENTS_PER_CHUNK)
     return stream
@@ -75,18 +75,18 @@ def render_chunks(template: str | Path, standalone: bool = False, **values: Any)
 
 def precompile_templates(extra: Iterable[Path] = ()) -> None:
     """Compile the console's templates and `extra` in advance, so that the first request is fast."""
-    for name in _environment().list_templates():
-        _template(name)
+    for name in _jinja_environment().list_templates():
+        _load_template(name)
     for path in extra:
-        _template(path)
+        _load_template(path)
 
 
 @cache
-def _template(template: str | Path) -> Template:
+def _load_template(template: str | Path) -> Template:
     """Load one of the console's templates by name, or an extension's by path."""
     if isinstance(template, str):
-        return _environment().get_template(template)
-    return _environment().from_string(template.read_text("utf-8"))
+        return _jinja_environment().get_template(template)
+    return _jinja_environment().from_string(template.read_text("utf-8"))
 
 
 def _replace_invisible(value: Any) -> Any:
@@ -102,7 +102,7 @@ def _replace_invisible(value: Any) -> Any:
 
 
 @cache
-def _environment() -> Environment:
+def _jinja_environment() -> Environment:
     environment = Environment(
         loader=PackageLoader(__package__),
         autoescape=True,
@@ -113,11 +113,11 @@ def _environment() -> Environment:
         finalize=lambda value: _replace_invisible(redact(value) if type(value) is str else value),
     )
     environment.filters |= {
-        "percent": percent,
-        "short": short,
+        "percent": format_percent,
+        "short": shorten_hex,
         "hex": lambda data: "0x" + data.hex(),
-        "seconds": seconds,
-        "round_name": round_name,
+        "seconds": format_seconds,
+        "round_name": format_round,
         "duration": format_duration,
         "place": lambda part: f"{100 * part:.2f}%",
         "clock": lambda time: f"{datetime.fromtimestamp(min(time, MAX_TIMESTAMP_S), UTC):%H:%M:%S}",

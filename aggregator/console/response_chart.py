@@ -10,11 +10,11 @@ from operator import add
 from typing import Any
 
 from aggregator.attempt.timings import ResponseKind, short_hash
-from aggregator.console.formats import OperatorNames, result_label, seconds
+from aggregator.console.formats import OperatorNames, format_seconds, result_label
 from hourglass.records.result_text import decode_for_display
-from hourglass.records.status_answers import CountedAnswers, Snapshot
+from hourglass.records.status_answers import Snapshot, WeightedResponses
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.speculation import round_name
+from hourglass.workflow.speculation import format_round
 
 SCALES_S = (
     *(0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30),
@@ -105,7 +105,7 @@ class ResponseChart:
         return tuple(sorted(self.rows, key=lambda row: -row.share)[:MAX_ROWS])
 
 
-def build_chart(phase: Snapshot, counted: CountedAnswers, names: OperatorNames) -> ResponseChart:
+def build_chart(phase: Snapshot, counted: WeightedResponses, names: OperatorNames) -> ResponseChart:
     """Build the chart for the attempt's current slot, whose tallied responses are in `counted`."""
     responses = [response for response in phase["answers"] if response["tick"] == phase["tick"]]
     # In a CONTINUOUS phase the recorded steps belong to the first tick, so omit them.
@@ -123,9 +123,9 @@ def build_chart(phase: Snapshot, counted: CountedAnswers, names: OperatorNames) 
     numbers = {
         (short_hash(result.result), result.round): number for number, result in enumerate(counted.results)
     }
-    heaviest = sorted(counted.weights, key=lambda operator: -counted.min_share(counted.weights[operator]))[
-        :MAX_ROWS
-    ]
+    heaviest = sorted(
+        counted.weights, key=lambda operator: -counted.min_stake_share(counted.weights[operator])
+    )[:MAX_ROWS]
     marks: dict[Address, list[ResponseMark]] = {operator: [] for operator in heaviest}
     seen: dict[Address, float] = {}
     # Signers with no recorded time are counted from the start.
@@ -163,20 +163,20 @@ def build_chart(phase: Snapshot, counted: CountedAnswers, names: OperatorNames) 
 
 
 def _describe_response(answer: Mapping[str, Any], number: int | None, began: float) -> str:
-    when = f"after {seconds(answer['at_s'] - began)}"
+    when = f"after {format_seconds(answer['at_s'] - began)}"
     match ResponseKind(answer["said"]):
         case ResponseKind.OBSERVED:
             return f"observed {when}"
         case ResponseKind.SIGNED:
             signed_text = (
-                f"in {round_name(answer['round'])}" if number is None else f"result {result_label(number)}"
+                f"in {format_round(answer['round'])}" if number is None else f"result {result_label(number)}"
             )
             return f"signed {signed_text} {when}"
         case ResponseKind.REFUSED:
             return f"refused {when}: {answer['about']}"
 
 
-def _stake_curve(counted: CountedAnswers, since: Mapping[Address, float]) -> tuple[StakeStep, ...]:
+def _stake_curve(counted: WeightedResponses, since: Mapping[Address, float]) -> tuple[StakeStep, ...]:
     """Build a stake curve. `since` gives the axis position from which each operator's stake counts."""
     ordered = sorted(since, key=lambda operator: since[operator])
     together = [
@@ -186,13 +186,13 @@ def _stake_curve(counted: CountedAnswers, since: Mapping[Address, float]) -> tup
     begins = [since[operators[0]] for operators in together]
     stakes = map(counted.stake, together)
     behind = accumulate(stakes, lambda total, added: tuple(map(add, total, added)), initial=counted.stake(()))
-    shares = list(map(counted.min_share, behind))
+    shares = list(map(counted.min_stake_share, behind))
     return tuple(map(StakeStep, begins, [*begins[1:], 1.0], shares, shares[1:]))
 
 
 def _operator_row(
     operator: Address,
-    counted: CountedAnswers,
+    counted: WeightedResponses,
     marks: Iterable[ResponseMark],
     names: OperatorNames,
     in_tick: bool,
@@ -203,7 +203,7 @@ def _operator_row(
     return OperatorRow(
         str(operator),
         names.display_name(operator),
-        counted.min_share(counted.weights[operator]),
+        counted.min_stake_share(counted.weights[operator]),
         tuple(marks),
         "" if observed is None else decode_for_display(observed, of_tick=in_tick).text,
         bool(answer.signed),
@@ -216,5 +216,6 @@ def _operator_row(
 def _axis_labels(length_s: float) -> Iterable[Label]:
     step = next((interval for interval in SCALES_S if length_s / interval <= MAX_LABELS), SCALES_S[-1])
     return (
-        Label(number * step / length_s, seconds(number * step)) for number in range(int(length_s / step) + 1)
+        Label(number * step / length_s, format_seconds(number * step))
+        for number in range(int(length_s / step) + 1)
     )

@@ -111,14 +111,14 @@ def _phase_results(name: str, outcomes: Sequence[Outcome]) -> PhaseResults:
     lowest, highest = min(numbers), max(numbers)
     first, length = outcomes[0].block, max(1, outcomes[-1].block - outcomes[0].block)
     marks = tuple(
-        Mark((outcome.block - first) / length, _height(outcome, lowest, highest), outcome)
+        Mark((outcome.block - first) / length, _relative_y_position(outcome, lowest, highest), outcome)
         for outcome in outcomes
         if outcome.result is None or outcome.result.number is not None
     )
     return PhaseResults(name, tuple(outcomes), marks, lowest, highest)
 
 
-def _height(outcome: Outcome, lowest: int, highest: int) -> float:
+def _relative_y_position(outcome: Outcome, lowest: int, highest: int) -> float:
     if outcome.result is None or outcome.result.number is None or highest == lowest:
         return 0.5
     return (highest - outcome.result.number) / (highest - lowest)

@@ -20,7 +20,7 @@ from aiohttp import web
 
 from aggregator.change_signal import ChangeSignal
 from aggregator.config import ConsoleConfig
-from aggregator.console.access import HEADERS, SESSION_S, Admission, ConsoleAccess
+from aggregator.console.access import HEADERS, SESSION_S, AccessDecision, ConsoleAccess
 from aggregator.console.formats import OperatorNames
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.pages import ConsolePage, Pages
@@ -65,66 +65,71 @@ class Console:
         return [
             web.get("/", _redirect_home),
             web.get("/console", _redirect_home),
-            web.get("/console/assets/{name}", _asset),
+            web.get("/console/assets/{name}", _serve_asset),
             web.post("/console/login", self._login),
             # Disable HEAD: on an event stream, such a request would never complete.
-            web.get("/console/events", self._guarded(self._events), allow_head=False),
+            web.get(
+                "/console/events", self._with_access_control(self._handle_event_stream), allow_head=False
+            ),
             *(
-                web.get(path, self._guarded(self._serialized(_page_handler(page, notice))))
+                web.get(
+                    path, self._with_access_control(self._serialize_requests(_page_handler(page, notice)))
+                )
                 for path, page, notice in (
-                    (HOME, lambda request: pages.executions(request.query), ""),
+                    (HOME, lambda request: pages.render_execution_list(request.query), ""),
                     (
                         f"/console/executions/{ID}",
-                        lambda request: pages.execution(_parse_id(request)),
+                        lambda request: pages.render_execution(_parse_id(request)),
                         "unknown",
                     ),
                     (
                         f"/console/workflows/{ID}",
-                        lambda request: pages.workflow(WorkflowId(_parse_id(request))),
+                        lambda request: pages.render_workflow(WorkflowId(_parse_id(request))),
                         "workflow",
                     ),
-                    ("/console/tasks", lambda _: pages.tasks(), ""),
-                    ("/console/operators", lambda _: pages.operators(), ""),
+                    ("/console/tasks", lambda _: pages.render_task_list(), ""),
+                    ("/console/operators", lambda _: pages.render_operator_list(), ""),
                 )
             ),
             web.get(
-                f"/console/executions/{ID}.html", self._guarded(self._serialized(self._export_execution))
+                f"/console/executions/{ID}.html",
+                self._with_access_control(self._serialize_requests(self._export_execution)),
             ),
             *(web.get(page.path, self._extension_handler(page)) for page in pages.extension_pages),
         ]
 
     def _extension_handler(self, page: ConsolePage) -> RequestHandler:
         async def answer(request: web.Request) -> web.StreamResponse:
-            body = await self._pages.extension_page(page, request)
+            body = await self._pages.render_extension_page(page, request)
             if body is not None:
                 return _html_response(body)
             if page.not_found is None:
                 raise web.HTTPNotFound(headers=HEADERS)
             return _html_response(render_page(page.not_found), 404)
 
-        return self._guarded(self._serialized(answer))
+        return self._with_access_control(self._serialize_requests(answer))
 
     def close(self) -> None:
         """End the event streams of open pages, which would otherwise block the server's shutdown."""
         self._pages.data.changes.close()
 
-    def guarded_data(self, handler: RequestHandler) -> RequestHandler:
+    def protect_data_handler(self, handler: RequestHandler) -> RequestHandler:
         """Wrap a status API handler so that it requires authentication and handles one request at a time."""
-        return self.guarded(self._serialized(handler))
+        return self.protect_handler(self._serialize_requests(handler))
 
-    def guarded(self, handler: RequestHandler) -> RequestHandler:
+    def protect_handler(self, handler: RequestHandler) -> RequestHandler:
         """Wrap a handler with access control only. Use it for long-lived responses that need little CPU."""
         if self._access.token is None:
             return reject_dns_rebinding(handler)
 
         async def answer(request: web.Request) -> web.StreamResponse:
-            if self._authorize(request) is not Admission.ALLOWED:
+            if self._authorize(request) is not AccessDecision.ALLOWED:
                 return web.json_response({"error": "This request requires the console's token."}, status=401)
             return await handler(request)
 
         return answer
 
-    def _serialized(self, handler: RequestHandler) -> RequestHandler:
+    def _serialize_requests(self, handler: RequestHandler) -> RequestHandler:
         """Wrap a handler so that it handles one request at a time, which lets the node do its own work in between."""
 
         async def answer(request: web.Request) -> web.StreamResponse:
@@ -134,21 +139,21 @@ class Console:
 
         return answer
 
-    def _authorize(self, request: web.Request) -> Admission:
+    def _authorize(self, request: web.Request) -> AccessDecision:
         return self._access.authorize(
-            request.headers, request.cookies.get(self._access.cookie, ""), request.remote
+            request.headers, request.cookies.get(self._access.cookie_name, ""), request.remote
         )
 
-    def _guarded(self, handler: RequestHandler) -> RequestHandler:
+    def _with_access_control(self, handler: RequestHandler) -> RequestHandler:
         async def answer(request: web.Request) -> web.StreamResponse:
             match self._authorize(request):
-                case Admission.ALLOWED:
+                case AccessDecision.ALLOWED:
                     return await handler(request)
-                case Admission.NEEDS_TOKEN:
+                case AccessDecision.NEEDS_TOKEN:
                     return _html_response(
                         render_page("login.html", to=str(request.rel_url), wrong=False), 401
                     )
-                case Admission.LOCAL_ONLY:
+                case AccessDecision.LOCAL_ONLY:
                     return _html_response(render_page("notice.html", notice="elsewhere"), 403)
 
         return answer
@@ -161,12 +166,12 @@ class Console:
             raise web.HTTPBadRequest(text="The request body is not a valid form.") from error
         token, redirect_to = str(form.get("token", "")), str(form.get("to", HOME))
         redirect_to = redirect_to if REDIRECT_PATTERN.fullmatch(redirect_to) else HOME
-        if not self._access.is_token(token):
+        if not self._access.is_valid_token(token):
             return _html_response(render_page("login.html", to=redirect_to, wrong=True), 401)
         response = web.Response(status=303, headers={**HEADERS, "Location": redirect_to})
         response.set_cookie(
-            self._access.cookie,
-            self._access.session(),
+            self._access.cookie_name,
+            self._access.new_session_cookie(),
             max_age=SESSION_S,
             path="/",
             httponly=True,
@@ -177,7 +182,7 @@ class Console:
 
     async def _export_execution(self, request: web.Request) -> web.StreamResponse:
         handler = _page_handler(
-            lambda request: self._pages.execution(_parse_id(request), alone=True), "unknown"
+            lambda request: self._pages.render_execution(_parse_id(request), alone=True), "unknown"
         )
         response = await handler(request)
         if response.status == 200:
@@ -185,11 +190,11 @@ class Console:
             response.headers["Content-Disposition"] = f'attachment; filename="{name}"'
         return response
 
-    async def _events(self, request: web.Request) -> web.StreamResponse:
+    async def _handle_event_stream(self, request: web.Request) -> web.StreamResponse:
         wanted = request.query.get("execution", "")
         known = re.fullmatch(r"0x([0-9a-fA-F]{64})", wanted, re.ASCII)
         execution_id = ExecutionId(bytes.fromhex(known[1])) if known else None
-        return await _stream(request, self._pages.data.changes, execution_id)
+        return await _stream_changes(request, self._pages.data.changes, execution_id)
 
 
 def _page_handler(page: Callable[[web.Request], Awaitable[BytesIO | None]], notice: str) -> RequestHandler:
@@ -219,7 +224,7 @@ async def _redirect_home(_: web.Request) -> web.StreamResponse:
     return web.Response(status=302, headers={**HEADERS, "Location": HOME})
 
 
-async def _asset(request: web.Request) -> web.StreamResponse:
+async def _serve_asset(request: web.Request) -> web.StreamResponse:
     asset = assets().get(request.match_info["name"])
     if asset is None:
         raise web.HTTPNotFound
@@ -230,7 +235,7 @@ async def _asset(request: web.Request) -> web.StreamResponse:
 # ── Server-sent events ────────────────────────────────────────────────────────────────────────────────
 
 
-async def _stream(
+async def _stream_changes(
     request: web.Request, changes: ChangeSignal, execution_id: ExecutionId | None
 ) -> web.StreamResponse:
     """Send an event on every change until the client disconnects or the node stops.
@@ -238,7 +243,7 @@ async def _stream(
     Events carry no data; the page reloads itself. The first event is sent without waiting for a change, because one may
     have happened since the page loaded.
     """
-    if changes.watchers >= MAX_STREAMS:
+    if changes.watcher_count >= MAX_STREAMS:
         raise web.HTTPServiceUnavailable(
             text=f"Live updates are unavailable: the limit of {MAX_STREAMS} open pages has been reached."
         )

@@ -13,7 +13,7 @@ from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.slots import ObservationSlot, phase_slot
 from hourglass.chain.block_time import MAX_REWIND_SPAN
 from hourglass.chain.past_events import BackfillBatch
-from hourglass.chain.phase_inputs import dependency_results, open_attempt
+from hourglass.chain.phase_inputs import dependency_results, read_open_attempt
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -79,7 +79,7 @@ class PhaseSource:
         """Return the slot in which operators observe and sign for the phase attempt as a whole."""
         return phase_slot(self.chain.chain_id, self.chain.state_machine, started)
 
-    async def begin(self, first: BlockNumber) -> None:
+    async def reset_from_block(self, first: BlockNumber) -> None:
         """Reset the history, but keep the attempts that the contract still has open so that their sessions continue."""
         before = tuple(self.history.open_attempts)
         self.history = History(
@@ -92,21 +92,24 @@ class PhaseSource:
                 view = await self.chain.phase(started.execution_id, started.phase_index)
             except ChainError:
                 continue  # The backfilled events will restore the attempt later.
-            if view is not None and open_attempt(started.execution_id, started.phase_index, view) == started:
-                self.history.add_open(view.started_block, started)
+            if (
+                view is not None
+                and read_open_attempt(started.execution_id, started.phase_index, view) == started
+            ):
+                self.history.add_open_attempt(view.started_block, started)
 
     def add(self, logged: Any) -> None:
         """Apply an event to the history if it comes from the state machine."""
         if isinstance(logged, LoggedEvent):
-            self.history.rewind_blocks = MAX_REWIND_SPAN.blocks(self.turns.pace.block_s)
+            self.history.rewind_blocks = MAX_REWIND_SPAN.to_blocks(self.turns.pace.block_s)
             self.history.add(logged.block, logged.event)
 
-    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
+    def add_backfilled(self, earlier: BackfillBatch[Any]) -> None:
         """Apply backfilled events that precede all known ones."""
         own_events = [
             (logged.block, logged.event) for logged in earlier.events if isinstance(logged, LoggedEvent)
         ]
-        self.history.add_earlier(own_events)
+        self.history.add_backfilled(own_events)
         if earlier.is_last and not self.history.unread:
             self.history.is_backfilled = True
 
@@ -116,11 +119,11 @@ class PhaseSource:
         self.times.invalidate(lambda block: block >= first_removed)
         self._confirmed = set()
 
-    def new_block(self, block: Block) -> None:
+    def on_new_block(self, block: Block) -> None:
         """Cache the block's timestamp."""
         self.times.put(block.number, block.timestamp)
 
-    def open_work(self, chain_time: ChainTime) -> Iterable[OpenWork]:
+    def list_open_work(self, chain_time: ChainTime) -> Iterable[OpenWork]:
         """Return every open phase attempt. Expired ones are included, because only the contract closes them."""
         return (OpenWork(self.slot(started), started) for started in self.history.open_attempts)
 
@@ -160,9 +163,9 @@ class PhaseSource:
         table = await self.chain.operator_table(started.operator_set, started.reference_timestamp)
         phase = workflow.definition.phases[started.phase_index]
         # Make the only uncached request last. With a rate-limited endpoint, a later failure would waste its response.
-        started_at, aggregators = self._cached_start(started, phase, workflow) or await self._read_start(
-            started, workflow
-        )
+        started_at, aggregators = self._cached_attempt_start(
+            started, phase, workflow
+        ) or await self._read_attempt_start(started, workflow)
         is_declined = phase.is_stream and not await self.causes.is_sponsored(started.execution_id)
         return AttemptContext(
             is_declined=is_declined,
@@ -188,7 +191,7 @@ class PhaseSource:
             return None
         return workflow.workflow_id, started.phase_index, started.attempt, started.reference_timestamp
 
-    def _cached_start(
+    def _cached_attempt_start(
         self, started: PhaseStarted, phase: PhaseDefinition, workflow: RegisteredWorkflow
     ) -> AttemptStart | None:
         """Return the attempt's start time and aggregator allowlist from cached data, or None if a chain read is needed.
@@ -208,7 +211,7 @@ class PhaseSource:
         started_at = self.times.peek(next((block for block, event in events if event == started), None))
         return None if started_at is None else (started_at, self.turns.allowlist)
 
-    async def _read_start(self, started: PhaseStarted, workflow: RegisteredWorkflow) -> AttemptStart:
+    async def _read_attempt_start(self, started: PhaseStarted, workflow: RegisteredWorkflow) -> AttemptStart:
         confirmed = self._confirmed
         view = await self.chain.phase(started.execution_id, started.phase_index)
         if view is None or view.attempt != started.attempt:
@@ -235,7 +238,7 @@ class PhaseSource:
             raise ChainError(Reason.UNKNOWN_EXECUTION, "The phase's trigger event has not been read yet.")
         return workflow, (execution.payload, results, trigger_data)
 
-    def creator_that_started(self, execution_id: ExecutionId) -> Address | None:
+    def creator_if_initiator(self, execution_id: ExecutionId) -> Address | None:
         """Return the workflow's creator if cached data shows that they started the execution, otherwise None."""
         execution = self.history.executions.get(execution_id)
         workflow = None if execution is None else self._workflows.get(execution.workflow_id)
@@ -252,7 +255,7 @@ class PhaseSource:
                     Reason.UNKNOWN_EXECUTION, f"Workflow {workflow_id.hex()} was not found on-chain."
                 )
             self._workflows[workflow_id] = found
-            if found.definition.is_sequence:
+            if found.definition.is_linear:
                 self._sequences.add(workflow_id)
             self.history.names.setdefault(workflow_id, found.definition.name)
         return self._workflows[workflow_id]
@@ -268,7 +271,7 @@ class PhaseSource:
     async def _read_definition(self, workflow_id: WorkflowId) -> WorkflowDefinition:
         return (await self.workflow(workflow_id)).definition
 
-    def no_session_reason(self, slot: ObservationSlot) -> Reason:
+    def missing_session_reason(self, slot: ObservationSlot) -> Reason:
         """Return the reason for rejecting a response whose slot has no session."""
         if slot.chain_id != self.chain.chain_id:
             return Reason.WRONG_CHAIN

@@ -32,7 +32,7 @@ class WorkSource(Protocol):
         """The source's name in logs."""
         ...
 
-    async def begin(self, first: BlockNumber) -> None:
+    async def reset_from_block(self, first: BlockNumber) -> None:
         """Discard all events before the history is read again from block `first`.
 
         Work that is still open according to the contract is kept.
@@ -43,7 +43,7 @@ class WorkSource(Protocol):
         """Apply an event from this source's contract. Raises IllegalTransitionError if it contradicts the history."""
         ...
 
-    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
+    def add_backfilled(self, earlier: BackfillBatch[Any]) -> None:
         """Apply backfilled events. Raises IllegalTransitionError if they contradict the history."""
         ...
 
@@ -51,7 +51,7 @@ class WorkSource(Protocol):
         """Undo the events from block `first_removed` onward. Raises RewindError if the reorg is too deep."""
         ...
 
-    def open_work(self, chain_time: ChainTime) -> Iterable[OpenWork]:
+    def list_open_work(self, chain_time: ChainTime) -> Iterable[OpenWork]:
         """Return the work that currently accepts a result or is waiting for its trigger."""
         ...
 
@@ -70,6 +70,6 @@ class WorkSource(Protocol):
         """Read the parameters needed to open a session for this work. Raises ChainError."""
         ...
 
-    def no_session_reason(self, slot: ObservationSlot) -> Reason:
+    def missing_session_reason(self, slot: ObservationSlot) -> Reason:
         """Return the reason for rejecting a response whose slot has no session."""
         ...

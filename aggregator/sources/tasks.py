@@ -14,7 +14,7 @@ from hourglass.chain.block_time import MAX_REWIND_SPAN
 from hourglass.chain.calls import Call, Receipt, SubmitTaskResult
 from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.port import Chain
-from hourglass.chain.tasks.as_phase import as_phase_started, definition_of, slot_of
+from hourglass.chain.tasks.as_phase import as_phase_started, task_signing_slot, task_to_phase_definition
 from hourglass.chain.tasks.open_tasks import TaskIndex
 from hourglass.chain.tasks.port import LoggedTaskEvent, TaskMailbox
 from hourglass.chain.tasks.values import TaskStatus
@@ -38,40 +38,40 @@ class TaskSource:
         """The source's name in logs."""
         return "tasks"
 
-    async def begin(self, first: BlockNumber) -> None:
+    async def reset_from_block(self, first: BlockNumber) -> None:
         """Reset the task history, but keep the tasks that the mailbox still has open so their sessions continue."""
-        before, self.book = self.book.unanswered, TaskIndex(has_full_history=False)
+        before, self.book = self.book.tasks_without_result, TaskIndex(has_full_history=False)
         for task in before:
             try:
                 view = await self.mailbox.task(task.task_hash)
             except ChainError:
                 continue  # The backfilled events will restore the task later.
             if view is not None and view.status is TaskStatus.CREATED:
-                self.book.add_earlier([(BlockNumber(0), task)])
+                self.book.add_backfilled([(BlockNumber(0), task)])
 
     def add(self, logged: Any) -> None:
         """Apply an event if it concerns a served AVS. All AVSs share the mailbox."""
-        if self._is_served(logged):
-            self.book.rewind_blocks = MAX_REWIND_SPAN.blocks(self.turns.pace.block_s)
+        if self._is_served_avs(logged):
+            self.book.rewind_blocks = MAX_REWIND_SPAN.to_blocks(self.turns.pace.block_s)
             self.book.add(logged.block, logged.event)
 
-    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
+    def add_backfilled(self, earlier: BackfillBatch[Any]) -> None:
         """Apply backfilled events that precede all known ones."""
-        served = [(logged.block, logged.event) for logged in earlier.events if self._is_served(logged)]
-        self.book.add_earlier(served, is_last=earlier.is_old)
+        served = [(logged.block, logged.event) for logged in earlier.events if self._is_served_avs(logged)]
+        self.book.add_backfilled(served, is_last=earlier.is_old)
 
-    def _is_served(self, logged: Any) -> bool:
+    def _is_served_avs(self, logged: Any) -> bool:
         return isinstance(logged, LoggedTaskEvent) and logged.event.operator_set.avs in self.avss
 
     def rewind(self, first_removed: BlockNumber) -> None:
         """Undo the events from block `first_removed` onward after a reorg."""
         self.book.rewind(first_removed)
 
-    def open_work(self, chain_time: ChainTime) -> Iterable[OpenWork]:
+    def list_open_work(self, chain_time: ChainTime) -> Iterable[OpenWork]:
         """Return the tasks that accept a result. Expiry emits no event, so it is derived from `chain_time`."""
         mailbox = self.mailbox
         return (
-            OpenWork(slot_of(mailbox.chain_id, mailbox.address, task), as_phase_started(task))
+            OpenWork(task_signing_slot(mailbox.chain_id, mailbox.address, task), as_phase_started(task))
             for task in self.book.open_tasks(chain_time)
         )
 
@@ -100,7 +100,7 @@ class TaskSource:
             slot=work.slot,
             started=work.started,
             started_at=task.created_at,
-            phase=definition_of(task),
+            phase=task_to_phase_definition(task),
             payload=task.payload,
             dependency_results=(),
             trigger_data=None,
@@ -108,13 +108,13 @@ class TaskSource:
             aggregators=self.turns.allowlist,
         )
 
-    def no_session_reason(self, slot: ObservationSlot) -> Reason:
+    def missing_session_reason(self, slot: ObservationSlot) -> Reason:
         """Return the reason for rejecting a response whose slot has no session."""
         if slot.chain_id != self.mailbox.chain_id:
             return Reason.WRONG_CHAIN
         if slot.state_machine != self.mailbox.address:
             return Reason.WRONG_CONTRACT
-        return Reason.PHASE_NOT_OPEN if self.book.known(slot.execution_id) else Reason.TASK_UNKNOWN
+        return Reason.PHASE_NOT_OPEN if self.book.has_task(slot.execution_id) else Reason.TASK_UNKNOWN
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,16 +132,16 @@ class TaskResultSender:
         if not isinstance(call, SubmitTaskResult) or not isinstance(call.certificate, Certificate):
             return await self.send_call(call)
         certificate, absent = call.certificate, call.certificate.non_signer_indices
-        stored = await self._stored(call, certificate) if absent else absent
+        stored = await self._stored_non_signers(call, certificate) if absent else absent
         try:
-            return await self.send_call(replace(call, certificate=certificate.without_proofs_of(stored)))
+            return await self.send_call(replace(call, certificate=certificate.without_stored_proofs(stored)))
         except ChainError as error:
             if error.reason is not Reason.TOO_MUCH_GAS or absent == stored:
                 raise
-        await self.send_call(await self.mailbox.cache_non_signers_call(call.task_hash, certificate))
-        return await self.send_call(replace(call, certificate=certificate.without_proofs_of(absent)))
+        await self.send_call(await self.mailbox.build_cache_non_signers_call(call.task_hash, certificate))
+        return await self.send_call(replace(call, certificate=certificate.without_stored_proofs(absent)))
 
-    async def _stored(self, call: SubmitTaskResult, certificate: Certificate) -> frozenset[int]:
+    async def _stored_non_signers(self, call: SubmitTaskResult, certificate: Certificate) -> frozenset[int]:
         """Return the non-signers that the verifier has already cached.
 
         If the read fails, the result is empty. The certificate then includes all proofs, which only costs extra gas.

@@ -68,26 +68,26 @@ class Work(ABC, Generic[D]):
     # ── Methods for subclasses to override ────────────────────────────────────────────────────────────────
 
     @abstractmethod
-    def due(self) -> Iterable[D]:
+    def pending_items(self) -> Iterable[D]:
         """Return the pending items according to chain state, most urgent first, including those in flight."""
 
-    def ready_at(self, item: D) -> float:
+    def earliest_start_time(self, item: D) -> float:
         """Return the event loop time at which this node's turn for the item starts. See
         `LeaderRotation.turn_starts_at`."""
         return item.progress.since
 
     @abstractmethod
-    async def do(self, item: D) -> None:
+    async def process_item(self, item: D) -> None:
         """Process the item and record the outcome in its `progress`. A ChainError schedules a retry."""
 
     def on_scheduled(self, item: D) -> None:
         """Hook called just before an item starts. Items that start together are passed in scheduling order."""
 
-    def group_of(self, item: D) -> Hashable:
+    def fairness_group(self, item: D) -> Hashable:
         """Return the item's fairness group. The group with the fewest items in flight is scheduled first."""
         return None
 
-    def group_limit(self, item: D) -> float:
+    def group_concurrency_limit(self, item: D) -> float:
         """Return the concurrency limit of the item's group."""
         return float("inf")
 
@@ -99,19 +99,19 @@ class Work(ABC, Generic[D]):
         """Return the fields that identify the item in logs."""
         return {}
 
-    def background_readers(self) -> Iterable[Coroutine[Any, Any, None]]:
+    def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
         """Return background coroutines that poll for state that chain events do not provide."""
         return ()
 
     # ── Chain event hooks ─────────────────────────────────────────────────────────────────────────────────
 
-    async def begin(self, first: BlockNumber) -> None:
-        """Reset all state that was derived from chain events. See `EventSubscriber.begin`."""
+    async def reset_from_block(self, first: BlockNumber) -> None:
+        """Reset all state that was derived from chain events. See `EventSubscriber.reset_from_block`."""
 
     def add(self, logged: Any) -> None:
         """Apply one chain event."""
 
-    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
+    def add_backfilled(self, earlier: BackfillBatch[Any]) -> None:
         """Apply backfilled events that precede all known ones."""
 
     def rewind(self, first_removed: BlockNumber) -> None:
@@ -136,7 +136,7 @@ class Work(ABC, Generic[D]):
         while True:
             try:
                 async with asyncio.TaskGroup() as readers:
-                    for read in self.background_readers():
+                    for read in self.background_pollers():
                         readers.create_task(read)
                     await self._schedule_forever(group)
             except* Exception:
@@ -146,7 +146,7 @@ class Work(ABC, Generic[D]):
     async def _schedule_forever(self, group: asyncio.TaskGroup) -> None:
         while True:
             self.wakeup.clear()
-            chosen, next_at = self._select_ready(self.now)
+            chosen, next_at = self._select_ready_items(self.now)
             for item in chosen:
                 item.progress.is_in_flight = True
                 self.on_scheduled(item)
@@ -155,15 +155,15 @@ class Work(ABC, Generic[D]):
                 async with asyncio.timeout(max(MIN_WAIT_S, min(next_at - self.now, MAX_WAIT_S))):
                     await self.wakeup.wait()
 
-    def _select_ready(self, now: float) -> tuple[list[D], float]:
+    def _select_ready_items(self, now: float) -> tuple[list[D], float]:
         """Return the items to start now, and the time at which the next waiting item becomes ready."""
         next_at, in_flight = float("inf"), Counter[Hashable]()
         ready: dict[Hashable, deque[D]] = {}
-        for item in self.due():
+        for item in self.pending_items():
             if item.progress.is_in_flight:
-                in_flight[self.group_of(item)] += 1
-            elif (at := max(item.progress.next_try, self.ready_at(item))) <= now:
-                ready.setdefault((self.is_unsponsored(item), self.group_of(item)), deque()).append(item)
+                in_flight[self.fairness_group(item)] += 1
+            elif (at := max(item.progress.next_try, self.earliest_start_time(item))) <= now:
+                ready.setdefault((self.is_unsponsored(item), self.fairness_group(item)), deque()).append(item)
             else:
                 next_at = min(next_at, at)
         return self._allocate_concurrency(ready, in_flight), next_at
@@ -180,7 +180,7 @@ class Work(ABC, Generic[D]):
             is_unsponsored, _, number, queue_key = heappop(order)
             capacity = free - self.reserved_for_sponsored if is_unsponsored else free
             item = ready[queue_key][0]
-            if in_flight[queue_key[1]] >= min(capacity, self.group_limit(item)):
+            if in_flight[queue_key[1]] >= min(capacity, self.group_concurrency_limit(item)):
                 continue
             chosen.append(ready[queue_key].popleft())
             in_flight[queue_key[1]] += 1
@@ -193,7 +193,7 @@ class Work(ABC, Generic[D]):
         """Run one item and clear its in-flight flag. A failure delays only this item."""
         progress, before = item.progress, item.progress.next_try
         try:
-            await self.do(item)
+            await self.process_item(item)
         except ChainError as error:
             self.schedule_retry(item, error)
         except Exception as error:
@@ -218,7 +218,7 @@ class Work(ABC, Generic[D]):
     def log_event(self, item: D, event: str, reason: Reason, detail: str, is_bad: bool = False) -> None:
         """Log an event for the item, rate-limiting problems that affect the whole node."""
         is_node_wide = reason in NODE_BLOCKING_REASONS
-        if is_node_wide and not self.repeated.times(reason):
+        if is_node_wide and not self.repeated.count_if_due(reason):
             return
         log_method = log.warning if is_node_wide or is_bad else log.info
         log_method(

@@ -117,9 +117,9 @@ class PhaseWork(Work[OpenAttempt]):
 
     # ── Reconciliation with the chain ─────────────────────────────────────────────────────────────────────
 
-    async def begin(self, first: BlockNumber) -> None:
+    async def reset_from_block(self, first: BlockNumber) -> None:
         """Reset the source before events are replayed from block `first`."""
-        await self.source.begin(first)
+        await self.source.reset_from_block(first)
 
     def add(self, logged: Any) -> None:
         """Apply a chain event, and record a completed phase as activity of its submitter."""
@@ -127,9 +127,9 @@ class PhaseWork(Work[OpenAttempt]):
         if isinstance(logged.event, PhaseCompleted):
             self.failover.record_submission(logged.event.submitter, self.now)
 
-    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
+    def add_backfilled(self, earlier: BackfillBatch[Any]) -> None:
         """Apply backfilled events, which may reveal more open attempts."""
-        self.source.add_earlier(earlier)
+        self.source.add_backfilled(earlier)
         if earlier.events and self.chain_time is not None:
             self._reconcile(self.chain_time)
 
@@ -141,7 +141,7 @@ class PhaseWork(Work[OpenAttempt]):
         """
         self.source.rewind(first_removed)
         if self.chain_time is not None:
-            still_open = {work.started for work in self.source.open_work(self.chain_time)}
+            still_open = {work.started for work in self.source.list_open_work(self.chain_time)}
             self._restart_sessions(
                 attempt
                 for attempt in self.attempts.values()
@@ -185,9 +185,13 @@ class PhaseWork(Work[OpenAttempt]):
         self.attempts.clear()
 
     def _reconcile(self, now: ChainTime, is_first: bool = False) -> None:
-        wanted = {work.slot: work for work in self.source.open_work(now)}
+        wanted = {work.slot: work for work in self.source.list_open_work(now)}
         for slot, known in list(self.attempts.items()):
-            if known.is_discarded or known.matches(wanted.get(slot)) or self._is_yet_to_start(known):
+            if (
+                known.is_discarded
+                or known.matches(wanted.get(slot))
+                or self._is_speculative_and_pending(known)
+            ):
                 continue
             del self.attempts[slot]
             known.end()
@@ -199,7 +203,7 @@ class PhaseWork(Work[OpenAttempt]):
                 self.attempts[slot] = self._new_attempt(work, now, at_once=is_first)
         self.wakeup.set()
 
-    def _is_yet_to_start(self, attempt: OpenAttempt) -> bool:
+    def _is_speculative_and_pending(self, attempt: OpenAttempt) -> bool:
         """Return True if the attempt is speculative and its phase is still pending on-chain."""
         return attempt.terms is not None and self.source.is_pending(attempt.work.slot)
 
@@ -215,7 +219,9 @@ class PhaseWork(Work[OpenAttempt]):
         for slot, attempt in list(self.attempts.items()):
             if attempt.terms is None or slot.execution_id != execution_id:
                 continue
-            if self._is_yet_to_start(attempt) and set(stale) & set(attempt.terms.phase.dependencies):
+            if self._is_speculative_and_pending(attempt) and set(stale) & set(
+                attempt.terms.phase.dependencies
+            ):
                 stale.append(slot.phase_index)
                 attempt.is_discarded = True
                 del self.attempts[slot]
@@ -224,7 +230,7 @@ class PhaseWork(Work[OpenAttempt]):
             self.speculation.discard(execution_id, index)
         log.info("discarded speculative phases", execution=execution_id.hex(), phases=stale)
 
-    def open_speculative(self, terms: AttemptContext) -> None:
+    def open_speculative_attempt(self, terms: AttemptContext) -> None:
         """Open a speculative attempt for a phase that pending certificates will start."""
         if terms.slot in self.attempts:
             return
@@ -270,11 +276,11 @@ class PhaseWork(Work[OpenAttempt]):
 
     # ── Running sessions ──────────────────────────────────────────────────────────────────────────────────
 
-    def due(self) -> Iterable[OpenAttempt]:
+    def pending_items(self) -> Iterable[OpenAttempt]:
         """Return all open attempts."""
         return self.attempts.values()
 
-    def ready_at(self, attempt: OpenAttempt) -> float:
+    def earliest_start_time(self, attempt: OpenAttempt) -> float:
         """Return when this node starts the attempt: at once as leader, or after the failover delay as a backup."""
         if not attempt.predecessors:
             return attempt.progress.since
@@ -285,7 +291,7 @@ class PhaseWork(Work[OpenAttempt]):
             attempt.progress.since, delay_s, attempt.left_s, attempt.predecessors
         )
 
-    async def do(self, attempt: OpenAttempt) -> None:
+    async def process_item(self, attempt: OpenAttempt) -> None:
         """Read the attempt's parameters and run its session until the attempt closes."""
         slot, now = attempt.work.slot, self.now
         signed_at = self.failover.take_over(slot)
@@ -296,15 +302,15 @@ class PhaseWork(Work[OpenAttempt]):
             else 0.0
         )
         attempt.predecessors = ()
-        spans = self.edges.spans.begin(slot)
+        spans = self.edges.spans.start_trace(slot)
         attempt.driver, attempt.reading = None, asyncio.current_task()
         try:
-            with spans.step("read chain"):
+            with spans.step_span("read chain"):
                 log_fields = {"execution": slot.execution_id.hex(), "phase": slot.phase_index}
                 terms = attempt.terms
                 if terms is None:
                     terms = await retry_forever(partial(self.source.read_context, attempt.work), **log_fields)
-            absent = self.edges.proofs.absent_in(slot.execution_id)
+            absent = self.edges.proofs.non_responders_in_execution(slot.execution_id)
             session = PhaseSession(replace(terms, delay_s=waited_s, absent_before=absent), self.turns.pace)
             attempt.driver = SessionDriver(session, self.edges, StepTimes(), spans, opened_by=self.chain_time)
             attempt.driver.put(SessionOpened())
@@ -332,7 +338,7 @@ class PhaseWork(Work[OpenAttempt]):
             del self.attempts[terms.slot]
             following = None if attempt.driver is None else attempt.driver.session.next_speculative_round
             if following is not None:
-                self.open_speculative(replace(terms, speculative_round=following))
+                self.open_speculative_attempt(replace(terms, speculative_round=following))
                 return
         if self.speculation is not None:
             self.speculation.on_session_failed(
@@ -348,29 +354,29 @@ class PhaseWork(Work[OpenAttempt]):
         if self.drivers.get(slot) is driver:
             del self.drivers[slot]
             if is_kept:
-                self.edges.metrics.record_closed(driver)
-                self._remember(slot, driver)
+                self.edges.metrics.record_closed_attempt(driver)
+                self._retain_closed_session(slot, driver)
 
-    def _remember(self, slot: ObservationSlot, driver: SessionDriver) -> None:
+    def _retain_closed_session(self, slot: ObservationSlot, driver: SessionDriver) -> None:
         """Add a closed session to the history, and evict expired sessions.
 
         If the history is full, the oldest session of the operator set with the most sessions is evicted too. This keeps
         rarely used operator sets in the statistics.
         """
-        self._forget(slot)
+        self._evict_closed_session(slot)
         self.closed_sessions[slot] = driver
         self._remembered_by_set[driver.session.terms.operator_set] += 1
         for old in list(
             takewhile(
-                lambda slot: self.closed_sessions[slot].closed_for_s > CLOSED_SESSION_TTL_S,
+                lambda slot: self.closed_sessions[slot].seconds_since_close > CLOSED_SESSION_TTL_S,
                 self.closed_sessions,
             )
         ):
-            self._forget(old)
+            self._evict_closed_session(old)
         if len(self.closed_sessions) > MAX_CLOSED_SESSIONS:
             ((busiest, _),) = self._remembered_by_set.most_common(1)
             known = self.closed_sessions.items()
-            self._forget(
+            self._evict_closed_session(
                 next(
                     slot
                     for slot, remembered_driver in known
@@ -378,7 +384,7 @@ class PhaseWork(Work[OpenAttempt]):
                 )
             )
 
-    def _forget(self, slot: ObservationSlot) -> None:
+    def _evict_closed_session(self, slot: ObservationSlot) -> None:
         """Remove a closed session from the history, if present."""
         driver = self.closed_sessions.pop(slot, None)
         if driver is not None:
@@ -411,12 +417,12 @@ class PhaseWork(Work[OpenAttempt]):
             except Exception:
                 # A failure in a closed session must not stop the processing of other sessions' responses.
                 log.exception("a session failed", execution=slot.execution_id.hex(), phase=slot.phase_index)
-                self._forget(slot)
+                self._evict_closed_session(slot)
         elif slot not in self.attempts:
-            return self.source.no_session_reason(slot)
+            return self.source.missing_session_reason(slot)
         return None
 
-    def show_conflict(self, evidence: Equivocation) -> None:
+    def add_conflict_to_status(self, evidence: Equivocation) -> None:
         """Show evidence of equivocation across rounds in the attempt's status, if the attempt is still in memory."""
         slot = evidence.slot.observation_slot.at_tick(Tick(0))
         driver = self.drivers.get(slot) or self.closed_sessions.get(slot)

@@ -27,7 +27,7 @@ from aggregator.sources.phases import PhaseSource
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calls import Call, Receipt, SubmitPhaseResult
-from hourglass.chain.phase_inputs import open_attempt
+from hourglass.chain.phase_inputs import read_open_attempt
 from hourglass.chain.port import PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -65,7 +65,7 @@ class Backoff:
     failures: int = 0
     retry_at: float = 0.0
 
-    def extend(self, now: float) -> float:
+    def record_rejection(self, now: float) -> float:
         """Record a rejection and return the seconds until speculation is retried.
 
         A rejection during the current pause does not lengthen the pause.
@@ -121,13 +121,13 @@ class SpeculativeExecutor:
     """Phases that their operators cannot execute speculatively."""
     _blocks_are_fast: bool = False
 
-    def add_companion(self, companion: Companion) -> None:
+    def add_submission_hook(self, companion: Companion) -> None:
         """Run `companion` alongside each speculative submission. It is cancelled if the submission fails."""
         self._companions.append(companion)
 
     async def submit(self, call: Call) -> Receipt:
         """Send a call, batching a phase result with the results of the phases that it starts. Raises ChainError."""
-        if not isinstance(call, SubmitPhaseResult) or not self._is_worthwhile():
+        if not isinstance(call, SubmitPhaseResult) or not self._is_speculation_worthwhile():
             return await self.send(call)
         speculative = self.executions.setdefault(call.execution_id, SpeculativeExecution())
         speculative.certified[call.phase_index] = call
@@ -141,16 +141,14 @@ class SpeculativeExecutor:
                     "An earlier phase started on-chain with different parameters than were forecast.",
                 )
             position = [*speculative.certified].index(call.phase_index)
-            return await self._send_with_companions(
-                replace(call, is_contested=batch.is_contested, place=position)
-            )
+            return await self._send_with_hooks(replace(call, is_contested=batch.is_contested, place=position))
         finally:
             if speculative.certified.get(call.phase_index) is call:
                 del speculative.certified[call.phase_index]
             if not speculative.certified and self.executions.get(call.execution_id) is speculative:
                 del self.executions[call.execution_id]
 
-    def _is_worthwhile(self) -> bool:
+    def _is_speculation_worthwhile(self) -> bool:
         """Return True if blocks are slow enough for speculation, and log when that changes."""
         block_s = self.source.turns.pace.block_s
         are_fast = 0 < block_s < MIN_BLOCK_TIME_S
@@ -165,7 +163,7 @@ class SpeculativeExecutor:
         self._blocks_are_fast = are_fast
         return block_s >= MIN_BLOCK_TIME_S
 
-    async def _send_with_companions(self, call: SubmitPhaseResult) -> Receipt:
+    async def _send_with_hooks(self, call: SubmitPhaseResult) -> Receipt:
         if not self._companions:
             return await self.send(call)
         async with asyncio.TaskGroup() as group:
@@ -226,9 +224,11 @@ class SpeculativeExecutor:
             waiting = self._candidate_phases(execution, range(len(workflow.definition.phases)), speculative)
             if not waiting:
                 return
-            views = await self.source.chain.phases_after(call.execution_id, certified, waiting)
+            views = await self.source.chain.simulate_phases_after_results(
+                call.execution_id, certified, waiting
+            )
             if views is None:
-                retry_s = self._endpoint_backoff.extend(asyncio.get_running_loop().time())
+                retry_s = self._endpoint_backoff.record_rejection(asyncio.get_running_loop().time())
                 log.warning("speculation is off", detail=CANNOT_SIMULATE, retry_s=round(retry_s))
                 return
             if self._endpoint_backoff.failures:
@@ -263,10 +263,11 @@ class SpeculativeExecutor:
         speculative: SpeculativeExecution,
         certified: tuple[PhaseCertificate, ...],
     ) -> None:
-        started = open_attempt(execution.execution_id, index, view)
+        started = read_open_attempt(execution.execution_id, index, view)
         phase = (await self.source.workflow(execution.workflow_id)).definition.phases[index]
         results = tuple(
-            (dependency, _result(execution, dependency, speculative)) for dependency in phase.dependencies
+            (dependency, _known_phase_result(execution, dependency, speculative))
+            for dependency in phase.dependencies
         )
         if (
             started is None
@@ -309,7 +310,9 @@ class SpeculativeExecutor:
                 for key, backoff in self._rejected.items()
                 if now < backoff.retry_at + LONGEST_BACKOFF_S
             }
-            retry_s = self._rejected.setdefault((execution.workflow_id, index), Backoff()).extend(now)
+            retry_s = self._rejected.setdefault((execution.workflow_id, index), Backoff()).record_rejection(
+                now
+            )
             log.info(
                 "speculation is off for a phase",
                 detail="Too many operators refuse to execute this phase speculatively.",
@@ -329,7 +332,9 @@ class SpeculativeExecutor:
                 self._release_batch(speculative)
 
 
-def _result(execution: ExecutionState, index: PhaseIndex, speculative: SpeculativeExecution) -> bytes | None:
+def _known_phase_result(
+    execution: ExecutionState, index: PhaseIndex, speculative: SpeculativeExecution
+) -> bytes | None:
     """Return a phase's certified or mined result, or None if the phase has no result."""
     if index in speculative.certified:
         return speculative.certified[index].result

@@ -46,17 +46,17 @@ class TimeoutWork(Work[MissedDeadline]):
         }
         self.wakeup.set()
 
-    def due(self) -> Iterable[MissedDeadline]:
+    def pending_items(self) -> Iterable[MissedDeadline]:
         """Return the attempts that are still open after their deadline."""
         return self.missed.values()
 
-    def ready_at(self, expired: MissedDeadline) -> float:
+    def earliest_start_time(self, expired: MissedDeadline) -> float:
         """Return the start of this node's turn, using the same leader rotation as the phase itself."""
         return self.turns.turn_starts_at(
             expired.progress, expired.started.execution_id, expired.started.phase_index
         )
 
-    async def do(self, expired: MissedDeadline) -> None:
+    async def process_item(self, expired: MissedDeadline) -> None:
         """Send `checkPhaseTimeout`, through the phase's session if there is one so that it records the outcome."""
         call = CheckPhaseTimeout(expired.started.execution_id, expired.started.phase_index)
         session = expired.attempt.driver

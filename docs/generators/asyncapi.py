@@ -6,9 +6,9 @@ from typing import Any
 import yaml
 
 from hourglass.bus.port import StreamSpec
-from hourglass.cli.config.schema import attribute_docstrings, one_line
+from hourglass.cli.config.schema import attribute_docstrings, collapse_to_one_line
 from messages import fields
-from messages.fields import Shape
+from messages.fields import FieldCodec
 from messages.subjects import PHASES, REQUEST_VERBS, RESPONSE_VERBS, RESPONSES, TASK_VERB, VERB_OF
 from messages.types import PhaseRequest
 from messages.wire import KINDS, MAX_MESSAGE_BYTES, MESSAGE_CODECS, VERSION
@@ -36,7 +36,7 @@ PARAMETERS = {
 }
 TRACEPARENT = "The sender's W3C Trace Context within the execution's trace. Optional and unverified."
 SHAPE_NAMES: Mapping[int, str] = {
-    id(shape): name.lower() for name, shape in vars(fields).items() if isinstance(shape, Shape)
+    id(shape): name.lower() for name, shape in vars(fields).items() if isinstance(shape, FieldCodec)
 }
 """Schema names of the shapes that `messages.fields` defines as constants, keyed by object ID."""
 
@@ -52,7 +52,7 @@ def description() -> str:
         "info": {
             "title": "Hourglass Workflow: the bus",
             "version": str(VERSION),
-            "description": one_line(DESCRIPTION),
+            "description": collapse_to_one_line(DESCRIPTION),
             "license": {"name": "MIT"},
         },
         "defaultContentType": "application/msgpack",
@@ -105,7 +105,7 @@ def _message(kind: str) -> dict[str, Any]:
     return {
         "name": kind,
         "title": message_class.__name__,
-        "summary": one_line(message_class.__doc__),
+        "summary": collapse_to_one_line(message_class.__doc__),
         "headers": {
             "type": "object",
             "properties": {"traceparent": {"type": "string", "description": TRACEPARENT}},
@@ -122,7 +122,7 @@ def _message(kind: str) -> dict[str, Any]:
     }
 
 
-def _field_schema(shape: Shape) -> dict[str, Any]:
+def _field_schema(shape: FieldCodec) -> dict[str, Any]:
     """Return the schema of a field. A `$ref` allows no sibling keys, so it is wrapped in `allOf`."""
     name = SHAPE_NAMES.get(id(shape))
     plain: dict[str, Any] = _resolve_shapes(shape.schema)
@@ -132,7 +132,7 @@ def _field_schema(shape: Shape) -> dict[str, Any]:
 def _resolve_shapes(schema: Any) -> Any:
     """Convert a schema to plain JSON data, replacing named shapes with `$ref` entries."""
     match schema:
-        case Shape():
+        case FieldCodec():
             name = SHAPE_NAMES.get(id(schema))
             return (
                 _resolve_shapes(schema.schema) if name is None else {"$ref": f"#/components/schemas/{name}"}

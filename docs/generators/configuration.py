@@ -25,7 +25,7 @@ from hourglass.cli.config.model_fields import (
     unwrap_annotation,
 )
 from hourglass.cli.config.models import SettingsKind, load_settings_model
-from hourglass.cli.config.schema import build_schema, one_line, setting_descriptions
+from hourglass.cli.config.schema import build_schema, collapse_to_one_line, setting_descriptions
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
 
 TITLES = {
@@ -67,7 +67,11 @@ def settings() -> str:
         lines += [f"## {title}\n"]
         lines += table(TABLE_HEADER, _rows(load_settings_model(kind)))
     for model, (title, prefix) in SHARED.items():
-        lines += [f"## {title}\n", one_line(model.__doc__) + "\n", *table(TABLE_HEADER, _rows(model, prefix))]
+        lines += [
+            f"## {title}\n",
+            collapse_to_one_line(model.__doc__) + "\n",
+            *table(TABLE_HEADER, _rows(model, prefix)),
+        ]
     return "\n".join(lines)
 
 
@@ -85,7 +89,12 @@ def _rows(model: type[BaseModel], prefix: str = "") -> Iterator[tuple[str, ...]]
         if inner in SHARED:
             anchor = re.sub(r"[^\w\- ]", "", SHARED[inner][0].lower()).replace(" ", "-")
             kind = f"[{'list' if repeated else 'block'}](#{anchor})"
-            yield f"`{prefix}{name}`", kind, default, descriptions.get(name, one_line(inner.__doc__))
+            yield (
+                f"`{prefix}{name}`",
+                kind,
+                default,
+                descriptions.get(name, collapse_to_one_line(inner.__doc__)),
+            )
             continue
         if inner is None:
             yield f"`{prefix}{name}`", f"`{_type_name(info.annotation)}`", default, descriptions.get(name, "")
@@ -94,7 +103,12 @@ def _rows(model: type[BaseModel], prefix: str = "") -> Iterator[tuple[str, ...]]
             repeated or descriptions.get(name) or info.default is None
         ):
             kind = "list" if repeated else "block"
-            yield f"`{prefix}{name}`", kind, default, descriptions.get(name, one_line(inner.__doc__))
+            yield (
+                f"`{prefix}{name}`",
+                kind,
+                default,
+                descriptions.get(name, collapse_to_one_line(inner.__doc__)),
+            )
         yield from _rows(inner, f"{prefix}{name}{'[]' if repeated else ''}.")
 
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.cli.config.schema import one_line
+from hourglass.cli.config.schema import collapse_to_one_line
 
 SECTION_HEADER = re.compile(r"^(Args|Attributes|Returns|Yields|Raises|Examples?|Notes?):$\n", re.MULTILINE)
 ENTRY = re.compile(r"^([*\w.]+): ?", re.MULTILINE)
@@ -30,7 +30,7 @@ class Docstring:
     def entries(self, title: str) -> dict[str, str]:
         """Return the `name: text` entries of a section such as "Args". A missing section has no entries."""
         _, *parts = ENTRY.split(self.sections.get(title, ""))
-        return {name: one_line(text) for name, text in zip(parts[::2], parts[1::2], strict=True)}
+        return {name: collapse_to_one_line(text) for name, text in zip(parts[::2], parts[1::2], strict=True)}
 
     def render(self) -> Iterator[str]:
         """Yield Markdown blocks for the description and all sections except "Attributes"."""
@@ -50,7 +50,7 @@ class Docstring:
             yield f"**{title}:**\n"
             yield body.replace("```python\n", FENCE) + "\n" if "```" in body else code_block(body)
         else:
-            yield f"**{title}:** {one_line(body)}\n"
+            yield f"**{title}:** {collapse_to_one_line(body)}\n"
 
 
 def parse_docstring(documented: object) -> Docstring:

@@ -11,7 +11,7 @@ from pathlib import Path
 from generators import notices
 from generators.prose import NOTE, table
 from generators.solidity import CustomError, Parameter, parse_errors
-from hourglass.chain.contract_errors import reason_of
+from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 
 ROOT = Path(__file__).parents[2]
@@ -221,11 +221,11 @@ def _table(errors: Iterable[CustomError], files_by_rule: dict[str, list[str]]) -
 
 def _reasons(error: CustomError) -> str:
     """Format the error's default reason code, followed by any status-specific reason codes."""
-    usual = reason_of(error.name)
+    usual = reason_for_contract_error(error.name)
     lines = [f"`{usual.code}`"]
     for parameter in error.parameters:
         for status in STATUSES.get(parameter.type, ()):
-            reason = reason_of(error.name, [status])
+            reason = reason_for_contract_error(error.name, [status])
             if reason is not usual:
                 lines.append(f"{status.name}: `{reason.code}`")
     return "<br>".join(lines)

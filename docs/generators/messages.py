@@ -4,12 +4,12 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from generators.prose import NOTE, table
-from hourglass.cli.config.schema import attribute_docstrings, one_line
+from hourglass.cli.config.schema import attribute_docstrings, collapse_to_one_line
 from messages import fields
-from messages.fields import MSGPACK_UINT, UINT32, Shape
+from messages.fields import MSGPACK_UINT, UINT32, FieldCodec
 from messages.wire import MESSAGE_CODECS
 
-COMPOSITE: Mapping[str, Shape] = {
+COMPOSITE: Mapping[str, FieldCodec] = {
     "operator set": fields.OPERATOR_SET,
     "observation slot": fields.PHASE_SLOT,
     "observation slot of a task": fields.TASK_SLOT,
@@ -35,7 +35,7 @@ def page() -> str:
         rows = [(f"`{name}`", _type(shape), descriptions.get(name, "")) for name, shape in shapes.items()]
         lines += [
             f"## `{kind}`\n",
-            one_line(message_class.__doc__) + "\n",
+            collapse_to_one_line(message_class.__doc__) + "\n",
             *table(("field", "type", "meaning"), rows),
         ]
     lines += [
@@ -48,15 +48,15 @@ def page() -> str:
     return "\n".join(lines)
 
 
-def _type(shape: Shape) -> str:
+def _type(shape: FieldCodec) -> str:
     name = NAMES.get(id(shape))
     return f"*{name}*" if name else _describe_schema(shape.schema)
 
 
-def _describe_schema(schema: Shape | Mapping[str, Any]) -> str:
+def _describe_schema(schema: FieldCodec | Mapping[str, Any]) -> str:
     """Describe a schema in English. Raises ValueError for an unsupported schema."""
     match schema:
-        case Shape():
+        case FieldCodec():
             return _type(schema)
         case {"oneOf": parts}:
             return " or ".join(map(_describe_schema, parts))
@@ -68,14 +68,14 @@ def _describe_schema(schema: Shape | Mapping[str, Any]) -> str:
             return f"{maximum} bytes" if minimum == maximum else f"up to {maximum:,} bytes"
         case {"type": "string", "maxLength": maximum}:
             return f"text of up to {maximum} characters"
-        case {"items": Shape() as item, "maxItems": maximum}:
+        case {"items": FieldCodec() as item, "maxItems": maximum}:
             return f"list of up to {maximum:,}: {_type(item)}"
         case {"items": list() as parts}:
             return f"[{', '.join(_item(part) for part in parts)}]"
     raise ValueError(f"cannot describe the schema {schema}: add a case for it")
 
 
-def _items(shape: Shape) -> Iterator[str]:
+def _items(shape: FieldCodec) -> Iterator[str]:
     return map(_item, shape.schema["items"])
 
 

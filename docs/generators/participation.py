@@ -4,7 +4,7 @@ from inspect import cleandoc
 
 from generators.prose import NOTE, table
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
-from hourglass.cli.config.schema import one_line
+from hourglass.cli.config.schema import collapse_to_one_line
 from hourglass.records.scores import Tier
 from hourglass.records.standings import ParticipationOutcome
 
@@ -25,7 +25,7 @@ def page() -> str:
         ),
     )
     summary, _, terms = cleandoc(Tier.__doc__ or "").partition("\n\n")
-    lines += ["## SLA tiers\n", one_line(summary) + "\n"]
+    lines += ["## SLA tiers\n", collapse_to_one_line(summary) + "\n"]
     lines += table(
         ("tier", "on-time share, by stake", "95th percentile of latency", "counted phases"),
         (

@@ -8,9 +8,9 @@ from typing import TypeVar
 from agent import duty
 from aggregator import session_driver as driver
 from generators.prose import NOTE, table
-from hourglass.cli.config.schema import attribute_docstrings, one_line
+from hourglass.cli.config.schema import attribute_docstrings, collapse_to_one_line
 from hourglass.testing.fakes.chain import calls as memory_performance
-from hourglass.testing.fakes.chain.after_deadline import AfterDeadline
+from hourglass.testing.fakes.chain.after_deadline import DeadlineAction
 from hourglass.workflow import definition, execution, series, tick_clock, validation
 from hourglass.workflow.definition import FailurePolicy, TriggerMode
 from hourglass.workflow.execution import EXECUTION_TRANSITIONS, TRANSITIONS, ExecutionStatus, PhaseStatus
@@ -120,13 +120,13 @@ def page() -> str:
     lines += [
         "## After a missed deadline\n",
         AFTER_DEADLINE,
-        *(f"{number}. **{rule.name}**: {rule.value}." for number, rule in enumerate(AfterDeadline, 1)),
+        *(f"{number}. **{rule.name}**: {rule.value}." for number, rule in enumerate(DeadlineAction, 1)),
         "",
         "## Failure policies\n",
-        f"{one_line(FailurePolicy.__doc__)}\n",
+        f"{collapse_to_one_line(FailurePolicy.__doc__)}\n",
     ]
     lines += table(("Value", "Policy", "Description"), _enum_rows(FailurePolicy))
-    lines += ["## Trigger modes\n", f"{one_line(TriggerMode.__doc__)}\n"]
+    lines += ["## Trigger modes\n", f"{collapse_to_one_line(TriggerMode.__doc__)}\n"]
     lines += table(("Value", "Mode", "Description"), _enum_rows(TriggerMode))
     lines += ["## Limits\n"]
     lines += table(("Limit", "Maximum", "Notes", "Constant"), _limit_rows())

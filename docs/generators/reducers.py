@@ -11,7 +11,7 @@ from generators.prose import NOTE, table
 from hourglass.workflow import merkle, reducers, votes
 from hourglass.workflow.identifiers import BasisPoints
 from hourglass.workflow.reducers import Reducer, Weighed
-from hourglass.workflow.stake_tolerance import percent
+from hourglass.workflow.stake_tolerance import format_percent
 
 MODULES: tuple[tuple[ModuleType, str], ...] = (
     (reducers, "Values, numbers and lists"),
@@ -94,8 +94,8 @@ def _tolerant_rows() -> Iterator[tuple[str, ...]]:
     for name, rule in all_reducers():
         assert rule.tolerance is not None, f"{name} states no tolerance"
         if rule.tolerance.share:
-            shares = (rule.tolerance.of_all_stake(BasisPoints(threshold)) for threshold in THRESHOLDS)
-            yield _format_usage(name), percent(rule.tolerance.share), *map(percent, shares)
+            shares = (rule.tolerance.share_of_total_stake(BasisPoints(threshold)) for threshold in THRESHOLDS)
+            yield _format_usage(name), format_percent(rule.tolerance.share), *map(format_percent, shares)
 
 
 def _intolerant_rows() -> Iterator[tuple[str, ...]]:

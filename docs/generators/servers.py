@@ -9,11 +9,11 @@ from tempfile import TemporaryDirectory
 import yaml
 
 from hourglass.bus.permissions import Access
-from hourglass.bus.secured_bus import NODES, BusMember, write_bus
+from hourglass.bus.secured_bus import NODES, BusMember, write_bus_config
 from hourglass.bus.topology import MONITOR_PORT, Leaf, Server, Topology
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import agent_access, aggregator_access, author_access, author_name
-from messages.subjects import agent_consumer, aggregator_consumer
+from messages.subjects import agent_consumer_name, aggregator_consumer_name
 
 FILES = ("nats.conf", "links.conf", "users.conf")
 INSTALL_DIR = Path("/etc/nats")
@@ -21,9 +21,9 @@ OPERATOR_SETS = (OperatorSetId(Address(b"\x11" * 20), 1),)
 ALICE, BOB, AGGREGATOR = Address(b"\xaa" * 20), Address(b"\xbb" * 20), Address(b"\x99" * 20)
 AUTHOR = Address(b"\xcc" * 20)
 KEYS = {
-    agent_consumer(ALICE): "UBBOU2KO26TC7P6TX52QXVQAB4UAPSSRLYO72ML7OBVK4MSBW5CUPPA4",
-    agent_consumer(BOB): "UDQ2TXK6OSN63EGCLRTEYFPR7GRAPNUL3RMG3KXDSDLIVGAI6NTOCF7G",
-    aggregator_consumer(AGGREGATOR): "UAYS3JMH57MAKRC7DV2ODUPH5DVTETQ3KXHYLFYKIJME4L3OBOD4UTT7",
+    agent_consumer_name(ALICE): "UBBOU2KO26TC7P6TX52QXVQAB4UAPSSRLYO72ML7OBVK4MSBW5CUPPA4",
+    agent_consumer_name(BOB): "UDQ2TXK6OSN63EGCLRTEYFPR7GRAPNUL3RMG3KXDSDLIVGAI6NTOCF7G",
+    aggregator_consumer_name(AGGREGATOR): "UAYS3JMH57MAKRC7DV2ODUPH5DVTETQ3KXHYLFYKIJME4L3OBOD4UTT7",
     author_name(AUTHOR): "UBXDERE7EKFPX3NB5ZXQ224QXQOPSP4WAWN5FHXMEHII5Z7WBUVPMV6G",
     "leaf-site": "UDVST2NUNPJXIT7PVME5RVFWZ4FHJE4RYU6LVX7CLYBQYRR2NOT323WD",
 }
@@ -54,7 +54,7 @@ def _generate_all_files() -> dict[str, str]:
         (
             Leaf(
                 Server(("nats.site.example.org",), name="site", monitor_port=MONITOR_PORT),
-                (agent_consumer(BOB),),
+                (agent_consumer_name(BOB),),
             ),
         ),
         servers_in=INSTALL_DIR,
@@ -70,7 +70,7 @@ def _generate_server_files(kind: str, topology: Topology, server: str) -> dict[s
     with TemporaryDirectory() as name:
         folder = Path(name).resolve()
         (folder / NODES).write_text(yaml.safe_dump(KEYS), "utf-8")
-        write_bus(folder, _members(), topology, datetime.now(UTC))
+        write_bus_config(folder, _members(), topology, datetime.now(UTC))
         return {
             f"{kind}/{file}": (folder / server / file)
             .read_text("utf-8")
@@ -81,8 +81,8 @@ def _generate_server_files(kind: str, topology: Topology, server: str) -> dict[s
 
 def _members() -> tuple[BusMember, ...]:
     plans: dict[str, Access] = {
-        agent_consumer(operator): agent_access(operator, OPERATOR_SETS) for operator in (ALICE, BOB)
+        agent_consumer_name(operator): agent_access(operator, OPERATOR_SETS) for operator in (ALICE, BOB)
     }
-    plans[aggregator_consumer(AGGREGATOR)] = aggregator_access(AGGREGATOR, OPERATOR_SETS)
+    plans[aggregator_consumer_name(AGGREGATOR)] = aggregator_access(AGGREGATOR, OPERATOR_SETS)
     plans[author_name(AUTHOR)] = author_access(AUTHOR)
     return tuple(BusMember(name, plan) for name, plan in plans.items())

@@ -10,7 +10,7 @@ from pydantic_core import core_schema
 
 from agent.node import AgentStatus
 from aggregator.status_types import AggregatorStatus
-from hourglass.cli.config.schema import attribute_docstrings, one_line
+from hourglass.cli.config.schema import attribute_docstrings, collapse_to_one_line
 
 RESPONSE_TYPES: dict[str, Any] = {"agent": AgentStatus, "aggregator": AggregatorStatus}
 
@@ -34,7 +34,7 @@ class _DocstringSchemaGenerator(GenerateJsonSchema):
     def typed_dict_schema(self, schema: core_schema.TypedDictSchema) -> JsonSchemaValue:
         json_schema, response_type = super().typed_dict_schema(schema), schema["cls"]
         json_schema.pop("title", None)
-        json_schema["description"] = one_line(response_type.__doc__)
+        json_schema["description"] = collapse_to_one_line(response_type.__doc__)
         for name, words in attribute_docstrings(response_type).items():
             json_schema["properties"][name]["description"] = words
         return json_schema

@@ -8,11 +8,11 @@ from collections.abc import Iterator
 import hourglass
 from generators.docstrings import render_function
 from generators.prose import NOTE, table
-from hourglass.cli.config.schema import attribute_docstrings, one_line
+from hourglass.cli.config.schema import attribute_docstrings, collapse_to_one_line
 from hourglass.workflow import trigger_conditions, trigger_encoding, trigger_rules, triggers
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 from hourglass.workflow.trigger_conditions import Comparison, Condition, TriggerConditionType
-from hourglass.workflow.trigger_description import COMPARISON_PHRASES, describe
+from hourglass.workflow.trigger_description import COMPARISON_PHRASES, describe_condition
 from hourglass.workflow.trigger_encoding import CHILDREN_ABI, ENVELOPE_ABI, LEAVES
 
 EXAMPLES = (
@@ -156,7 +156,7 @@ def _type_rows() -> Iterator[tuple[object, ...]]:
     for kind in TriggerConditionType:
         leaf = LEAVES.get(kind)
         value = COMPOSITE_CLASSES[kind] if leaf is None else leaf.python_type
-        description = one_line(value.__doc__)
+        description = collapse_to_one_line(value.__doc__)
         shape = (
             COMPOSITE_PARAMS[kind] if leaf is None else f"({', '.join(_named_params(value, leaf.params))})"
         )
@@ -170,11 +170,11 @@ def _named_params(value: type, types: tuple[str, ...]) -> Iterator[str]:
 def _constructor_rows() -> Iterator[tuple[str, ...]]:
     for example in EXAMPLES:
         condition = evaluate_example(example)
-        encoded, _ = trigger_encoding.encode_filtered(condition)
+        encoded, _ = trigger_encoding.encode_filtered_condition(condition)
         yield (
             f"[`{constructor_name(example)}`](#{constructor_name(example)})",
             f"`{example}`",
-            describe(condition),
+            describe_condition(condition),
             f"{len(encoded)}",
         )
 

@@ -104,17 +104,19 @@ class G2Point:
             raise PointError("A coordinate of the point is out of range: it is not below the field modulus.")
         if self.is_identity:
             raise PointError("The point is the identity (the point at infinity), which is not allowed.")
-        if not self._on_twist():
+        if not self._is_on_twist():
             raise PointError("The point is not on the curve.")
         if not backend.g2_in_subgroup(self):
             raise PointError("The point is not in the subgroup.")
         return self
 
-    def _on_twist(self) -> bool:
+    def _is_on_twist(self) -> bool:
         """Check the twist equation y² = x³ + 3 / (9 + i), with both sides multiplied by 9 + i."""
         x = (self.x_real, self.x_imaginary)
-        left = _multiply((9, 1), _multiply((self.y_real, self.y_imaginary), (self.y_real, self.y_imaginary)))
-        cubed = _multiply((9, 1), _multiply(x, _multiply(x, x)))
+        left = _multiply_fp2(
+            (9, 1), _multiply_fp2((self.y_real, self.y_imaginary), (self.y_real, self.y_imaginary))
+        )
+        cubed = _multiply_fp2((9, 1), _multiply_fp2(x, _multiply_fp2(x, x)))
         return left == ((cubed[0] + CURVE_B) % FIELD_MODULUS, cubed[1])
 
     def __neg__(self) -> "G2Point":
@@ -123,7 +125,7 @@ class G2Point:
         )
 
 
-def _multiply(a: tuple[int, int], b: tuple[int, int]) -> tuple[int, int]:
+def _multiply_fp2(a: tuple[int, int], b: tuple[int, int]) -> tuple[int, int]:
     """Multiply two elements of F_p², each given as (real, imaginary)."""
     return (
         (a[0] * b[0] - a[1] * b[1]) % FIELD_MODULUS,
@@ -158,7 +160,7 @@ class Backend(Protocol):
         """Return the sum of G2 points, or the identity for an empty sequence."""
         ...
 
-    def g1_combine(self, points: Sequence[G1Point], scalars: Sequence[int]) -> G1Point:
+    def g1_linear_combination(self, points: Sequence[G1Point], scalars: Sequence[int]) -> G1Point:
         """Return the linear combination Σ scalar · point in G1."""
         ...
 
@@ -166,7 +168,7 @@ class Backend(Protocol):
         """Return the signature scalar · H(digest), where H is `hash_to_g1`."""
         ...
 
-    def g2_combine(self, points: Sequence[G2Point], scalars: Sequence[int]) -> G2Point:
+    def g2_linear_combination(self, points: Sequence[G2Point], scalars: Sequence[int]) -> G2Point:
         """Return the linear combination Σ scalar · point in G2."""
         ...
 
@@ -186,7 +188,7 @@ which a 254-bit x coordinate leaves free.
 """
 
 
-def compressed(point: G1Point) -> bytes:
+def compress_point(point: G1Point) -> bytes:
     """Compress a point to its big-endian X, with the top bits flagging the root y. The identity is not supported."""
     data = bytearray(point.x.to_bytes(COORDINATE_BYTES, "big"))
     data[0] |= LARGER_ROOT if point.y > FIELD_MODULUS // 2 else SMALLER_ROOT

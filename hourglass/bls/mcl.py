@@ -41,15 +41,15 @@ class MclBackend:
         self._library.mclBnFp_setInt(field_one, 1)
         self._one = field_one.raw
         # Cache conversions: keys recur often, and so do signatures during a search for invalid ones.
-        self._struct_g1 = lru_cache(STRUCT_CACHE_SIZE)(self._make_g1)
-        self._struct_g2 = lru_cache(STRUCT_CACHE_SIZE)(self._make_g2)
+        self._struct_g1 = lru_cache(STRUCT_CACHE_SIZE)(self._encode_g1_struct)
+        self._struct_g2 = lru_cache(STRUCT_CACHE_SIZE)(self._encode_g2_struct)
         self._self_test()
 
     def _self_test(self) -> None:
         doubled = self.g1_sum([G1_GENERATOR, G1_GENERATOR])
         holds = self.pairing_is_one([(doubled, G2_GENERATOR), (-G1_GENERATOR, G2_GENERATOR)])
         if holds or not self.pairing_is_one(
-            [(doubled, G2_GENERATOR), (-G1_GENERATOR, self.g2_combine([G2_GENERATOR], [2]))]
+            [(doubled, G2_GENERATOR), (-G1_GENERATOR, self.g2_linear_combination([G2_GENERATOR], [2]))]
         ):
             raise ImportError("mclbn256's library fails its self-test for alt_bn128")
 
@@ -71,7 +71,7 @@ class MclBackend:
             add(total, total, ctypes.c_void_p(address + offset))
         return self._unpack_g2(total)
 
-    def g1_combine(self, points: Sequence[G1Point], scalars: Sequence[int]) -> G1Point:
+    def g1_linear_combination(self, points: Sequence[G1Point], scalars: Sequence[int]) -> G1Point:
         """Return Σ scalar · point in G1, using one multi-scalar multiplication."""
         total = ctypes.create_string_buffer(G1_STRUCT)
         if points:
@@ -88,7 +88,7 @@ class MclBackend:
         self._library.mclBnG1_mul(point, point, self._pack_scalars([scalar]))
         return self._unpack_g1(point)
 
-    def g2_combine(self, points: Sequence[G2Point], scalars: Sequence[int]) -> G2Point:
+    def g2_linear_combination(self, points: Sequence[G2Point], scalars: Sequence[int]) -> G2Point:
         """Return Σ scalar · point in G2, using one multi-scalar multiplication."""
         total = ctypes.create_string_buffer(G2_STRUCT)
         if points:
@@ -127,15 +127,15 @@ class MclBackend:
         structs = b"".join(map(self._struct_g2, points))
         return ctypes.create_string_buffer(structs, max(len(structs), 1))
 
-    def _make_g1(self, point: G1Point) -> bytes:
+    def _encode_g1_struct(self, point: G1Point) -> bytes:
         if point.is_identity:
             return bytes(G1_STRUCT)
-        return self._montgomery(point.x, point.y) + self._one
+        return self._to_montgomery(point.x, point.y) + self._one
 
-    def _make_g2(self, point: G2Point) -> bytes:
+    def _encode_g2_struct(self, point: G2Point) -> bytes:
         if point.is_identity:
             return bytes(G2_STRUCT)
-        words = self._montgomery(point.x_real, point.x_imaginary, point.y_real, point.y_imaginary)
+        words = self._to_montgomery(point.x_real, point.x_imaginary, point.y_real, point.y_imaginary)
         return words + self._one + bytes(FP_BYTES)
 
     def _pack_scalars(self, scalars: Sequence[int]) -> Buffer:
@@ -149,7 +149,7 @@ class MclBackend:
             )
         return packed
 
-    def _montgomery(self, *words: int) -> bytes:
+    def _to_montgomery(self, *words: int) -> bytes:
         out = ctypes.create_string_buffer(len(words) * FP_BYTES)
         address = ctypes.addressof(out)
         for index, word in enumerate(words):
@@ -160,7 +160,7 @@ class MclBackend:
             )
         return out.raw
 
-    def _load(self, struct: Buffer, index: int) -> int:
+    def _read_coordinate(self, struct: Buffer, index: int) -> int:
         out = ctypes.create_string_buffer(FP_BYTES)
         source = ctypes.c_void_p(ctypes.addressof(struct) + index * FP_BYTES)
         self._library.mclBnFp_getLittleEndian(out, ctypes.c_size_t(FP_BYTES), source)
@@ -170,11 +170,11 @@ class MclBackend:
         if self._library.mclBnG1_isZero(struct):
             return G1_IDENTITY
         self._library.mclBnG1_normalize(struct, struct)
-        return G1Point(self._load(struct, 0), self._load(struct, 1))
+        return G1Point(self._read_coordinate(struct, 0), self._read_coordinate(struct, 1))
 
     def _unpack_g2(self, struct: Buffer) -> G2Point:
         if self._library.mclBnG2_isZero(struct):
             return G2_IDENTITY
         self._library.mclBnG2_normalize(struct, struct)
-        real, imaginary = self._load(struct, 0), self._load(struct, 1)
-        return G2Point(imaginary, real, self._load(struct, 3), self._load(struct, 2))
+        real, imaginary = self._read_coordinate(struct, 0), self._read_coordinate(struct, 1)
+        return G2Point(imaginary, real, self._read_coordinate(struct, 3), self._read_coordinate(struct, 2))

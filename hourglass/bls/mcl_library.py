@@ -16,7 +16,7 @@ TRY_AND_INCREMENT = 1
 FP_BYTES = 32
 
 
-def _load() -> Any:
+def _load_library() -> Any:
     """Load the library for our curve. Raises ImportError if it is missing or does not initialise."""
     library = mclbn256.loaded_libraries["libmclbn256"]
     if library.mclBn_init(ALT_BN128, COMPILED_TIME_VARIABLE) != 0:
@@ -30,7 +30,7 @@ def _load() -> Any:
     return library
 
 
-LIBRARY = _load()
+LIBRARY = _load_library()
 """The mcl library, initialised once under the import lock. Re-initialising would corrupt other threads' work."""
 
 

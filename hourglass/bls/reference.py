@@ -7,7 +7,7 @@ from typing import Any
 from hourglass.bls.curve import G1_IDENTITY, G2_IDENTITY, SUBGROUP_ORDER, G1Point, G2Point, hash_to_g1
 
 
-def _load() -> Any:
+def _import_py_ecc() -> Any:
     """Import py_ecc, which raises the process's recursion limit to 100,000 without need, and restore the limit.
 
     With the high limit, deeply nested JSON from outside crashes the interpreter (stack overflow) instead of raising
@@ -20,7 +20,7 @@ def _load() -> Any:
     return optimized_bn128
 
 
-bn128 = _load()
+bn128 = _import_py_ecc()
 """The py_ecc curve module, typed as Any because py_ecc does not declare all of its exports."""
 
 
@@ -33,53 +33,53 @@ class ReferenceBackend:
         """Return the sum of G1 points."""
         total = bn128.Z1
         for point in points:
-            total = bn128.add(total, _g1(point))
-        return _from_g1(total)
+            total = bn128.add(total, _to_py_ecc_g1(point))
+        return _from_py_ecc_g1(total)
 
     def g2_sum(self, points: Sequence[G2Point]) -> G2Point:
         """Return the sum of G2 points."""
         total = bn128.Z2
         for point in points:
-            total = bn128.add(total, _g2(point))
-        return _from_g2(total)
+            total = bn128.add(total, _to_py_ecc_g2(point))
+        return _from_py_ecc_g2(total)
 
-    def g1_combine(self, points: Sequence[G1Point], scalars: Sequence[int]) -> G1Point:
+    def g1_linear_combination(self, points: Sequence[G1Point], scalars: Sequence[int]) -> G1Point:
         """Return Σ scalar · point in G1, using one multiplication per point."""
         total = bn128.Z1
         for point, scalar in zip(points, scalars, strict=True):
-            total = bn128.add(total, bn128.multiply(_g1(point), scalar))
-        return _from_g1(total)
+            total = bn128.add(total, bn128.multiply(_to_py_ecc_g1(point), scalar))
+        return _from_py_ecc_g1(total)
 
     def sign(self, digest: bytes, scalar: int) -> G1Point:
         """Hash the digest to G1 and multiply the point by the secret scalar."""
-        return self.g1_combine([hash_to_g1(digest)], [scalar])
+        return self.g1_linear_combination([hash_to_g1(digest)], [scalar])
 
-    def g2_combine(self, points: Sequence[G2Point], scalars: Sequence[int]) -> G2Point:
+    def g2_linear_combination(self, points: Sequence[G2Point], scalars: Sequence[int]) -> G2Point:
         """Return Σ scalar · point in G2, using one multiplication per point."""
         total = bn128.Z2
         for point, scalar in zip(points, scalars, strict=True):
-            total = bn128.add(total, bn128.multiply(_g2(point), scalar))
-        return _from_g2(total)
+            total = bn128.add(total, bn128.multiply(_to_py_ecc_g2(point), scalar))
+        return _from_py_ecc_g2(total)
 
     def g2_in_subgroup(self, point: G2Point) -> bool:
         """Return True if r · point is the identity."""
-        return bool(bn128.is_inf(bn128.multiply(_g2(point), SUBGROUP_ORDER)))
+        return bool(bn128.is_inf(bn128.multiply(_to_py_ecc_g2(point), SUBGROUP_ORDER)))
 
     def pairing_is_one(self, pairs: Sequence[tuple[G1Point, G2Point]]) -> bool:
         """Return True if the product of the pairings is 1, using a single final exponentiation."""
         product = bn128.FQ12.one()
         for a, b in pairs:
-            product *= bn128.pairing(_g2(b), _g1(a), final_exponentiate=False)
+            product *= bn128.pairing(_to_py_ecc_g2(b), _to_py_ecc_g1(a), final_exponentiate=False)
         return bool(bn128.final_exponentiate(product) == bn128.FQ12.one())
 
 
-def _g1(point: G1Point) -> Any:
+def _to_py_ecc_g1(point: G1Point) -> Any:
     if point.is_identity:
         return bn128.Z1
     return (bn128.FQ(point.x), bn128.FQ(point.y), bn128.FQ.one())
 
 
-def _g2(point: G2Point) -> Any:
+def _to_py_ecc_g2(point: G2Point) -> Any:
     if point.is_identity:
         return bn128.Z2
     return (
@@ -89,14 +89,14 @@ def _g2(point: G2Point) -> Any:
     )
 
 
-def _from_g1(point: Any) -> G1Point:
+def _from_py_ecc_g1(point: Any) -> G1Point:
     if bn128.is_inf(point):
         return G1_IDENTITY
     x, y = bn128.normalize(point)
     return G1Point(int(x), int(y))
 
 
-def _from_g2(point: Any) -> G2Point:
+def _from_py_ecc_g2(point: Any) -> G2Point:
     if bn128.is_inf(point):
         return G2_IDENTITY
     x, y = bn128.normalize(point)

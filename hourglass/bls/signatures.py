@@ -66,8 +66,8 @@ class SecretKey:
     def public_key(self, backend: Backend) -> PublicKey:
         """Derive the public key in both G1 and G2."""
         return PublicKey(
-            backend.g1_combine([G1_GENERATOR], [self._scalar]),
-            backend.g2_combine([G2_GENERATOR], [self._scalar]),
+            backend.g1_linear_combination([G1_GENERATOR], [self._scalar]),
+            backend.g2_linear_combination([G2_GENERATOR], [self._scalar]),
         )
 
     def __repr__(self) -> str:
@@ -119,10 +119,10 @@ def verify(public_key: G2Point, digest: bytes, signature: G1Point, backend: Back
     """Check e(signature, g2) = e(H(digest), public key). Points must be validated; the identity never verifies."""
     if signature.is_identity or public_key.is_identity:
         return False
-    return equation_holds(public_key, digest, signature, backend)
+    return pairing_equation_holds(public_key, digest, signature, backend)
 
 
-def equation_holds(public_key: G2Point, digest: bytes, signature: G1Point, backend: Backend) -> bool:
+def pairing_equation_holds(public_key: G2Point, digest: bytes, signature: G1Point, backend: Backend) -> bool:
     """Check the BLS pairing equation, accepting the identity point. Use this only for partial sums; use `verify` to
     accept a signature.
     """
@@ -151,8 +151,10 @@ def verify_all(entries: Sequence[tuple[G2Point, bytes, G1Point]], backend: Backe
         points, scalars = by_key.setdefault(key, ([], []))
         points.append(hash_to_g1(digest))
         scalars.append(coefficient)
-    left = backend.g1_combine([signature for _, _, signature in entries], coefficients)
-    right = [(-backend.g1_combine(points, scalars), key) for key, (points, scalars) in by_key.items()]
+    left = backend.g1_linear_combination([signature for _, _, signature in entries], coefficients)
+    right = [
+        (-backend.g1_linear_combination(points, scalars), key) for key, (points, scalars) in by_key.items()
+    ]
     return backend.pairing_is_one([(left, G2_GENERATOR), *right])
 
 
@@ -200,7 +202,7 @@ class _Batch:
     entries: Sequence[Entry]
     coefficients: Sequence[int] | None
 
-    def verifies(self, indices: Sequence[int]) -> bool:
+    def is_valid(self, indices: Sequence[int]) -> bool:
         keys = [self.entries[index][0] for index in indices]
         signatures = [self.entries[index][1] for index in indices]
         if len(indices) == 1:
@@ -209,23 +211,23 @@ class _Batch:
             key, signature = self.backend.g2_sum(keys), self.backend.g1_sum(signatures)
         else:
             scalars = [self.coefficients[index] for index in indices]
-            key = self.backend.g2_combine(keys, scalars)
-            signature = self.backend.g1_combine(signatures, scalars)
-        return equation_holds(key, self.digest, signature, self.backend)
+            key = self.backend.g2_linear_combination(keys, scalars)
+            signature = self.backend.g1_linear_combination(signatures, scalars)
+        return pairing_equation_holds(key, self.digest, signature, self.backend)
 
     def find_invalid(self, indices: Sequence[int]) -> list[int]:
-        if not indices or self.verifies(indices):
+        if not indices or self.is_valid(indices):
             return []
-        return self._invalid_among_failing(indices)
+        return self._bisect_invalid(indices)
 
-    def _invalid_among_failing(self, indices: Sequence[int]) -> list[int]:
+    def _bisect_invalid(self, indices: Sequence[int]) -> list[int]:
         if len(indices) == 1:
             return list(indices)
         middle = len(indices) // 2
         left, right = indices[:middle], indices[middle:]
         found = self.find_invalid(left)
         # If the left half verifies, the right half must contain an invalid signature, so skip its aggregate check.
-        return found + (self.find_invalid(right) if found else self._invalid_among_failing(right))
+        return found + (self.find_invalid(right) if found else self._bisect_invalid(right))
 
 
 def find_invalid(
@@ -239,8 +241,8 @@ def find_invalid(
     probability 2⁻¹²⁸. The slower weighted bisection runs only if that check fails, which requires collusion.
 
     Colluders may also hold keys that sum to zero (k and r − k). A batch of only these keys has the identity as both its
-    aggregate key and its valid signature. Batches therefore use `equation_holds`, under which a batch's error is
-    exactly the sum of its members' errors. Otherwise a valid signature could be reported as invalid.
+    aggregate key and its valid signature. Batches therefore use `pairing_equation_holds`, under which a batch's error
+    is exactly the sum of its members' errors. Otherwise a valid signature could be reported as invalid.
     """
     all_indices = range(len(entries))
     plain = _Batch(backend, digest, entries, None)

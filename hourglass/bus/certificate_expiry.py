@@ -26,7 +26,7 @@ async def earliest_certificate_expiry(config: BusConfig) -> float | None:
         urls = [url for url in urls if url.scheme == "tls"]
     if not urls:
         return None
-    context = ssl.create_default_context() if tls is None else tls.context()
+    context = ssl.create_default_context() if tls is None else tls.build_ssl_context()
     handshake_first = tls is not None and tls.handshake_first
     probes = (_fetch_expiry(url.hostname or "", url.port or PORT, context, handshake_first) for url in urls)
     results = await asyncio.gather(*probes, return_exceptions=True)

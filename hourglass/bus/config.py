@@ -4,7 +4,7 @@ import ssl
 
 from pydantic import Field, model_validator
 
-from hourglass.secrets.files import client_tls
+from hourglass.secrets.files import build_client_tls_context
 from hourglass.settings.types import FilePath, StrictModel
 
 
@@ -29,9 +29,9 @@ class BusTlsConfig(StrictModel):
             raise ValueError("set both client_certificate_file and client_key_file, or neither")
         return self
 
-    def context(self) -> ssl.SSLContext:
+    def build_ssl_context(self) -> ssl.SSLContext:
         """Build an SSL context. Raises ConfigError(KEY_UNUSABLE), which names the files but not their contents."""
-        return client_tls(self.ca_file, self.client_certificate_file, self.client_key_file)
+        return build_client_tls_context(self.ca_file, self.client_certificate_file, self.client_key_file)
 
 
 class BusConfig(StrictModel):

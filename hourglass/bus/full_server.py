@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from hourglass.bus.nats_client import TRANSIENT_REASONS, Error, reason_of
+from hourglass.bus.nats_client import TRANSIENT_REASONS, Error, reason_for_error
 from hourglass.bus.nats_connection import NatsConnection
 from hourglass.bus.permissions import stream_info_subject, stream_update_subject
 from hourglass.common.logger import Logger
@@ -49,7 +49,7 @@ class FullServerDetector:
 
     async def _retry_until_stored(self, subject: str, data: bytes) -> None:
         # The stream to mark, or None if this node lacks permission to update the stream.
-        stream = self.bus.streams.name_for(subject)
+        stream = self.bus.streams.stream_name_for_subject(subject)
         while True:
             if stream is not None and not await self._set_full_marker(stream, True):
                 stream = None
@@ -78,7 +78,7 @@ class FullServerDetector:
                 stream_update_subject(stream), json.dumps({**config, "metadata": metadata}).encode()
             )
         except Error as error:
-            return reason_of(error) is not Reason.BUS_DENIED
+            return reason_for_error(error) is not Reason.BUS_DENIED
         return True
 
     async def close(self) -> None:

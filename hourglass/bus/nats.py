@@ -31,10 +31,10 @@ from hourglass.bus.nats_client import (
     Error,
     NatsDelivery,
     close_client,
-    describe,
+    describe_error,
     inbox_prefix,
     open_client,
-    reason_of,
+    reason_for_error,
     strip_credentials,
     to_bus_error,
 )
@@ -53,10 +53,10 @@ from hourglass.bus.permissions import (
     consumer_info_subject,
     consumer_name,
     consumer_names_subject,
+    ephemeral_consumer_name,
     is_consumer_name_for,
     reader_create_subject,
     reader_delete_subject,
-    reader_name,
 )
 from hourglass.bus.port import ConsumerState, MetadataProvider, StoredMessage, StreamSpec, SubjectFilter
 from hourglass.bus.server_errors import RejectionTracker
@@ -125,7 +125,9 @@ class NatsBus(NatsConnection):
                 f"The message on {subject} has {len(data)} bytes, which exceeds the server's payload limit.",
             )
         headers = (
-            {TRACEPARENT: traceparent} if traceparent is not None and self._fits_with_header(data) else None
+            {TRACEPARENT: traceparent}
+            if traceparent is not None and self._fits_with_trace_header(data)
+            else None
         )
         started_at = asyncio.get_running_loop().time()
         if self.publisher is not None and self.client.can_publish_immediately(data):
@@ -136,7 +138,7 @@ class NatsBus(NatsConnection):
                 return
         await self._publish_with_retries(subject, data, headers, started_at)
 
-    def _fits_with_header(self, data: bytes) -> bool:
+    def _fits_with_trace_header(self, data: bytes) -> bool:
         """Return True if the message still fits the size limit with a `traceparent` header, which counts towards it."""
         limits = (spec.max_message_bytes for spec in self.streams.wanted.values())
         return len(data) + TRACEPARENT_BYTES <= min([self.client.max_payload, *limits])
@@ -144,20 +146,20 @@ class NatsBus(NatsConnection):
     async def _publish_with_retries(
         self, subject: str, data: bytes, headers: Mapping[str, str] | None, started_at: float
     ) -> None:
-        attempt_numbers, stored = itertools.count(1), self._stored_count
+        attempt_numbers, stored = itertools.count(1), self._count_stored_messages
 
         async def attempt() -> None:
             if (
                 next(attempt_numbers) == PROBE_ON_ATTEMPT
-                and self._stored_count == stored
-                and await self._server_discards(subject, data)
+                and self._count_stored_messages == stored
+                and await self._is_discarded_by_server(subject, data)
             ):
                 self.full.record_failure(unconfirmed, subject, data)
             try:
                 await self._publish(subject, data, headers, self.config.publish_timeout_s)
             except Error as error:
-                if reason_of(error) is Reason.BUS_FULL:
-                    self.full.record_failure(describe(error), subject, data)
+                if reason_for_error(error) is Reason.BUS_FULL:
+                    self.full.record_failure(describe_error(error), subject, data)
                 raise
 
         unconfirmed = (
@@ -167,21 +169,21 @@ class NatsBus(NatsConnection):
             await self.retry(attempt, started_at)
         except BusError as error:
             # A server that is merely slow would have acknowledged other messages.
-            is_silent = error.reason is Reason.BUS_UNREACHABLE and self._stored_count == stored
-            if is_silent and await self._server_discards(subject, data):
+            is_silent = error.reason is Reason.BUS_UNREACHABLE and self._count_stored_messages == stored
+            if is_silent and await self._is_discarded_by_server(subject, data):
                 raise self.full.record_failure(unconfirmed, subject, data) from error
             raise
 
     @property
-    def _stored_count(self) -> int:
+    def _count_stored_messages(self) -> int:
         return 0 if self.publisher is None else self.publisher.stored
 
-    async def _server_discards(self, subject: str, data: bytes) -> bool:
+    async def _is_discarded_by_server(self, subject: str, data: bytes) -> bool:
         """Return True if the server provably drops this message, as it does after a failed disk write.
 
         A missing acknowledgement alone proves nothing: the server may be slow, partitioned or without a leader.
         """
-        name = self.streams.name_for(subject)
+        name = self.streams.stream_name_for_subject(subject)
         try:
             async with asyncio.timeout(PROBE_TIMEOUT_S):
                 stream = None if name is None else await self.fetch_stream_info(name)
@@ -224,7 +226,9 @@ class NatsBus(NatsConnection):
         """Return the number of connections that have an open pull request on this consumer."""
         # Creating an existing consumer returns its state. Nodes lack the permission for a plain state request.
         name = consumer_name(durable, inbox_prefix(self.config))
-        found = await self.retry(DurableConsumer(self, stream, durable, subjects, name, notes).add)
+        found = await self.retry(
+            DurableConsumer(self, stream, durable, subjects, name, notes).create_consumer
+        )
         return found.num_waiting or 0
 
     async def certificate_expiry(self) -> float | None:
@@ -240,7 +244,9 @@ class NatsBus(NatsConnection):
         last, last_received_at = 0, clock()
         while True:
             try:
-                consumer = await self.retry(partial(self._make_reader, stream, subjects, last + 1))
+                consumer = await self.retry(
+                    partial(self._create_ephemeral_consumer, stream, subjects, last + 1)
+                )
                 if consumer is None:
                     return
                 pulls = await PullSubscription.open(self.client, stream, consumer.name)
@@ -252,17 +258,19 @@ class NatsBus(NatsConnection):
                 return
             except Error as error:
                 if (
-                    reason_of(error) not in TRANSIENT_REASONS
+                    reason_for_error(error) not in TRANSIENT_REASONS
                     or clock() - last_received_at > self.config.publish_timeout_s
                 ):
                     raise to_bus_error(self.config, error) from error
                 await asyncio.sleep(RETRY_S)
 
-    async def _make_reader(self, stream: str, subjects: tuple[str, ...], first: int) -> ConsumerInfo | None:
+    async def _create_ephemeral_consumer(
+        self, stream: str, subjects: tuple[str, ...], first: int
+    ) -> ConsumerInfo | None:
         """Create an ephemeral consumer that starts at sequence `first`. Return None if the stream does not exist."""
         inbox = inbox_prefix(self.config)
         # Nodes without a key share one inbox prefix, so let the server choose a unique consumer name.
-        reader = None if inbox == INBOX else reader_name(inbox)
+        reader = None if inbox == INBOX else ephemeral_consumer_name(inbox)
         config = ConsumerConfig(
             name=reader,
             deliver_policy=DeliverPolicy.BY_START_SEQUENCE,
@@ -289,7 +297,9 @@ class NatsBus(NatsConnection):
         async def fetch_state() -> ConsumerState | None:
             try:
                 names = [
-                    name async for name in self._consumers(stream) if is_consumer_name_for(name, durable)
+                    name
+                    async for name in self._iter_consumer_names(stream)
+                    if is_consumer_name_for(name, durable)
                 ]
                 found = [await self._consumer_state(stream, name) for name in names]
             except nats.js.errors.NotFoundError:
@@ -298,7 +308,7 @@ class NatsBus(NatsConnection):
 
         return await self.retry(fetch_state)
 
-    async def _consumers(self, stream: str) -> AsyncIterator[str]:
+    async def _iter_consumer_names(self, stream: str) -> AsyncIterator[str]:
         """Yield the names of the stream's consumers, following the server's pagination."""
         subject, count = consumer_names_subject(stream), 0
         while True:
@@ -347,7 +357,7 @@ async def _read_messages(
     try:
         while left > 0:
             before = left
-            async for message in pulls.next(READ_TIMEOUT_S):
+            async for message in pulls.pull_batch(READ_TIMEOUT_S):
                 metadata, count = message.metadata, count + 1
                 if metadata.sequence.consumer != count:
                     raise nats.js.errors.ServiceUnavailableError(description="messages were lost in transit")

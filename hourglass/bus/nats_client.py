@@ -27,7 +27,7 @@ from nats.protocol import parser
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.node_keys import Credentials, public_key, read_seed
-from hourglass.bus.permissions import INBOX, inbox_of
+from hourglass.bus.permissions import INBOX, node_inbox_prefix
 from hourglass.bus.server_errors import RejectionTracker, UnencryptedServerError
 from hourglass.common.logger import Logger
 from hourglass.errors import BusError
@@ -77,7 +77,7 @@ class MessageParser(parser.Parser):
             await super().parse(data[offset:])
 
 
-def status_of(headers: bytes) -> tuple[str, str]:
+def parse_status(headers: bytes) -> tuple[str, str]:
     """Return the code and description of a server status message, or two empty strings for other messages."""
     found = STATUS.match(headers)
     return ("", "") if found is None else (found[1].decode(), found[2].decode("utf-8", "replace"))
@@ -306,18 +306,18 @@ async def open_client(config: BusConfig, refusals: RejectionTracker) -> NodeClie
     shuffle(servers)
     for _ in servers[1:]:
         try:
-            return await _open(config, refusals, servers)
+            return await _connect_client(config, refusals, servers)
         except BusError as error:
             if error.reason in TRANSIENT_REASONS:
                 raise
             log.warning("a bus server refuses", reason=error.reason.code, detail=error.detail)
             servers = [*servers[1:], servers[0]]
-    return await _open(config, refusals, servers)
+    return await _connect_client(config, refusals, servers)
 
 
-async def _open(config: BusConfig, refusals: RejectionTracker, servers: list[str]) -> NodeClient:
+async def _connect_client(config: BusConfig, refusals: RejectionTracker, servers: list[str]) -> NodeClient:
     async def on_error(error: Exception) -> None:
-        log.debug("bus", error=describe(error))
+        log.debug("bus", error=describe_error(error))
         if (refusal := refusals.report(error)) is not None:
             log.warning("the bus refuses", reason=refusal.reason.code, detail=refusal.detail)
 
@@ -377,7 +377,7 @@ def _auth_options(config: BusConfig) -> dict[str, Any]:
         # Pass the seed as a string: if a seed file were briefly unreadable, nats-py would stop reconnecting.
         "nkeys_seed_str": None if seed is None else read_seed(seed),
         "user_credentials": None if config.credentials_file is None else str(config.credentials_file),
-        "tls": None if tls is None else tls.context(),
+        "tls": None if tls is None else tls.build_ssl_context(),
         "tls_handshake_first": tls is not None and tls.handshake_first,
     }
 
@@ -393,7 +393,7 @@ async def close_client(client: NodeClient) -> None:
         log.debug("closed without goodbye")
 
 
-def reason_of(error: BaseException | None) -> Reason:
+def reason_for_error(error: BaseException | None) -> Reason:
     """Map a nats-py or server error to a reason code."""
     match error:
         case BusError():
@@ -422,7 +422,7 @@ def reason_of(error: BaseException | None) -> Reason:
             return Reason.BUS_UNREACHABLE
 
 
-def describe(error: BaseException) -> str:
+def describe_error(error: BaseException) -> str:
     """Return a one-line description of the error."""
     if isinstance(error, BusError):
         return error.detail
@@ -431,7 +431,7 @@ def describe(error: BaseException) -> str:
 
 def to_bus_error(config: BusConfig, error: BaseException) -> BusError:
     """Convert a nats-py error to a BusError that names the server URLs."""
-    return BusError(reason_of(error), f"{strip_credentials(config.url)}: {describe(error)}")
+    return BusError(reason_for_error(error), f"{strip_credentials(config.url)}: {describe_error(error)}")
 
 
 def strip_credentials(url: str) -> str:
@@ -443,4 +443,4 @@ def inbox_prefix(config: BusConfig) -> str:
     """Return the subject prefix on which this node receives replies."""
     if config.inbox_prefix is not None:
         return config.inbox_prefix
-    return INBOX if config.nkey_seed_file is None else inbox_of(public_key(config.nkey_seed_file))
+    return INBOX if config.nkey_seed_file is None else node_inbox_prefix(public_key(config.nkey_seed_file))

@@ -19,9 +19,9 @@ from hourglass.bus.nats_client import (
     TRANSIENT_REASONS,
     Error,
     NodeClient,
-    describe,
+    describe_error,
     open_client,
-    reason_of,
+    reason_for_error,
     strip_credentials,
 )
 from hourglass.bus.nats_publishing import Publisher
@@ -136,14 +136,14 @@ class NatsConnection:
                 attempt_timeout_s *= 2
             except Error as error:
                 last_error = error
-                if reason_of(error) not in TRANSIENT_REASONS:
-                    raise BusError(reason_of(error), describe(error)) from error
+                if reason_for_error(error) not in TRANSIENT_REASONS:
+                    raise BusError(reason_for_error(error), describe_error(error)) from error
             if clock() + RETRY_S >= deadline:
                 detail = (
                     f"{strip_credentials(self.config.url)}: "
-                    f"{describe(last_error) if last_error else 'no answer in time'}"
+                    f"{describe_error(last_error) if last_error else 'no answer in time'}"
                 )
-                raise BusError(reason_of(last_error), detail) from last_error
+                raise BusError(reason_for_error(last_error), detail) from last_error
             await asyncio.sleep(RETRY_S)
 
     async def reconnect_if_closed(self) -> None:
@@ -161,4 +161,4 @@ class NatsConnection:
         try:
             await self.streams.ensure_all(self.jetstream)
         except Error as error:
-            log.debug("streams cannot be created", error=describe(error))
+            log.debug("streams cannot be created", error=describe_error(error))

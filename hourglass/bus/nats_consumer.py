@@ -22,9 +22,9 @@ from hourglass.bus.nats_client import (
     Error,
     NatsDelivery,
     NodeClient,
-    describe,
-    reason_of,
-    status_of,
+    describe_error,
+    parse_status,
+    reason_for_error,
 )
 from hourglass.bus.nats_connection import HEARTBEAT_TIMEOUT_S, RETRY_S, NatsConnection
 from hourglass.bus.permissions import durable_create_subject, pull_subject
@@ -89,7 +89,7 @@ class PullSubscription:
         if self._wakeup is not None and not self._wakeup.done():
             self._wakeup.set_result(None)
 
-    async def next(
+    async def pull_batch(
         self, expires_s: float = PULL_S, is_enough: Callable[[], bool] = lambda: False
     ) -> AsyncIterator[NatsDelivery]:
         """Yield the messages of one pull request until its batch is complete, it expires, or `is_enough` returns True.
@@ -110,7 +110,7 @@ class PullSubscription:
                     self.served_at = requested_at
                     yield message
                     break
-                status, description = status_of(message.headers)
+                status, description = parse_status(message.headers)
                 if message.subject != inbox:
                     continue
                 if status in EXPIRED or (status == STATUS_CONFLICT and number):
@@ -200,28 +200,28 @@ class DurableConsumer:
                 pulls = self.pulls or await self._open_subscription()
                 latest = None
                 try:
-                    async for latest in pulls.next(is_enough=self._is_config_outdated):
+                    async for latest in pulls.pull_batch(is_enough=self._is_config_outdated):
                         if self._backlog is not None:
-                            self._set_age(latest, self._backlog)
+                            self._set_backlog_age(latest, self._backlog)
                         yield latest
                 finally:
                     self._pending_count = 0 if latest is None else latest.metadata.num_pending
                 if self._is_config_outdated():
-                    await self._add(pulls.consumer)
+                    await self._create_or_update(pulls.consumer)
                 self._pending_count = 0
             except Error as error:
                 task = asyncio.current_task()
                 if task is not None and task.cancelling():
                     # A permanently closed client converts the cancellation into a connection error.
                     raise asyncio.CancelledError from error
-                reason = reason_of(error)
+                reason = reason_for_error(error)
                 if reason is not self._last_logged_reason:
                     log_method = log.info if reason is Reason.BUS_UNREACHABLE else log.error
                     log_method(
                         "the consumer is created again",
                         durable=self.durable,
                         reason=reason.code,
-                        error=describe(error),
+                        error=describe_error(error),
                         advice=reason.advice,
                     )
                 self._last_logged_reason = self._failure = reason
@@ -231,7 +231,7 @@ class DurableConsumer:
 
     async def _open_subscription(self) -> PullSubscription:
         await self.bus.reconnect_if_closed()
-        info = await self.add()
+        info = await self.create_consumer()
         self._backlog = await self._read_backlog() if info.num_pending or info.num_ack_pending else None
         self.pulls = await PullSubscription.open(self.bus.client, self.stream, info.name)
         self._last_logged_reason = None
@@ -248,7 +248,7 @@ class DurableConsumer:
         away_s = asyncio.get_running_loop().time() - self._caught_up_at
         return Backlog(stream["state"]["last_seq"], datetime.fromisoformat(stream["ts"]), away_s)
 
-    def _set_age(self, delivery: NatsDelivery, backlog: Backlog) -> None:
+    def _set_backlog_age(self, delivery: NatsDelivery, backlog: Backlog) -> None:
         metadata = delivery.metadata
         if metadata.sequence.stream <= backlog.last_sequence:
             delivery.backlog_age_s = backlog.age_s(metadata.timestamp)
@@ -259,18 +259,18 @@ class DurableConsumer:
         """Raise BusError if the server rejects the consumer or cannot store its configuration."""
         clock = asyncio.get_running_loop().time
         if clock() >= self._next_check_at:
-            await self.bus.retry(self.add, limit_s=limit_s)
+            await self.bus.retry(self.create_consumer, limit_s=limit_s)
             self._next_check_at = clock() + CHECK_EVERY_S
 
-    async def add(self) -> ConsumerInfo:
+    async def create_consumer(self) -> ConsumerInfo:
         """Create the consumer under whichever of its two names the server's permissions allow."""
         try:
-            return await self._add(self.name)
+            return await self._create_or_update(self.name)
         except BusError as error:
             if error.reason is not Reason.BUS_DENIED or self.name == self.durable:
                 raise
             # Settings written by the previous release allow only the plain name.
-            return await self._add(self.durable)
+            return await self._create_or_update(self.durable)
 
     def _is_config_outdated(self) -> bool:
         return self._desired_config() != self._applied_config
@@ -278,7 +278,7 @@ class DurableConsumer:
     def _desired_config(self) -> tuple[tuple[str, ...], dict[str, str]]:
         return self.narrow_subjects(self._pending_count) or self.subjects, dict(self.notes())
 
-    async def _add(self, name: str) -> ConsumerInfo:
+    async def _create_or_update(self, name: str) -> ConsumerInfo:
         """Create or update the consumer under the given name."""
         subjects, notes = wanted = self._desired_config()
         config = ConsumerConfig(

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 import nats.js.errors
 
-from hourglass.bus.nats_client import NodeClient, status_of
+from hourglass.bus.nats_client import NodeClient, parse_status
 from hourglass.bus.server_errors import RejectionTracker
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
@@ -70,7 +70,7 @@ class Publisher:
             reply_data, status = await self.client.time_limits.wait(confirmed, limit_s)
         finally:
             del self._pending_acks[key], self.refusals.waiting[stop]
-        if status_of(status)[0] == NO_RESPONDERS:
+        if parse_status(status)[0] == NO_RESPONDERS:
             raise nats.js.errors.NoStreamResponseError
         if b'"error"' in reply_data:
             if _error_code(reply_data) == NO_RESOURCES:

@@ -20,7 +20,7 @@ from hourglass.bus.permissions import (
     stream_info_subject,
     stream_update_subject,
 )
-from hourglass.bus.port import StreamSpec, matches_any
+from hourglass.bus.port import StreamSpec, subject_matches_any
 from hourglass.bus.server_errors import RejectionTracker
 from hourglass.common.logger import Logger
 from hourglass.errors import BusError
@@ -69,7 +69,7 @@ class NatsStreams:
         """Create or update the streams. Raises BusError or a nats-py error."""
         for spec in self.wanted.values():
             try:
-                await self._ensure(jetstream, spec)
+                await self._ensure_stream(jetstream, spec)
             except nats.js.errors.APIError as error:
                 if error.err_code == NO_CLUSTER:
                     detail = f"`bus.replicas` is {self.replicas}, but the server is not in a cluster."
@@ -86,11 +86,13 @@ class NatsStreams:
                     raise BusError(Reason.INVALID_CONFIG, detail) from error
                 raise
 
-    def name_for(self, subject: str) -> str | None:
+    def stream_name_for_subject(self, subject: str) -> str | None:
         """Return the name of the stream that stores this subject."""
-        return next((spec.name for spec in self.wanted.values() if matches_any(spec.subjects, subject)), None)
+        return next(
+            (spec.name for spec in self.wanted.values() if subject_matches_any(spec.subjects, subject)), None
+        )
 
-    async def _ensure(self, jetstream: JetStreamContext, spec: StreamSpec) -> None:
+    async def _ensure_stream(self, jetstream: JetStreamContext, spec: StreamSpec) -> None:
         # Read the state first: nodes with read-only permissions, as agents should have, can use existing streams.
         try:
             async with self.refusals.raise_on_rejection(stream_info_subject(spec.name)):
@@ -159,7 +161,7 @@ class NatsStreams:
                 _warn_low_disk(spec, config)
 
         if not await self._apply_if_permitted(
-            stream_create_subject(spec.name), add, _config(spec, self.replicas or REPLICAS)
+            stream_create_subject(spec.name), add, _build_stream_config(spec, self.replicas or REPLICAS)
         ):
             detail = f"The stream {spec.name} does not exist yet. An aggregator creates it."
             raise BusError(Reason.BUS_UNREACHABLE, detail) from None
@@ -167,15 +169,15 @@ class NatsStreams:
     async def _update(self, jetstream: JetStreamContext, spec: StreamSpec, found: StreamInfo) -> None:
         wanted = self.replicas or (REPLICAS if _is_in_cluster(found) else 1)
         # Never lower the replica count: two nodes with different settings would keep overwriting each other.
-        config = _config(spec, max(wanted, found.config.num_replicas or 1))
+        config = _build_stream_config(spec, max(wanted, found.config.num_replicas or 1))
         config = config.evolve(storage=found.config.storage)
-        if not _differs(found.config, config):
+        if not _config_differs(found.config, config):
             return
         try:
             await self._apply_if_permitted(stream_update_subject(spec.name), jetstream.update_stream, config)
         except nats.js.errors.APIError as error:
             same_size = config.evolve(max_bytes=found.config.max_bytes)
-            if error.err_code == INSUFFICIENT_DISK and _differs(found.config, same_size):
+            if error.err_code == INSUFFICIENT_DISK and _config_differs(found.config, same_size):
                 await self._apply_if_permitted(
                     stream_update_subject(spec.name), jetstream.update_stream, same_size
                 )
@@ -230,7 +232,7 @@ def _warn_low_memory(spec: StreamSpec) -> None:
     )
 
 
-def _config(spec: StreamSpec, replicas: int) -> StreamConfig:
+def _build_stream_config(spec: StreamSpec, replicas: int) -> StreamConfig:
     return StreamConfig(
         name=spec.name,
         subjects=list(spec.subjects),
@@ -246,7 +248,7 @@ def _config(spec: StreamSpec, replicas: int) -> StreamConfig:
     )
 
 
-def _differs(found: StreamConfig, wanted: StreamConfig) -> bool:
+def _config_differs(found: StreamConfig, wanted: StreamConfig) -> bool:
     return any(getattr(found, name) != getattr(wanted, name) for name in COMPARED_SETTINGS)
 
 

@@ -90,7 +90,7 @@ class Credentials:
             detail = f"{file} is not a complete .creds file: it needs a NATS user's JWT and NKEY seed. Create it again."
             raise ConfigError(Reason.KEY_UNUSABLE, detail) from None
         # Register both values for redaction: they stay in use while a renewal leaves the file incomplete.
-        KNOWN.remember(f"the credentials in {file}", [Secret(found[1]), Secret(found[2])])
+        KNOWN.register(f"the credentials in {file}", [Secret(found[1]), Secret(found[2])])
         return cls(file, found[1], Seed(found[2]))
 
     def renew(self) -> None:

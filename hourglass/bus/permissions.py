@@ -51,7 +51,7 @@ def permissions_for(access: Access, inbox: str) -> Permissions:
     for stream in access.creates:
         api_subjects += [stream_create_subject(stream), stream_update_subject(stream)]
     api_subjects += [stream_delete_subject(stream) for stream in access.deletes]
-    reader = reader_name(inbox)
+    reader = ephemeral_consumer_name(inbox)
     for stream in access.reads:
         api_subjects += [
             reader_create_subject(stream, reader),
@@ -85,12 +85,12 @@ def upload_subjects(bucket: Bucket) -> tuple[str, ...]:
     )
 
 
-def inbox_of(public_key: str) -> str:
+def node_inbox_prefix(public_key: str) -> str:
     """Return a node's private inbox prefix, to which no other node may subscribe."""
     return f"{INBOX}.{public_key}"
 
 
-def reader_name(inbox: str) -> str:
+def ephemeral_consumer_name(inbox: str) -> str:
     """Return the name of the ephemeral consumer with which a node replays a stream."""
     return f"reader-{inbox.rpartition('.')[2]}"
 
@@ -173,7 +173,7 @@ def is_v2_ack_subject(subject: str) -> bool:
     return subject.startswith("$JS.ACK.") and subject.count(".") > "$JS.ACK.stream.consumer.0".count(".")
 
 
-def is_pull(subject: str) -> bool:
+def is_pull_subject(subject: str) -> bool:
     """Return True if the subject is a consumer's pull request subject."""
     return subject.startswith(f"{JS_API_PREFIX}CONSUMER.MSG.NEXT.")
 

@@ -178,12 +178,12 @@ class Bus(Protocol):
 
 
 @lru_cache(maxsize=8_192)
-def matches_any(patterns: tuple[str, ...], subject: str) -> bool:
+def subject_matches_any(patterns: tuple[str, ...], subject: str) -> bool:
     """Return True if the subject matches any of the NATS patterns."""
-    return any(matches(pattern, subject) for pattern in patterns)
+    return any(subject_matches(pattern, subject) for pattern in patterns)
 
 
-def matches(pattern: str, subject: str) -> bool:
+def subject_matches(pattern: str, subject: str) -> bool:
     """Match a subject against a NATS pattern, where `*` matches one token and a final `>` matches one or more."""
     pattern_tokens, tokens = pattern.split("."), subject.split(".")
     for index, token in enumerate(pattern_tokens):

@@ -23,8 +23,8 @@ import yaml
 
 from hourglass.bus.buckets import BUCKET_REPLICAS
 from hourglass.bus.node_keys import new_seed, public_key
-from hourglass.bus.permissions import Access, inbox_of, permissions_for
-from hourglass.bus.server_files import SEED, ServerFiles, folder_of, write_atomically
+from hourglass.bus.permissions import Access, node_inbox_prefix, permissions_for
+from hourglass.bus.server_files import SEED, ServerFiles, server_folder, write_atomically
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.server_users import Site, User, render_cluster_users, render_leaf_users
 from hourglass.bus.topology import Topology
@@ -46,7 +46,7 @@ class BusMember:
 
 @dataclass(frozen=True, slots=True)
 class BusChanges:
-    """The result of `write_bus`: the names of added, rekeyed, removed and unchanged nodes."""
+    """The result of `write_bus_config`: the names of added, rekeyed, removed and unchanged nodes."""
 
     added: tuple[str, ...]
     rekeyed: tuple[str, ...]
@@ -58,7 +58,7 @@ class BusChanges:
     """Server certificates that expire soon and cannot be renewed without the authority's key."""
 
 
-def write_bus(
+def write_bus_config(
     folder: Path,
     members: Sequence[BusMember],
     topology: Topology,
@@ -76,10 +76,10 @@ def write_bus(
     try:
         folder.mkdir(parents=True, exist_ok=True)
         known = _read_node_keys(folder)
-        _check_some_node_remains(folder, known, members)
+        _require_overlapping_members(folder, known, members)
         files = ServerFiles.open(folder, topology, now)
         node_folders = {member.name: folder / "nodes" / member.name for member in members}
-        node_folders |= {leaf.node: folder_of(folder, leaf.server.name) for leaf in topology.leaves}
+        node_folders |= {leaf.auth_name: server_folder(folder, leaf.server.name) for leaf in topology.leaves}
         supplied_keys = {member.name: member.public_key for member in members}
         keys = {
             name: _resolve_key(node_folder / SEED, supplied_keys.get(name), known.get(name))
@@ -87,10 +87,10 @@ def write_bus(
         }
         _check_that_keys_differ(keys)
         for member in members:
-            _write_node(node_folders[member.name], member.name, topology, files)
+            _write_node_files(node_folders[member.name], member.name, topology, files)
         changed = {name for name, key in keys.items() if known.get(name, key) != key}
         former = {name: known[name] for name in changed} if with_former_keys else {}
-        needs_restart = _write_servers(files, keys, former, members)
+        needs_restart = _write_server_files(files, keys, former, members)
         write_atomically(folder / NODES, yaml.safe_dump(keys), secret=True)
         removed = tuple(sorted(known.keys() - keys.keys()))
         for name in removed:
@@ -117,7 +117,9 @@ def _read_node_keys(folder: Path) -> dict[str, str]:
     return found
 
 
-def _check_some_node_remains(folder: Path, known: Mapping[str, str], members: Sequence[BusMember]) -> None:
+def _require_overlapping_members(
+    folder: Path, known: Mapping[str, str], members: Sequence[BusMember]
+) -> None:
     """Raise ConfigError if none of the folder's current nodes is in the new member list. Such a list probably belongs
     to another network, and would lock out all nodes.
     """
@@ -154,22 +156,24 @@ def _check_that_keys_differ(keys: Mapping[str, str]) -> None:
         holders[public] = name
 
 
-def _write_servers(
+def _write_server_files(
     files: ServerFiles, keys: Mapping[str, str], former: Mapping[str, str], members: Sequence[BusMember]
 ) -> bool:
     """Write every server's files. Return True if any server must be restarted."""
     users, users_of = {}, {member.name: [member.name] for member in members}
     for member in members:
-        users[member.name] = _user(member, keys[member.name])
+        users[member.name] = _build_server_user(member, keys[member.name])
         if member.name in former:
             users_of[member.name].append(f"{member.name}, by its former key")
-            users[users_of[member.name][-1]] = _user(member, former[member.name])
+            users[users_of[member.name][-1]] = _build_server_user(member, former[member.name])
     # A node that left its operator set is also removed from its site's leaf node.
     users_by_leaf = {
         leaf: {user: users[user] for name in leaf.nodes for user in users_of.get(name, ())}
         for leaf in files.topology.leaves
     }
-    sites = {leaf.node: Site(keys[leaf.node], leaf_users) for leaf, leaf_users in users_by_leaf.items()}
+    sites = {
+        leaf.auth_name: Site(keys[leaf.auth_name], leaf_users) for leaf, leaf_users in users_by_leaf.items()
+    }
     replicas = min(len(files.topology.servers), BUCKET_REPLICAS)
     needs_restart = [
         files.write_server(server, render_cluster_users(users, sites, replicas))
@@ -182,15 +186,18 @@ def _write_servers(
     return any(needs_restart)
 
 
-def _user(member: BusMember, key: str) -> User:
+def _build_server_user(member: BusMember, key: str) -> User:
     # A node that may create streams controls them fully, so the guest account would not restrict it.
     access = member.access
     return User(
-        key, permissions_for(access, inbox_of(key)), is_guest=not access.creates, bucket=access.bucket
+        key,
+        permissions_for(access, node_inbox_prefix(key)),
+        is_guest=not access.creates,
+        bucket=access.bucket,
     )
 
 
-def _write_node(node_folder: Path, name: str, topology: Topology, files: ServerFiles) -> None:
+def _write_node_files(node_folder: Path, name: str, topology: Topology, files: ServerFiles) -> None:
     """Write a node's `bus.yaml` and CA certificate."""
     deployed_folder = topology.nodes_in or node_folder
     tls = {}

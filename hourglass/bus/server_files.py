@@ -15,7 +15,7 @@ from hourglass.bus.server_settings import (
     LINKS,
     MONITORING_SETTING,
     USERS,
-    key_setting,
+    render_key_file,
     render_leaf_links,
     render_main_config,
     render_server_links,
@@ -23,10 +23,10 @@ from hourglass.bus.server_settings import (
 from hourglass.bus.server_users import has_new_accounts
 from hourglass.bus.tls_certificates import (
     IssuedCertificate,
+    create_certificate_authority,
     expires_soon,
-    is_valid_for,
+    is_valid_for_hosts,
     issue_server_certificate,
-    new_authority,
 )
 from hourglass.bus.topology import Server, Topology
 from hourglass.errors import ConfigError
@@ -61,7 +61,7 @@ class ServerFiles:
             folder / CERTIFICATE,
         )
         if not certificate.exists() and not server_certificate.exists():
-            issued = new_authority(now)
+            issued = create_certificate_authority(now)
             write_atomically(key, issued.key.decode(), secret=True)
             write_atomically(certificate, issued.certificate.decode())
         if not certificate.exists() and (place.leaves or place.servers[0].name):
@@ -93,9 +93,9 @@ class ServerFiles:
         """Write the files of a site's leaf node. Return True if the leaf node must be restarted."""
         deployed_folder = self._deployed_folder(server)
         self._ensure_certificate(server, in_cluster=False)
-        folder = folder_of(self.folder, server.name)
+        folder = server_folder(self.folder, server.name)
         if (folder / SEED).exists():
-            write_atomically(folder / LEAF_KEY, key_setting(read_seed(folder / SEED)), secret=True)
+            write_atomically(folder / LEAF_KEY, render_key_file(read_seed(folder / SEED)), secret=True)
             (folder / SEED).unlink()
         return self._write(
             server,
@@ -119,31 +119,33 @@ class ServerFiles:
             self._issue_certificate(server, in_cluster=bool(server.name))
         for leaf in self.topology.leaves:
             self._issue_certificate(leaf.server, in_cluster=False)
-        return self._certificates()
+        return self._certificate_paths()
 
     def expiring_certificates(self) -> tuple[Path, ...]:
         """Return the paths of the server certificates that expire soon. Empty for a user-supplied certificate."""
         return tuple(
             path
-            for path in self._certificates()
+            for path in self._certificate_paths()
             if self.authority and expires_soon(path.read_bytes(), self.now)
         )
 
-    def _certificates(self) -> tuple[Path, ...]:
+    def _certificate_paths(self) -> tuple[Path, ...]:
         servers = (*self.topology.servers, *(leaf.server for leaf in self.topology.leaves))
-        return tuple(folder_of(self.folder, server.name) / CERTIFICATE for server in servers)
+        return tuple(server_folder(self.folder, server.name) / CERTIFICATE for server in servers)
 
     def _deployed_folder(self, server: Server) -> Path:
-        return (self.topology.servers_in if server.name else None) or folder_of(self.folder, server.name)
+        return (self.topology.servers_in if server.name else None) or server_folder(self.folder, server.name)
 
     def _ensure_certificate(self, server: Server, *, in_cluster: bool) -> None:
-        folder = folder_of(self.folder, server.name)
+        folder = server_folder(self.folder, server.name)
         certificate = folder / CERTIFICATE
         if self.authority is not None and server.name:
             write_atomically(folder / AUTHORITY, self.authority)
         if self.authority is None:
             return
-        is_valid = certificate.exists() and is_valid_for(certificate.read_bytes(), server.hosts, self.now)
+        is_valid = certificate.exists() and is_valid_for_hosts(
+            certificate.read_bytes(), server.hosts, self.now
+        )
         if self.authority_key is None:
             if not is_valid:
                 detail = (
@@ -159,12 +161,12 @@ class ServerFiles:
         assert self.authority_key is not None
         authority = IssuedCertificate(self.authority.encode(), self.authority_key)
         issued = issue_server_certificate(authority, server.hosts, self.now, in_cluster=in_cluster)
-        folder = folder_of(self.folder, server.name)
+        folder = server_folder(self.folder, server.name)
         write_atomically(folder / KEY, issued.key.decode(), secret=True)
         write_atomically(folder / CERTIFICATE, issued.certificate.decode())
 
     def _write(self, server: Server, main_settings: str, links: str, users: str) -> bool:
-        folder = folder_of(self.folder, server.name)
+        folder = server_folder(self.folder, server.name)
         links_file = folder / LINKS
         needs_restart = links_file.exists() and _without_comments(
             links_file.read_text("utf-8")
@@ -186,11 +188,11 @@ def _without_comments(text: str) -> list[str]:
 
 def has_monitoring_port(folder: Path, server: Server) -> bool:
     """Return True if the server's `nats.conf` opens a monitoring port. Files from earlier releases do not."""
-    main_settings = (folder_of(folder, server.name) / MAIN_CONFIG).read_text("utf-8", "replace")
+    main_settings = (server_folder(folder, server.name) / MAIN_CONFIG).read_text("utf-8", "replace")
     return MONITORING_SETTING.search(main_settings) is not None
 
 
-def folder_of(folder: Path, server: str) -> Path:
+def server_folder(folder: Path, server: str) -> Path:
     """Return the folder of the named server's files."""
     return folder / "servers" / server if server else folder
 

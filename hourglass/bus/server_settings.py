@@ -132,7 +132,7 @@ def render_main_config(server: Server, there: Path, *, stores: bool) -> str:
 
 def render_server_links(server: Server, topology: Topology, there: Path) -> str:
     """Render `links.conf` for a standalone or clustered server."""
-    text = _listen(server)
+    text = _render_listen_settings(server)
     if server.name:
         text += NAME.format(name=quote(server.name))
     others = [peer.url(peer.cluster_port) for peer in topology.servers if peer != server]
@@ -152,7 +152,7 @@ def render_server_links(server: Server, topology: Topology, there: Path) -> str:
 
 def render_leaf_links(server: Server, topology: Topology, there: Path) -> str:
     """Render `links.conf` for a site's leaf node."""
-    return _listen(server) + REMOTES.format(
+    return _render_listen_settings(server) + REMOTES.format(
         name=quote(server.name),
         urls=quote_list([peer.url(peer.leaf_port) for peer in topology.servers], "      "),
         key=LEAF_KEY,
@@ -162,12 +162,12 @@ def render_leaf_links(server: Server, topology: Topology, there: Path) -> str:
     )
 
 
-def key_setting(seed: str) -> str:
+def render_key_file(seed: str) -> str:
     """Render the file with a leaf node's NKEY seed. NATS accepts the seed only inline, not as a path."""
     return f"nkey: {seed}\n"
 
 
-def _listen(server: Server) -> str:
+def _render_listen_settings(server: Server) -> str:
     address = f"[{server.listens_on}]" if ":" in server.listens_on else server.listens_on
     return LISTEN.format(listen=quote(f"{address}:{server.port}"))
 

@@ -24,7 +24,7 @@ from hourglass.bus.permissions import (
     JS_API_PREFIX,
     Permissions,
     forwarded_subject,
-    is_pull,
+    is_pull_subject,
     upload_subjects,
 )
 from hourglass.bus.server_settings import quote, quote_list
@@ -135,7 +135,7 @@ def render_cluster_users(users: Mapping[str, User], sites: Mapping[str, Site], r
             authors.setdefault(user.bucket, {})[name] = user
     users = {name: user for name, user in users.items() if user.bucket is None}
     downloads = tuple(get_message(bucket.stream) for bucket in authors)
-    bucket_imports = [_import(get_message(bucket.stream), bucket.name) for bucket in authors]
+    bucket_imports = [_render_import(get_message(bucket.stream), bucket.name) for bucket in authors]
     guests = {
         name: _with_forwarded_subjects(user, downloads) for name, user in users.items() if user.is_guest
     }
@@ -156,17 +156,17 @@ def render_cluster_users(users: Mapping[str, User], sites: Mapping[str, Site], r
         for subject in _unique_subjects(subjects_by_account.values())
     }
     return CLUSTER.format(
-        hosts=_users({name: user for name, user in users.items() if name not in guests}, "      "),
-        exports="\n".join(_export(*entry) for entry in accounts_by_subject.items()),
-        guests=_users(guests, "      "),
+        hosts=_render_users({name: user for name, user in users.items() if name not in guests}, "      "),
+        exports="\n".join(_render_export(*entry) for entry in accounts_by_subject.items()),
+        guests=_render_users(guests, "      "),
         asked=JS_API_PREFIX,
         passed=FORWARDED_JS_API_PREFIX,
-        imports="\n".join([*map(_import, subjects_by_account[GUESTS]), *bucket_imports]),
+        imports="\n".join([*map(_render_import, subjects_by_account[GUESTS]), *bucket_imports]),
         sites="".join(
             SITE.format(
                 name=quote(name),
                 key=site.public_key,
-                imports="\n".join([*map(_import, subjects_by_account[name]), *bucket_imports]),
+                imports="\n".join([*map(_render_import, subjects_by_account[name]), *bucket_imports]),
             )
             for name, site in sorted(sites.items())
         ),
@@ -196,12 +196,12 @@ def _author_account(
         name=quote(bucket.name),
         account_bytes=(bucket.max_bytes + HEADROOM_BYTES) * replicas,
         max_payload=MAX_MESSAGE_BYTES,
-        users=_users(users, "      "),
+        users=_render_users(users, "      "),
         mappings="\n".join(
             f"      {quote(subject)}: {quote(forwarded_subject(subject))}" for subject in mapped
         ),
-        export=_export(get_message(bucket.stream), readers),
-        imports="\n".join(map(_import, imported)),
+        export=_render_export(get_message(bucket.stream), readers),
+        imports="\n".join(map(_render_import, imported)),
     )
 
 
@@ -224,7 +224,7 @@ def render_leaf_users(users: Mapping[str, User]) -> str:
     # The site's account imports only buckets under this wildcard, so a new author needs no change at the site.
     downloads = (get_message("*"),)
     return LEAF.format(
-        users=_users(
+        users=_render_users(
             {name: _with_forwarded_subjects(user, downloads) for name, user in users.items()}, "    "
         )
     )
@@ -236,22 +236,24 @@ def _with_forwarded_subjects(user: User, downloads: tuple[str, ...]) -> User:
     return replace(user, permissions=replace(user.permissions, publish=publish))
 
 
-def _export(subject: str, account_names: Iterable[str]) -> str:
-    response_type = "stream" if is_pull(subject) else "singleton"
+def _render_export(subject: str, account_names: Iterable[str]) -> str:
+    response_type = "stream" if is_pull_subject(subject) else "singleton"
     accounts = ", ".join(map(quote, account_names))
     return f"      {{ service: {quote(subject)}, response_type: {response_type}, accounts: [{accounts}] }}"
 
 
-def _import(subject: str, account: str = "HOURGLASS") -> str:
+def _render_import(subject: str, account: str = "HOURGLASS") -> str:
     service = f"{{ account: {account}, subject: {quote(subject)} }}"
     return f"      {{ service: {service}, to: {quote(forwarded_subject(subject))} }}"
 
 
-def _users(users: Mapping[str, User], indent: str) -> str:
-    return "\n".join(f"{indent}# {name}\n{_user(user, indent)}" for name, user in sorted(users.items()))
+def _render_users(users: Mapping[str, User], indent: str) -> str:
+    return "\n".join(
+        f"{indent}# {name}\n{_render_user(user, indent)}" for name, user in sorted(users.items())
+    )
 
 
-def _user(user: User, indent: str) -> str:
+def _render_user(user: User, indent: str) -> str:
     """Render one user's entry. The user may not connect as a leaf node, because some NATS releases do not check
     permissions on leaf connections.
     """

@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.bus.nats_client import Error, describe, reason_of
+from hourglass.bus.nats_client import Error, describe_error, reason_for_error
 from hourglass.bus.nats_consumer import DurableConsumer
 from hourglass.bus.nats_streams import REPLICAS
 from hourglass.bus.permissions import stream_delete_subject
@@ -49,12 +49,12 @@ def is_leaderless(stream: StreamState) -> bool:
     return "cluster" in stream and not stream["cluster"].get("leader")
 
 
-def _members(stream: StreamState) -> set[str]:
+def _replica_names(stream: StreamState) -> set[str]:
     cluster = stream.get("cluster", {})
     return {cluster.get("leader"), *(peer["name"] for peer in cluster.get("replicas", ()))} - {None, ""}
 
 
-def _live_members(stream: StreamState) -> set[str]:
+def _active_replicas(stream: StreamState) -> set[str]:
     """Return the leader and its recently active followers. `active` is 0 for a follower that was never seen."""
     cluster = stream.get("cluster", {})
     if not cluster.get("leader"):
@@ -93,12 +93,16 @@ class RepairPolicy:
             self._created = stream["created"]
         if self._stuck_since is None:
             self._stuck_since = now
-        if not on_disk or any(2 * len(_live_members(other)) <= len(_members(other)) for other in on_disk):
+        if not on_disk or any(
+            2 * len(_active_replicas(other)) <= len(_replica_names(other)) for other in on_disk
+        ):
             self._majority_since = None
             return False
         if self._majority_since is None:
             self._majority_since = now
-        if stream is None or _members(stream) <= set().union(*map(_live_members, (stream, *on_disk))):
+        if stream is None or _replica_names(stream) <= set().union(
+            *map(_active_replicas, (stream, *on_disk))
+        ):
             return False
         if now - self._stuck_since < self._wait_s or now - self._majority_since < MAJORITY_GRACE_S:
             return False
@@ -124,7 +128,7 @@ async def run_stream_repair(consumer: DurableConsumer) -> None:
     while True:
         await asyncio.sleep(POLL_S)
         stream = await state_of(consumer.stream)
-        if stream is not None and not _can_get_stuck(stream):
+        if stream is not None and not _can_stream_stall(stream):
             policy.record_healthy()
             await asyncio.sleep(UNREPLICATED_POLL_S)
         # The consumer has a Raft group of its own, which may be leaderless while the stream is not.
@@ -133,20 +137,20 @@ async def run_stream_repair(consumer: DurableConsumer) -> None:
             # A replacement may have been created without the missing server, which gets its replica once it is back.
             replicas = stream["config"]["num_replicas"]
             if replicas < (bus.streams.replicas or REPLICAS) and any(
-                len(_live_members(state)) > replicas for state in await states_on_disk()
+                len(_active_replicas(state)) > replicas for state in await states_on_disk()
             ):
                 await bus.try_recreate_streams()
         else:
             on_disk = await states_on_disk()
             if policy.should_replace(asyncio.get_running_loop().time(), stream, on_disk):
-                await _replace(consumer)
+                await _replace_stream(consumer)
 
 
-def _can_get_stuck(stream: StreamState) -> bool:
+def _can_stream_stall(stream: StreamState) -> bool:
     return bool(stream["config"]["storage"] == "memory" and stream["config"]["num_replicas"] > 1)
 
 
-async def _replace(consumer: DurableConsumer) -> None:
+async def _replace_stream(consumer: DurableConsumer) -> None:
     bus = consumer.bus
     server = bus.client.connected_server_version
     if (server.major, server.minor) < FIRST_AFFECTED_VERSION:
@@ -160,5 +164,7 @@ async def _replace(consumer: DurableConsumer) -> None:
     try:
         await bus.api_request(stream_delete_subject(consumer.stream))
     except Error as error:
-        log.warning("the stream was not deleted", reason=reason_of(error).code, error=describe(error))
+        log.warning(
+            "the stream was not deleted", reason=reason_for_error(error).code, error=describe_error(error)
+        )
     await bus.try_recreate_streams()

@@ -26,7 +26,7 @@ class IssuedCertificate:
     key: bytes
 
 
-def new_authority(now: datetime) -> IssuedCertificate:
+def create_certificate_authority(now: datetime) -> IssuedCertificate:
     """Create a self-signed CA for one bus. `now` must be timezone-aware."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Hourglass bus authority")])
@@ -42,7 +42,7 @@ def new_authority(now: datetime) -> IssuedCertificate:
         decipher_only=False,
     )
     certificate = (
-        _builder(name, name, key, now, CA_VALIDITY)
+        _certificate_builder(name, name, key, now, CA_VALIDITY)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(usage, critical=True)
         .sign(key, hashes.SHA256())
@@ -65,9 +65,11 @@ def issue_server_certificate(
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Hourglass bus")])
     usages = [ExtendedKeyUsageOID.SERVER_AUTH, *([ExtendedKeyUsageOID.CLIENT_AUTH] if in_cluster else [])]
     certificate = (
-        _builder(name, issuer.subject, key, now, SERVER_VALIDITY)
+        _certificate_builder(name, issuer.subject, key, now, SERVER_VALIDITY)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(x509.SubjectAlternativeName([_as_name(host) for host in hosts]), critical=False)
+        .add_extension(
+            x509.SubjectAlternativeName([_to_general_name(host) for host in hosts]), critical=False
+        )
         .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
         .add_extension(
             x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key()), critical=False
@@ -77,11 +79,11 @@ def issue_server_certificate(
     return _as_pem(certificate, key)
 
 
-def is_valid_for(certificate: bytes, hosts: Sequence[str], now: datetime) -> bool:
+def is_valid_for_hosts(certificate: bytes, hosts: Sequence[str], now: datetime) -> bool:
     """Return True if the certificate is unexpired and covers exactly these hosts."""
     found = x509.load_pem_x509_certificate(certificate)
     names = found.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    return set(names) == {_as_name(host) for host in hosts} and now < found.not_valid_after_utc
+    return set(names) == {_to_general_name(host) for host in hosts} and now < found.not_valid_after_utc
 
 
 def expires_soon(certificate: bytes, now: datetime) -> bool:
@@ -94,7 +96,7 @@ def expiry_of(certificate: bytes) -> datetime:
     return x509.load_pem_x509_certificate(certificate).not_valid_after_utc
 
 
-def _builder(
+def _certificate_builder(
     subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, now: datetime, life: timedelta
 ) -> x509.CertificateBuilder:
     return (
@@ -109,7 +111,7 @@ def _builder(
     )
 
 
-def _as_name(host: str) -> x509.GeneralName:
+def _to_general_name(host: str) -> x509.GeneralName:
     try:
         return x509.IPAddress(ipaddress.ip_address(host))
     except ValueError:

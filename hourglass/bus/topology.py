@@ -44,7 +44,7 @@ class Leaf:
     """Names of the site's nodes. The leaf node has exactly their combined permissions on the cluster."""
 
     @property
-    def node(self) -> str:
+    def auth_name(self) -> str:
         """The name under which the leaf node authenticates to the cluster."""
         return f"leaf-{self.server.name}"
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import grpc
 from google.protobuf.message import DecodeError as ProtobufError
 
-from hourglass.bls.curve import G1_BYTES, Backend, G1Point, G2Point, compressed
+from hourglass.bls.curve import G1_BYTES, Backend, G1Point, G2Point, compress_point
 from hourglass.bls.signatures import PublicKey, verify
 from hourglass.cerberus.config import CerberusConfig
 from hourglass.cerberus.wire.signer_pb2 import SignGenericRequest, SignGenericResponse
@@ -59,20 +59,23 @@ class CerberusSigner:
 
         Raises ConfigError(KEY_UNUSABLE) for an invalid public key or an unreadable file.
         """
-        public_key = _public_key(config.public_key, backend)
-        api_key, password = _secret(config.api_key_file), _secret(config.password_file)
+        public_key = _parse_public_key(config.public_key, backend)
+        api_key, password = (
+            _read_optional_secret(config.api_key_file),
+            _read_optional_secret(config.password_file),
+        )
         if not (api_key.isascii() and api_key.isprintable()):
             raise ConfigError(
                 Reason.KEY_UNUSABLE,
                 f"{config.api_key_file} has no valid API key: it contains unprintable characters.",
             )
-        with _channel(config) as channel:
+        with _open_channel(config) as channel:
             yield cls(config.address, public_key, backend, config.timeout_s, channel, api_key, password)
 
     @property
     def key_id(self) -> str:
         """The server's name for the key: its compressed G1 point in hexadecimal."""
-        return compressed(self.public_key.g1).hex()
+        return compress_point(self.public_key.g1).hex()
 
     def self_test(self) -> None:
         """Sign a harmless test digest to detect wrong settings at startup. Raises SignerError."""
@@ -83,7 +86,7 @@ class CerberusSigner:
         request = SignGenericRequest(public_key_g1=self.key_id, data=digest, password=self._password)
         signature = self._parse_signature(self._send_request(request.SerializeToString()))
         if not verify(self.public_key.g2, digest, signature, self.backend):
-            raise self._error(
+            raise self._signer_error(
                 Reason.SIGNER_FALSE, "the returned signature does not verify under the configured public key"
             )
         return signature
@@ -96,7 +99,7 @@ class CerberusSigner:
         except grpc.RpcError as error:
             # Do not chain the gRPC error: it contains the server's unredacted message.
             reason = Reason.SIGNER_UNREACHABLE if error.code() in UNREACHABLE else Reason.SIGNER_REFUSED
-            raise self._error(
+            raise self._signer_error(
                 reason, f"{error.code().name}, {self._sanitize(error.details() or '')}"
             ) from None
 
@@ -110,9 +113,9 @@ class CerberusSigner:
                 if isinstance(error, PointError)
                 else "The response is not a valid SignGeneric message."
             )
-            raise self._error(Reason.SIGNER_FALSE, problem.rstrip(".")) from None
+            raise self._signer_error(Reason.SIGNER_FALSE, problem.rstrip(".")) from None
 
-    def _error(self, reason: Reason, problem: str) -> SignerError:
+    def _signer_error(self, reason: Reason, problem: str) -> SignerError:
         return SignerError(reason, f"Cerberus at {self.address}, key {self.key_id}: {problem}.")
 
     def _sanitize(self, text: str) -> str:
@@ -125,18 +128,18 @@ class CerberusSigner:
         )
 
 
-def _channel(config: CerberusConfig) -> grpc.Channel:
+def _open_channel(config: CerberusConfig) -> grpc.Channel:
     if config.plaintext:
         return grpc.insecure_channel(config.address, OPTIONS)
     roots = read_key_file(config.ca_file) if config.ca_file is not None else None
     return grpc.secure_channel(config.address, grpc.ssl_channel_credentials(roots), OPTIONS)
 
 
-def _secret(path: Path | None) -> str:
+def _read_optional_secret(path: Path | None) -> str:
     return "" if path is None else read_plaintext_secret(path)
 
 
-def _public_key(text: str, backend: Backend) -> PublicKey:
+def _parse_public_key(text: str, backend: Backend) -> PublicKey:
     data = bytes.fromhex(text.removeprefix("0x"))
     try:
         key = PublicKey(G1Point.from_bytes(data[:G1_BYTES]), G2Point.from_bytes(data[G1_BYTES:], backend))

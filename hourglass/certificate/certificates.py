@@ -14,10 +14,10 @@ from dataclasses import dataclass, replace
 from hourglass.bls.curve import G1_GENERATOR, G2_GENERATOR, Backend, G1Point, G2Point
 from hourglass.bls.signatures import verify
 from hourglass.certificate.digests import certificate_digest
-from hourglass.certificate.operator_table import OperatorInfo, OperatorTable, proven_root
+from hourglass.certificate.operator_table import OperatorInfo, OperatorTable, root_from_proof
 from hourglass.errors import PointError, RefusedError
 from hourglass.reasons import Reason
-from hourglass.workflow.abi import decode_loosely
+from hourglass.workflow.abi import decode_leniently
 from hourglass.workflow.abi import encode as abi_encode
 from hourglass.workflow.identifiers import WORD_BYTES, Address, MessageHash, ReferenceTimestamp, StakeWeight
 
@@ -60,7 +60,7 @@ class Certificate:
         """The indices of the operators that did not sign."""
         return frozenset(witness.operator_index for witness in self.non_signer_witnesses)
 
-    def without_proofs_of(self, stored: Container[int]) -> "Certificate":
+    def without_stored_proofs(self, stored: Container[int]) -> "Certificate":
         """Return a shorter copy without the Merkle proofs of the non-signers that the verifier has cached."""
         witnesses = tuple(
             NonSignerWitness(witness.operator_index, b"", CACHED_OPERATOR_INFO)
@@ -98,7 +98,7 @@ class Certificate:
     @classmethod
     def decode(cls, data: bytes) -> "Certificate":
         """Decode an ABI-encoded certificate without validating its points. Raises ValueError."""
-        ((timestamp, message_hash, signature, (x, y), witnesses),) = decode_loosely([CERTIFICATE_ABI], data)
+        ((timestamp, message_hash, signature, (x, y), witnesses),) = decode_leniently([CERTIFICATE_ABI], data)
         return cls(
             timestamp,
             message_hash,
@@ -165,31 +165,31 @@ def verify_certificate(
         verify(certificate.apk, digest, certificate.signature, backend)
         and is_same_key(signer_key, certificate.apk, backend)
     ):
-        raise _rejected("VerificationFailed")
+        raise _rejection_error("VerificationFailed")
     return signed
 
 
 def _check_witnesses(certificate: Certificate, table: OperatorTable, stored: Container[int]) -> None:
     if certificate.reference_timestamp != table.reference_timestamp:
-        raise _rejected("ReferenceTimestampDoesNotExist")
+        raise _rejection_error("ReferenceTimestampDoesNotExist")
     previous = -1
     for witness in certificate.non_signer_witnesses:
         if witness.operator_index <= previous:
-            raise _rejected("NonSignerIndicesNotSorted")
+            raise _rejection_error("NonSignerIndicesNotSorted")
         previous = witness.operator_index
         if witness.operator_index >= len(table.operators):
-            raise _rejected("InvalidOperatorIndex")
+            raise _rejection_error("InvalidOperatorIndex")
         if witness.operator_index in stored:
             continue
         if len(witness.operator_info_proof) % WORD_BYTES:
-            raise _rejected("InvalidProofLength")
+            raise _rejection_error("InvalidProofLength")
         leaf = witness.operator_info.leaf()
         expected_length = len(table.proof(witness.operator_index))
         if (
             len(witness.operator_info_proof) != expected_length
-            or proven_root(leaf, witness.operator_index, witness.operator_info_proof) != table.root
+            or root_from_proof(leaf, witness.operator_index, witness.operator_info_proof) != table.root
         ):
-            raise _rejected("VerificationFailed")
+            raise _rejection_error("VerificationFailed")
 
 
 def _check_points(certificate: Certificate, backend: Backend) -> None:
@@ -198,12 +198,12 @@ def _check_points(certificate: Certificate, backend: Backend) -> None:
         try:
             certificate.signature.check()
         except PointError as error:
-            raise _rejected("InvalidPoint") from error
+            raise _rejection_error("InvalidPoint") from error
     if not certificate.apk.is_identity:
         try:
             certificate.apk.check(backend)
         except PointError as error:
-            raise _rejected("VerificationFailed") from error
+            raise _rejection_error("VerificationFailed") from error
 
 
 def is_same_key(g1: G1Point, g2: G2Point, backend: Backend) -> bool:
@@ -214,5 +214,5 @@ def is_same_key(g1: G1Point, g2: G2Point, backend: Backend) -> bool:
     return backend.pairing_is_one([(g1, G2_GENERATOR), (-G1_GENERATOR, g2)])
 
 
-def _rejected(error: str) -> RefusedError:
+def _rejection_error(error: str) -> RefusedError:
     return RefusedError(Reason.CERTIFICATE_REJECTED, error)

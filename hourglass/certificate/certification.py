@@ -74,7 +74,7 @@ def registered_key(table: AnyTable, member: Address) -> bytes:
             assert_never(table)
 
 
-def certify_or_blame(
+def certify_or_find_bad_signers(
     table: AnyTable,
     message_hash: MessageHash,
     signatures: Mapping[Address, Signature],
@@ -172,7 +172,7 @@ def find_invalid_signatures(
             assert_never(table)
 
 
-def verify_any(
+def verify_certificate_for_curve(
     certificate: AnyCertificate, table: AnyTable, backend: Backend, stored: Container[int] = ()
 ) -> tuple[StakeWeight, ...]:
     """Verify a certificate of either curve and return the signed weights. For `stored`, see `verify_certificate`.
@@ -191,7 +191,7 @@ def verify_any(
 
 
 def signers_of(certificate: AnyCertificate, table: AnyTable) -> frozenset[Address]:
-    """Return the operators that signed a certificate, which must have passed `verify_any`."""
+    """Return the operators that signed a certificate, which must have passed `verify_certificate_for_curve`."""
     match table, certificate:
         case OperatorTable(), Certificate():
             non_signers = certificate.non_signer_indices

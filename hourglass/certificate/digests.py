@@ -105,7 +105,7 @@ class SignedObservation:
     """The 65-byte signature (r ‖ s ‖ v) over `observation_digest`."""
 
 
-def _words(*words: Word) -> bytes:
+def _encode_words(*words: Word) -> bytes:
     """Encode static values like `abi.encode`, left-padding each to 32 bytes."""
     return b"".join(
         [
@@ -115,8 +115,8 @@ def _words(*words: Word) -> bytes:
     )
 
 
-def _hash(*words: Word) -> bytes:
-    return bytes(keccak(_words(*words)))
+def _hash_words(*words: Word) -> bytes:
+    return bytes(keccak(_encode_words(*words)))
 
 
 # ── Digests signed by operator set keys ───────────────────────────────────────────────────────────────
@@ -134,11 +134,11 @@ def inputs_hash(
     """
     pairs = tuple(results)
     inputs = InputsHash(
-        _hash(
+        _hash_words(
             PHASE_INPUTS,
             keccak(payload),
-            _hash(*(index for index, _ in pairs)),
-            _hash(*(NO_RESULT if result is None else keccak(result) for _, result in pairs)),
+            _hash_words(*(index for index, _ in pairs)),
+            _hash_words(*(NO_RESULT if result is None else keccak(result) for _, result in pairs)),
         )
     )
     return inputs if trigger_data is None else triggered_inputs_hash(inputs, trigger_data)
@@ -146,7 +146,7 @@ def inputs_hash(
 
 def triggered_inputs_hash(inputs: InputsHash, trigger_data: bytes) -> InputsHash:
     """Extend a phase's inputs hash with the data that a trigger source supplied."""
-    return InputsHash(_hash(PHASE_TRIGGER, inputs, keccak(trigger_data)))
+    return InputsHash(_hash_words(PHASE_TRIGGER, inputs, keccak(trigger_data)))
 
 
 def phase_message_hash(
@@ -154,7 +154,7 @@ def phase_message_hash(
 ) -> MessageHash:
     """Compute `WorkflowStateMachine.getMessageHash`, which binds chain, contract and attempt to prevent replays."""
     return MessageHash(
-        _hash(
+        _hash_words(
             PHASE_RESULT,
             slot.chain_id,
             slot.state_machine,
@@ -182,24 +182,26 @@ def report_id(operator_set: OperatorSetId, report: Sequence[Any]) -> bytes:
     """
     destination, consumer, is_own_start, certified = report
     execution, *_, phase_index, _started_at, _payload, _result = certified
-    return _hash(operator_set.key, destination, execution, phase_index, *consumer, is_own_start)
+    return _hash_words(operator_set.key, destination, execution, phase_index, *consumer, is_own_start)
 
 
 def expiring_report_id(base_id: bytes, expires_at: int) -> bytes:
     """Compute `ReportDigests.expiringId`, the ID of a report with an expiry. `base_id` comes from `report_id`."""
-    return _hash(base_id, expires_at)
+    return _hash_words(base_id, expires_at)
 
 
 def report_message_hash(slot: Slot, report: bytes) -> MessageHash:
     """Compute `ReportDigests.messageHash`, which binds the `Reports` contract, the report ID and the operator table."""
     return MessageHash(
-        _hash(REPORT, slot.chain_id, slot.state_machine, slot.execution_id, slot.attempt, keccak(report))
+        _hash_words(
+            REPORT, slot.chain_id, slot.state_machine, slot.execution_id, slot.attempt, keccak(report)
+        )
     )
 
 
 def certificate_digest(reference_timestamp: ReferenceTimestamp, message_hash: MessageHash) -> Digest:
     """Compute `BN254CertificateVerifier.calculateCertificateDigest`, the digest that operators' BLS keys sign."""
-    return Digest(_hash(BN254_CERTIFICATE, reference_timestamp, message_hash))
+    return Digest(_hash_words(BN254_CERTIFICATE, reference_timestamp, message_hash))
 
 
 def message_hash(slot: Slot, operator_set: OperatorSetId, inputs: InputsHash, result: bytes) -> MessageHash:
@@ -221,31 +223,37 @@ def ecdsa_domain_separator(verifier: Address, version: bytes = EIGENLAYER_DOMAIN
     """Compute `ECDSACertificateVerifier.domainSeparator`. WARNING: it omits the chain ID, so the message hash must bind
     the chain.
     """
-    return _hash(ECDSA_DOMAIN, keccak(EIGENLAYER_DOMAIN_NAME), keccak(version), verifier)
+    return _hash_words(ECDSA_DOMAIN, keccak(EIGENLAYER_DOMAIN_NAME), keccak(version), verifier)
 
 
 def ecdsa_certificate_digest(
     domain_separator: bytes, reference_timestamp: ReferenceTimestamp, message_hash: MessageHash
 ) -> Digest:
     """Compute `ECDSACertificateVerifier.calculateCertificateDigest`, the digest that ECDSA operator sets sign."""
-    return _typed(domain_separator, _hash(ECDSA_CERTIFICATE, reference_timestamp, message_hash))
+    return _typed_data_digest(
+        domain_separator, _hash_words(ECDSA_CERTIFICATE, reference_timestamp, message_hash)
+    )
 
 
 def key_registration_digest(
     registrar: Address, chain_id: ChainId, operator: Address, operator_set: OperatorSetId, key_data: bytes
 ) -> Digest:
     """`KeyRegistrar`'s EIP-712 digest, which a BLS key signs as a proof of possession."""
-    domain = _domain(EIGENLAYER_DOMAIN_NAME, EIGENLAYER_DOMAIN_VERSION, chain_id, registrar)
-    struct = _hash(BN254_KEY_REGISTRATION, operator, operator_set.avs, operator_set.number, keccak(key_data))
-    return _typed(domain, struct)
+    domain = _domain_separator(EIGENLAYER_DOMAIN_NAME, EIGENLAYER_DOMAIN_VERSION, chain_id, registrar)
+    struct = _hash_words(
+        BN254_KEY_REGISTRATION, operator, operator_set.avs, operator_set.number, keccak(key_data)
+    )
+    return _typed_data_digest(domain, struct)
 
 
 def ecdsa_key_registration_digest(
     registrar: Address, chain_id: ChainId, operator: Address, operator_set: OperatorSetId, key: Address
 ) -> Digest:
     """`KeyRegistrar`'s EIP-712 digest, which a secp256k1 key signs as a proof of possession."""
-    domain = _domain(EIGENLAYER_DOMAIN_NAME, EIGENLAYER_DOMAIN_VERSION, chain_id, registrar)
-    return _typed(domain, _hash(ECDSA_KEY_REGISTRATION, operator, operator_set.avs, operator_set.number, key))
+    domain = _domain_separator(EIGENLAYER_DOMAIN_NAME, EIGENLAYER_DOMAIN_VERSION, chain_id, registrar)
+    return _typed_data_digest(
+        domain, _hash_words(ECDSA_KEY_REGISTRATION, operator, operator_set.avs, operator_set.number, key)
+    )
 
 
 # ── Digests signed by secp256k1 account keys (EIP-712) ────────────────────────────────────────────────
@@ -255,7 +263,7 @@ def observation_digest(
     slot: ObservationSlot, operator_set: OperatorSetId, inputs: InputsHash, value: bytes
 ) -> Digest:
     """Return the EIP-712 digest of an observation, which the operator signs with its account key."""
-    struct = _hash(
+    struct = _hash_words(
         OBSERVATION,
         operator_set.key,
         slot.execution_id,
@@ -265,7 +273,7 @@ def observation_digest(
         inputs,
         keccak(value),
     )
-    return _typed(_workflow_domain(slot), struct)
+    return _typed_data_digest(_workflow_domain_separator(slot), struct)
 
 
 def proposal_digest(
@@ -275,7 +283,7 @@ def proposal_digest(
     observations: Sequence[SignedObservation],
 ) -> Digest:
     """Return the EIP-712 digest that an aggregator signs to propose these observations in this round."""
-    struct = _hash(
+    struct = _hash_words(
         PROPOSAL,
         operator_set.key,
         slot.execution_id,
@@ -284,9 +292,11 @@ def proposal_digest(
         slot.tick,
         slot.round,
         inputs,
-        _hash(*(_hash(observation.operator, keccak(observation.value)) for observation in observations)),
+        _hash_words(
+            *(_hash_words(observation.operator, keccak(observation.value)) for observation in observations)
+        ),
     )
-    return _typed(_workflow_domain(slot), struct)
+    return _typed_data_digest(_workflow_domain_separator(slot), struct)
 
 
 def series_proposal_digest(
@@ -300,7 +310,7 @@ def series_proposal_digest(
 
     `ticks` is the length of the series, and `certified` lists its certified ticks as (tick, round, value).
     """
-    struct = _hash(
+    struct = _hash_words(
         SERIES_PROPOSAL,
         operator_set.key,
         slot.execution_id,
@@ -309,15 +319,15 @@ def series_proposal_digest(
         slot.round,
         inputs,
         ticks,
-        _hash(*(_hash(tick, round, keccak(value)) for tick, round, value in certified)),
+        _hash_words(*(_hash_words(tick, round, keccak(value)) for tick, round, value in certified)),
     )
-    return _typed(_workflow_domain(slot), struct)
+    return _typed_data_digest(_workflow_domain_separator(slot), struct)
 
 
 def approval_digest(slot: ObservationSlot | Slot) -> Digest:
     """Compute `WorkflowStateMachine.getApprovalDigest`, which the approvers of a MULTI_SIG condition sign."""
-    struct = _hash(TRIGGER_APPROVAL, slot.execution_id, slot.phase_index, slot.attempt)
-    return _typed(_workflow_domain(slot), struct)
+    struct = _hash_words(TRIGGER_APPROVAL, slot.execution_id, slot.phase_index, slot.attempt)
+    return _typed_data_digest(_workflow_domain_separator(slot), struct)
 
 
 def approval_typed_data(slot: ObservationSlot | Slot) -> dict[str, object]:
@@ -348,16 +358,16 @@ def approval_typed_data(slot: ObservationSlot | Slot) -> dict[str, object]:
     }
 
 
-def _workflow_domain(slot: ObservationSlot | Slot) -> bytes:
-    return _domain(DOMAIN_NAME, DOMAIN_VERSION, slot.chain_id, slot.state_machine)
+def _workflow_domain_separator(slot: ObservationSlot | Slot) -> bytes:
+    return _domain_separator(DOMAIN_NAME, DOMAIN_VERSION, slot.chain_id, slot.state_machine)
 
 
 @lru_cache(MAX_DOMAINS)
-def _domain(name: bytes, version: bytes, chain_id: ChainId, contract: Address) -> bytes:
-    return _hash(DOMAIN, keccak(name), keccak(version), chain_id, contract)
+def _domain_separator(name: bytes, version: bytes, chain_id: ChainId, contract: Address) -> bytes:
+    return _hash_words(DOMAIN, keccak(name), keccak(version), chain_id, contract)
 
 
-def _typed(domain: bytes, struct: bytes) -> Digest:
+def _typed_data_digest(domain: bytes, struct: bytes) -> Digest:
     return Digest(HashedDigest(b"\x19\x01" + domain + struct))
 
 
@@ -368,7 +378,7 @@ def workflow_id(
     chain_id: ChainId, state_machine: Address, creator: Address, name: str, version: int
 ) -> WorkflowId:
     """Compute a workflow's ID, matching `WorkflowStateMachine.computeWorkflowId`."""
-    return WorkflowId(_hash(chain_id, state_machine, creator, keccak(name.encode("utf-8")), version))
+    return WorkflowId(_hash_words(chain_id, state_machine, creator, keccak(name.encode("utf-8")), version))
 
 
 def execution_id(
@@ -384,7 +394,7 @@ def execution_id(
     The ID covers the initiator and the payload. If a reorg assigns the number to a different execution, that execution
     gets a different ID, so earlier signatures do not conflict with it.
     """
-    return ExecutionId(_hash(chain_id, state_machine, workflow, number, initiator, keccak(payload)))
+    return ExecutionId(_hash_words(chain_id, state_machine, workflow, number, initiator, keccak(payload)))
 
 
 def phase_definition_tuple(phase: PhaseDefinition) -> tuple[object, ...]:

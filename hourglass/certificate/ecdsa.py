@@ -80,7 +80,7 @@ def recover_signer(digest: Digest, signature: bytes) -> Address | None:
         return None
     recoverable = signature[:-1] + bytes([signature[-1] - V_OFFSET])
     key = recovered_key(recoverable, digest)
-    return None if key is None else _address(key)
+    return None if key is None else _public_key_to_address(key)
 
 
 def recover_signers(digest: Digest, signatures: bytes) -> Iterator[Address | None]:
@@ -91,10 +91,10 @@ def recover_signers(digest: Digest, signatures: bytes) -> Iterator[Address | Non
 
 def address_of(secret: bytes) -> Address:
     """The address of a secret key."""
-    return _address(public_key_of(secret))
+    return _public_key_to_address(public_key_of(secret))
 
 
-def is_authentic(
+def is_observation_authentic(
     observation: SignedObservation, slot: ObservationSlot, operator_set: OperatorSetId, inputs: InputsHash
 ) -> bool:
     """Return True if the observation is signed by its operator, for this slot and these inputs."""
@@ -102,7 +102,7 @@ def is_authentic(
     return recover_signer(digest, observation.signature) == observation.operator
 
 
-def _address(key: bytes) -> Address:
+def _public_key_to_address(key: bytes) -> Address:
     return Address(keccak(key)[-20:])
 
 

@@ -13,7 +13,7 @@ from hourglass.certificate.ecdsa import SIGNATURE_BYTES, recover_signers
 from hourglass.certificate.operator_table import CurveType, Membership
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
-from hourglass.workflow.abi import decode_loosely
+from hourglass.workflow.abi import decode_leniently
 from hourglass.workflow.abi import encode as abi_encode
 from hourglass.workflow.identifiers import (
     Address,
@@ -56,7 +56,7 @@ class EcdsaOperatorTable(Membership[EcdsaOperator]):
 
     def __post_init__(self) -> None:
         self.check_members()
-        if len(self._by_key) != len(self.operators):
+        if len(self._index_by_key) != len(self.operators):
             raise ValueError("two operators in the operator table have the same key")
 
     @property
@@ -65,12 +65,12 @@ class EcdsaOperatorTable(Membership[EcdsaOperator]):
         return CurveType.ECDSA
 
     @cached_property
-    def _by_key(self) -> dict[Address, int]:
+    def _index_by_key(self) -> dict[Address, int]:
         return {operator.key: index for index, operator in enumerate(self.operators)}
 
-    def holder_of(self, key: Address) -> EcdsaOperator | None:
+    def operator_for_key(self, key: Address) -> EcdsaOperator | None:
         """The operator with this key; None if it is not in the table."""
-        index = self._by_key.get(key)
+        index = self._index_by_key.get(key)
         return None if index is None else self.operators[index]
 
     def digest(self, message_hash: MessageHash) -> Digest:
@@ -100,7 +100,7 @@ class EcdsaCertificate:
     @classmethod
     def decode(cls, data: bytes) -> "EcdsaCertificate":
         """Decode an ABI-encoded certificate. Raises ValueError."""
-        ((timestamp, message_hash, signatures),) = decode_loosely([ECDSA_CERTIFICATE_ABI], data)
+        ((timestamp, message_hash, signatures),) = decode_leniently([ECDSA_CERTIFICATE_ABI], data)
         return cls(timestamp, message_hash, signatures)
 
 
@@ -127,25 +127,25 @@ def verify_ecdsa_certificate(
     Raises RefusedError(CERTIFICATE_REJECTED) with the verifier's error name as the detail.
     """
     if certificate.reference_timestamp != table.reference_timestamp:
-        raise _rejected("ReferenceTimestampDoesNotExist")
+        raise _rejection_error("ReferenceTimestampDoesNotExist")
     signatures = certificate.signatures
     if not signatures or len(signatures) % SIGNATURE_BYTES:
-        raise _rejected("InvalidSignatureLength")
+        raise _rejection_error("InvalidSignatureLength")
     keys: list[Address] = []
     for key in recover_signers(table.digest(certificate.message_hash), signatures):
         if key is None:
-            raise _rejected("InvalidSignature")
+            raise _rejection_error("InvalidSignature")
         if keys and key <= keys[-1]:
-            raise _rejected("SignersNotOrdered")
+            raise _rejection_error("SignersNotOrdered")
         keys.append(key)
     signers: list[Address] = []
     for key in keys:
-        holder = table.holder_of(key)
+        holder = table.operator_for_key(key)
         if holder is None:
-            raise _rejected("VerificationFailed")
+            raise _rejection_error("VerificationFailed")
         signers.append(holder.address)
     return table.weight_of(signers)
 
 
-def _rejected(error: str) -> RefusedError:
+def _rejection_error(error: str) -> RefusedError:
     return RefusedError(Reason.CERTIFICATE_REJECTED, error)

@@ -2,8 +2,8 @@
 
 An honest operator's journal allows only one digest per slot, regardless of inputs, operator table or result. Two
 digests in one slot therefore prove misbehaviour, whoever reports them. Two results in rounds that share one result
-(`shares_result`) prove misbehaviour only if the operator had committed to the `EquivocationJudge` contract, because
-signers of earlier releases can sign such a pair.
+(`is_single_result_round`) prove misbehaviour only if the operator had committed to the `EquivocationJudge` contract,
+because signers of earlier releases can sign such a pair.
 
 The signatures alone do not show that the key belongs to the operator. BN254 evidence therefore includes the key's row
 in the operator table, with a Merkle proof to the root stored in the on-chain verifier. For ECDSA, the key is looked up
@@ -20,8 +20,8 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import certificate_digest, ecdsa_certificate_digest, message_hash
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
-from hourglass.certificate.operator_table import OperatorInfo, OperatorTable, proven_root
-from hourglass.certificate.slots import ContractKind, Slot, shares_result
+from hourglass.certificate.operator_table import OperatorInfo, OperatorTable, root_from_proof
+from hourglass.certificate.slots import ContractKind, Slot, is_single_result_round
 from hourglass.errors import PointError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import (
@@ -46,9 +46,9 @@ class KeyMembership:
     root: bytes
     """`operatorInfoTreeRoot` of the table, as the verifier holds it for the statement's reference timestamp."""
 
-    def proves(self, key: G1Point) -> bool:
+    def verify_proof(self, key: G1Point) -> bool:
         """Return True if the Merkle proof leads from this key's leaf to the root."""
-        return proven_root(OperatorInfo(key, self.weights).leaf(), self.index, self.proof) == self.root
+        return root_from_proof(OperatorInfo(key, self.weights).leaf(), self.index, self.proof) == self.root
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,9 +103,9 @@ class Equivocation:
         return self.slot if self.second_round is None else self.slot._replace(round=self.second_round)
 
     @property
-    def offence(self) -> Slot:
+    def offence_slot(self) -> Slot:
         """The slot that identifies the offence. For evidence across rounds, the slot's round is always 0."""
-        return self.slot._replace(round=Round(0)) if shares_result(self.slot) else self.slot
+        return self.slot._replace(round=Round(0)) if is_single_result_round(self.slot) else self.slot
 
     @property
     def digests(self) -> tuple[Digest, Digest]:
@@ -136,7 +136,7 @@ class Equivocation:
             )
         if slot == other:
             raise _invalid_evidence(f"Evidence across rounds needs two rounds, but both are {slot.round}.")
-        if not (shares_result(slot) and shares_result(other)):
+        if not (is_single_result_round(slot) and is_single_result_round(other)):
             raise _invalid_evidence(
                 "The evidence proves no misbehaviour: an operator may sign different results in rounds "
                 f"{slot.round} and {other.round}."
@@ -155,7 +155,7 @@ class Equivocation:
             case Bn254Key(g1, g2):
                 if not _is_valid_signature(g1, g2, digest, statement.signature, backend):
                     raise _invalid_evidence(f"The {name} signature was not made with this key.")
-                if statement.membership is None or not statement.membership.proves(g1):
+                if statement.membership is None or not statement.membership.verify_proof(g1):
                     raise _invalid_evidence(
                         f"The {name} statement does not prove that the key was in the operator table."
                     )
@@ -176,12 +176,12 @@ class Equivocation:
                 assert_never(self.key)
 
 
-def is_covered(reference_timestamp: ReferenceTimestamp, committed_at: ChainTime | None) -> bool:
+def is_covered_by_commitment(reference_timestamp: ReferenceTimestamp, committed_at: ChainTime | None) -> bool:
     """Return True if an operator's commitment to `EquivocationJudge` applies to signatures under this table."""
     return committed_at is not None and reference_timestamp > committed_at
 
 
-def statement_of(
+def build_statement(
     table: AnyTable, operator: Address, inputs_hash: InputsHash, result: bytes, signature: bytes
 ) -> Statement:
     """Build a table member's statement with its Merkle proof. Raises KeyError for a non-member."""
@@ -194,7 +194,7 @@ def statement_of(
     return Statement(inputs_hash, table.reference_timestamp, result, signature, membership)
 
 
-def key_of(table: AnyTable, operator: Address) -> Key:
+def member_signing_key(table: AnyTable, operator: Address) -> Key:
     """Return a member's signing key from the table. Raises KeyError for a non-member."""
     match table:
         case OperatorTable():

@@ -136,9 +136,9 @@ def encode_evidence(evidence: Equivocation) -> bytes:
             "tick": slot.tick,
             "round": slot.round,
         },
-        "key": _key_part(evidence.key),
-        "first": _statement_part(evidence.first),
-        "second": _statement_part(evidence.second),
+        "key": _encode_key(evidence.key),
+        "first": _encode_statement(evidence.first),
+        "second": _encode_statement(evidence.second),
     }
     if evidence.second_round is not None:
         document["second_round"] = evidence.second_round
@@ -155,7 +155,7 @@ def decode_evidence(data: bytes) -> Equivocation:
         )
     try:
         document = EvidenceFile.model_validate_json(data)
-        return _evidence(document)
+        return _decode_equivocation(document)
     except ValidationError as error:
         first = error.errors()[0]
         location = ".".join(str(part) for part in first["loc"])
@@ -167,7 +167,7 @@ def decode_evidence(data: bytes) -> Equivocation:
 # ── Conversion helpers ────────────────────────────────────────────────────────────────────────────────
 
 
-def _key_part(key: Key) -> dict[str, str]:
+def _encode_key(key: Key) -> dict[str, str]:
     match key:
         case Bn254Key(g1, g2):
             return {"curve": "BN254", "g1": _to_hex(g1.to_bytes()), "g2": _to_hex(g2.to_bytes())}
@@ -175,7 +175,7 @@ def _key_part(key: Key) -> dict[str, str]:
             return {"curve": "ECDSA", "address": str(address), "domain_separator": _to_hex(domain)}
 
 
-def _statement_part(statement: Statement) -> dict[str, object]:
+def _encode_statement(statement: Statement) -> dict[str, object]:
     part: dict[str, object] = {
         "inputs_hash": _to_hex(statement.inputs_hash),
         "reference_timestamp": statement.reference_timestamp,
@@ -192,7 +192,7 @@ def _statement_part(statement: Statement) -> dict[str, object]:
     return part
 
 
-def _evidence(document: EvidenceFile) -> Equivocation:
+def _decode_equivocation(document: EvidenceFile) -> Equivocation:
     if (document.version == 2) != (document.second_round is not None):
         raise ValueError(
             f"the file has version {document.version}, but second_round is required in version 2 and not allowed "
@@ -212,14 +212,14 @@ def _evidence(document: EvidenceFile) -> Equivocation:
             slot.kind,
         ),
         OperatorSetId(Address(document.operator_set.avs), document.operator_set.number),
-        _key(document.key),
-        _statement(document.first),
-        _statement(document.second),
+        _decode_key(document.key),
+        _decode_statement(document.first),
+        _decode_statement(document.second),
         None if document.second_round is None else Round(document.second_round),
     )
 
 
-def _key(part: KeyPart) -> Key:
+def _decode_key(part: KeyPart) -> Key:
     if part.curve == "ECDSA":
         if part.address is None or part.domain_separator is None:
             raise ValueError("an ECDSA key must have both the `address` and the `domain_separator` field")
@@ -239,7 +239,7 @@ def _key(part: KeyPart) -> Key:
     return Bn254Key(G1Point(*g1), G2Point(*g2))
 
 
-def _statement(part: StatementPart) -> Statement:
+def _decode_statement(part: StatementPart) -> Statement:
     membership = part.membership
     return Statement(
         InputsHash(part.inputs_hash),

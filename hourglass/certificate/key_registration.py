@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from hourglass.bls.signatures import BlsSigner
 from hourglass.certificate.digests import ecdsa_key_registration_digest, key_registration_digest
 from hourglass.certificate.ecdsa import EcdsaSigner
-from hourglass.workflow.abi_signatures import function
+from hourglass.workflow.abi_signatures import parse_function_signature
 from hourglass.workflow.identifiers import Address, ChainId, Digest, OperatorSetId
 
 REGISTER_KEY = "registerKey(address,(address,uint32),bytes,bytes)"
@@ -28,7 +28,7 @@ class KeyRegistration:
     def calldata(self) -> bytes:
         """The calldata of `registerKey`, to be sent from the operator's account."""
         arguments = self.operator, self.operator_set, self.key_data, self.proof
-        return function(REGISTER_KEY).calldata(arguments)
+        return parse_function_signature(REGISTER_KEY).encode_calldata(arguments)
 
 
 def bn254_registration(

@@ -127,7 +127,7 @@ def check_operator_sets(
             *_check_table(state),
             *_check_stake(phase, state),
             *_check_freshness(phase, state, now, index in first, span.ends_s),
-            *_check_renewal(phase, state),
+            *_check_table_renewal(phase, state),
             *_check_key_cutoff(state, now),
             *_check_stake_distribution(phase, state),
             *_check_time_condition(phase, now, span.ends_s),
@@ -220,28 +220,29 @@ def _check_freshness(
         )
 
 
-def _check_renewal(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
+def _check_table_renewal(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
     """Report if the operator table would expire during a phase that starts just before the next table update."""
     lasts_s, every_s = state.lifetime_s, state.renewed_every_s
     left_s = lasts_s - phase.timeout_s
     if not lasts_s or not every_s or not 0 <= left_s < every_s:
         return
-    when = f"in the last {_hours(every_s - left_s)} before each new table" if left_s else "at all"
+    when = f"in the last {_format_hours(every_s - left_s)} before each new table" if left_s else "at all"
     remedy = (
         "shorten the timeout: the state machine's `maxTableAge` is the limit"
         if lasts_s == state.max_table_age_s
-        else f"ask the set's owner to raise the maximum staleness to {_hours(every_s + phase.timeout_s)}"
+        else f"ask the set's owner to raise the maximum staleness to {_format_hours(every_s + phase.timeout_s)}"
     )
     yield Finding(
         Severity.WARNING if left_s else Severity.ERROR,
         "table_too_short",
-        f"The phase can't start {when}: it may take {_hours(phase.timeout_s)}, tables of its operator set last "
-        f"{_hours(lasts_s)}, and EigenLayer publishes new ones every {_hours(every_s)}. Allow several shorter "
+        f"The phase can't start {when}: it may take {_format_hours(phase.timeout_s)}, tables of its operator set last "
+        f"{_format_hours(lasts_s)}, and EigenLayer publishes new ones every {_format_hours(every_s)}. "
+        "Allow several shorter "
         f"`attempts`, or {remedy}.",
     )
 
 
-def _hours(seconds: int) -> str:
+def _format_hours(seconds: int) -> str:
     return f"{seconds / 3_600:.4g} h"
 
 
@@ -310,7 +311,7 @@ def _check_series_size(phase: PhaseDefinition, state: OperatorSetState) -> Itera
     if not PLANS[phase.phase_type].ticks or state.table is None:
         return
     schedule, operators = tick_schedule_of(phase.metadata, 0, phase.timeout_s), len(state.table.operators)
-    ticks = 1 if schedule.keeps_latest else schedule.ticks
+    ticks = 1 if schedule.keeps_latest else schedule.tick_count
     if state.table.curve is CurveType.ECDSA and ticks * operators > MAX_SERIES_SIGNATURES:
         yield Finding(
             Severity.WARNING,

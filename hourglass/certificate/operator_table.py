@@ -66,29 +66,31 @@ class Membership(Generic[Row]):
             raise ValueError("an operator table needs at least one operator")
         if len({len(operator.weights) for operator in self.operators}) != 1:
             raise ValueError("all operators in an operator table must have the same number of weights")
-        if len(self._index) != len(self.operators):
+        if len(self._index_by_address) != len(self.operators):
             raise ValueError("the operator table lists the same operator twice")
 
     @cached_property
-    def _index(self) -> dict[Address, int]:
+    def _index_by_address(self) -> dict[Address, int]:
         return {operator.address: index for index, operator in enumerate(self.operators)}
 
     @cached_property
     def members(self) -> frozenset[Address]:
         """The addresses of all members."""
-        return frozenset(self._index)
+        return frozenset(self._index_by_address)
 
     def index_of(self, address: Address) -> int | None:
         """The operator's index in the table; None if it is not a member."""
-        return self._index.get(address)
+        return self._index_by_address.get(address)
 
     def operator(self, address: Address) -> Row:
         """A member's row. Raises KeyError for any other operator."""
-        return self.operators[self._index[address]]
+        return self.operators[self._index_by_address[address]]
 
     def weight_of(self, addresses: Iterable[Address]) -> tuple[StakeWeight, ...]:
         """Return the operators' total stake per stake weight type. Non-members count as 0."""
-        indices = [index for address in addresses if (index := self._index.get(address)) is not None]
+        indices = [
+            index for address in addresses if (index := self._index_by_address.get(address)) is not None
+        ]
         return tuple(
             StakeWeight(sum(self.operators[index].weights[column] for index in indices))
             for column in range(len(self.operators[0].weights))
@@ -175,17 +177,17 @@ class OperatorTable(Membership[Operator]):
         return self.backend.g2_sum([operator.pubkey_g2 for operator in self.operators])
 
     @cached_property
-    def _levels(self) -> list[list[bytes]]:
+    def _merkle_levels(self) -> list[list[bytes]]:
         return merkle_levels([operator.info.leaf() for operator in self.operators])
 
     @property
     def root(self) -> bytes:
         """The Merkle root, which the verifier stores as `operatorInfoTreeRoot`."""
-        return self._levels[-1][0]
+        return self._merkle_levels[-1][0]
 
     def proof(self, index: int) -> bytes:
         """Return the Merkle proof of the operator at `index`. The proof is empty for a single-member table."""
-        return b"".join(level[(index >> depth) ^ 1] for depth, level in enumerate(self._levels[:-1]))
+        return b"".join(level[(index >> depth) ^ 1] for depth, level in enumerate(self._merkle_levels[:-1]))
 
 
 def merkle_levels(leaves: list[bytes]) -> list[list[bytes]]:
@@ -200,7 +202,7 @@ def merkle_levels(leaves: list[bytes]) -> list[list[bytes]]:
     return levels
 
 
-def proven_root(leaf: bytes, index: int, proof: bytes) -> bytes:
+def root_from_proof(leaf: bytes, index: int, proof: bytes) -> bytes:
     """Return the root that a Merkle proof leads to, matching `Merkle.processInclusionProofKeccak`."""
     node = leaf
     for start in range(0, len(proof), WORD_BYTES):

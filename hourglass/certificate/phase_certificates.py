@@ -26,7 +26,7 @@ class PhaseCertificate(NamedTuple):
     """The ABI-encoded certificate, not yet verified."""
 
     @property
-    def claim(self) -> ClaimedResult:
+    def claimed_result(self) -> ClaimedResult:
         """The attested result. On both curves, a certificate starts with the reference timestamp and message hash."""
         data = self.certificate
         start = int.from_bytes(data[:WORD], "big")

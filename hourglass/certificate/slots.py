@@ -68,7 +68,7 @@ class ContractKind(StrEnum):
         return MAX_RESULT_BYTES if self is ContractKind.PHASE else MAX_TASK_BYTES
 
     @classmethod
-    def of_attempt(cls, attempt: int) -> "ContractKind":
+    def from_attempt(cls, attempt: int) -> "ContractKind":
         """Infer the kind from a slot's attempt field: 0 for a task, 1 to 255 for a phase, and higher for a report."""
         if attempt > MAX_ATTEMPT_NUMBER:
             return cls.REPORT
@@ -133,7 +133,7 @@ class Slot(NamedTuple):
         )
 
 
-def shares_result(slot: Slot) -> bool:
+def is_single_result_round(slot: Slot) -> bool:
     """Return True if the slot's round is one of the rounds in which an operator must sign the same result.
 
     The rule applies to signatures with the same inputs and operator table. It covers all rounds of a tick. For a whole

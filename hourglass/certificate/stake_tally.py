@@ -94,7 +94,7 @@ class Tally:
             if digest == self.frozen:
                 self.late[operator] = signature
             return TallyOutcome.LATE
-        if rounds_by_digest and not self._has_room(operator, round):
+        if rounds_by_digest and not self._make_room_for_digest(operator, round):
             return TallyOutcome.FLOODING
         conflicting = round in rounds_by_digest.values()
         rounds_by_digest[digest] = round
@@ -103,7 +103,7 @@ class Tally:
         self._adjust_stake(operator, digest, 1)
         return TallyOutcome.CONFLICTING if conflicting else TallyOutcome.COUNTED
 
-    def _has_room(self, operator: Address, round: int) -> bool:
+    def _make_room_for_digest(self, operator: Address, round: int) -> bool:
         """Return True if the operator may add a digest in this round, evicting its oldest round if necessary."""
         rounds_by_digest = self._rounds_by_operator[operator]
         rounds = sorted(set(rounds_by_digest.values()))
@@ -119,10 +119,10 @@ class Tally:
         for digest in [
             digest for digest, signed_round in rounds_by_digest.items() if signed_round == rounds[0]
         ]:
-            self.drop(operator, digest)
+            self.remove_signature(operator, digest)
         return True
 
-    def drop(self, operator: Address, digest: Digest) -> None:
+    def remove_signature(self, operator: Address, digest: Digest) -> None:
         """Remove a signature that turned out to be invalid."""
         if digest == self.frozen:
             self.late.pop(operator, None)
@@ -135,11 +135,11 @@ class Tally:
         if not self._signatures[digest]:
             del self._signatures[digest], self._stake[digest]
 
-    def freeze(self, digest: Digest) -> None:
+    def freeze_result(self, digest: Digest) -> None:
         """Fix this digest as the result. Later signatures cannot change it."""
         self.frozen = digest
 
-    def quorum(self) -> Digest | None:
+    def quorum_digest(self) -> Digest | None:
         """Return the digest with the most (unverified) stake among those that meet the threshold, or None."""
         reached = [
             digest
@@ -173,7 +173,7 @@ class Tally:
         return tuple(self._signatures)
 
     @property
-    def answered(self) -> frozenset[Address]:
+    def counted_signers(self) -> frozenset[Address]:
         """The operators with a signature that still counts."""
         return frozenset(self._answered)
 

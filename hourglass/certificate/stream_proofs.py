@@ -7,7 +7,7 @@ are computed from the proof, and the stake comes from the operator table.
 from dataclasses import dataclass
 
 from hourglass.bls.curve import Backend
-from hourglass.certificate.certification import AnyTable, decode_certificate, verify_any
+from hourglass.certificate.certification import AnyTable, decode_certificate, verify_certificate_for_curve
 from hourglass.certificate.digests import execution_id, inputs_hash, phase_message_hash, workflow_id
 from hourglass.certificate.slots import Slot
 from hourglass.certificate.stake_tally import quorum_reached
@@ -85,7 +85,7 @@ class StreamProof:
             certificate,
         )
 
-    def execution(self, source: StreamSource) -> ExecutionId:
+    def compute_execution_id(self, source: StreamSource) -> ExecutionId:
         """Return the ID of the execution in which the value was signed."""
         chain_and_contract = source.chain_id, source.state_machine
         workflow = workflow_id(*chain_and_contract, source.creator, source.workflow, self.version)
@@ -98,7 +98,7 @@ class StreamProof:
         slot = Slot(
             source.chain_id,
             source.state_machine,
-            self.execution(source),
+            self.compute_execution_id(source),
             source.phase_index,
             self.attempt,
             self.tick,
@@ -111,7 +111,7 @@ class StreamProof:
         """Raise RefusedError(CERTIFICATE_REJECTED) unless a quorum of this table's stake has signed the value."""
         try:
             certificate = decode_certificate(table, self.certificate)
-            weights = verify_any(certificate, table, backend)
+            weights = verify_certificate_for_curve(certificate, table, backend)
         except ValueError as error:
             raise RefusedError(
                 Reason.CERTIFICATE_REJECTED, f"The stream value's certificate cannot be decoded: {error}."

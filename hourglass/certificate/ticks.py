@@ -64,7 +64,7 @@ class TickScope:
 ScopedTick = tuple[CertifiedTick, TickScope]
 
 
-def bitmap(indices: Sequence[int], size: int) -> bytes:
+def encode_bitmap(indices: Sequence[int], size: int) -> bytes:
     """Encode operator indices as a bitmap for an operator table of the given size."""
     bits = bytearray((size + 7) // 8)
     for index in indices:
@@ -72,7 +72,7 @@ def bitmap(indices: Sequence[int], size: int) -> bytes:
     return bytes(bits)
 
 
-def indices_in(signers: bytes, size: int) -> tuple[int, ...] | None:
+def decode_bitmap(signers: bytes, size: int) -> tuple[int, ...] | None:
     """Return the set indices of a bitmap in ascending order, or None if it is invalid for a table of this size."""
     if len(signers) != (size + 7) // 8:
         return None
@@ -83,7 +83,7 @@ def indices_in(signers: bytes, size: int) -> tuple[int, ...] | None:
 def has_quorum(tick: CertifiedTick, scope: TickScope) -> bool:
     """Return True if the tick's listed signers meet the threshold. The signature is not verified."""
     table = scope.table
-    indices = indices_in(tick.signers, len(table.operators))
+    indices = decode_bitmap(tick.signers, len(table.operators))
     if not indices:
         return False
     signed = tuple(
@@ -93,26 +93,28 @@ def has_quorum(tick: CertifiedTick, scope: TickScope) -> bool:
     return quorum_reached(signed, table.total_weights, scope.threshold)
 
 
-def are_signed(ticks: Sequence[CertifiedTick], scope: TickScope, backend: Backend, entropy: bytes) -> bool:
+def verify_tick_signatures(
+    ticks: Sequence[CertifiedTick], scope: TickScope, backend: Backend, entropy: bytes
+) -> bool:
     """Return True if all of the ticks' signatures are well-formed and valid. BN254 ticks are batch-verified.
 
     Each tick must have passed `has_quorum`. `entropy` must hold `COEFFICIENT_BYTES` unpredictable bytes per tick.
     """
-    return are_all_signed([(tick, scope) for tick in ticks], backend, entropy)
+    return verify_ticks_across_scopes([(tick, scope) for tick in ticks], backend, entropy)
 
 
-def are_all_signed(ticks: Sequence[ScopedTick], backend: Backend, entropy: bytes) -> bool:
-    """Verify signatures like `are_signed`, for ticks that may belong to different phases."""
+def verify_ticks_across_scopes(ticks: Sequence[ScopedTick], backend: Backend, entropy: bytes) -> bool:
+    """Verify signatures like `verify_tick_signatures`, for ticks that may belong to different phases."""
     if len(entropy) < len(ticks) * COEFFICIENT_BYTES:
         raise ValueError("not enough entropy: batch verification needs COEFFICIENT_BYTES bytes per tick")
     entries, keys = [], dict[tuple[G2Point, ...], G2Point]()
     for tick, scope in ticks:
         table = scope.table
         if isinstance(table, EcdsaOperatorTable):
-            if not _is_signed_by_each(tick, scope, table):
+            if not _has_valid_ecdsa_signatures(tick, scope, table):
                 return False
             continue
-        indices = indices_in(tick.signers, len(table.operators))
+        indices = decode_bitmap(tick.signers, len(table.operators))
         if not indices:
             return False
         try:
@@ -127,8 +129,8 @@ def are_all_signed(ticks: Sequence[ScopedTick], backend: Backend, entropy: bytes
     return verify_all(entries, backend, entropy)
 
 
-def _is_signed_by_each(tick: CertifiedTick, scope: TickScope, table: EcdsaOperatorTable) -> bool:
-    indices = indices_in(tick.signers, len(table.operators))
+def _has_valid_ecdsa_signatures(tick: CertifiedTick, scope: TickScope, table: EcdsaOperatorTable) -> bool:
+    indices = decode_bitmap(tick.signers, len(table.operators))
     if not indices or len(tick.signature) != len(indices) * SIGNATURE_BYTES:
         return False
     keys = sorted(table.operators[index].key for index in indices)
@@ -136,10 +138,10 @@ def _is_signed_by_each(tick: CertifiedTick, scope: TickScope, table: EcdsaOperat
     return all(signer == key for signer, key in zip(signers, keys, strict=True))
 
 
-def certificate(tick: CertifiedTick, scope: TickScope, backend: Backend) -> AnyCertificate:
+def tick_to_certificate(tick: CertifiedTick, scope: TickScope, backend: Backend) -> AnyCertificate:
     """Convert a tick to an on-chain certificate. Raises ValueError for an invalid bitmap or point."""
     table = scope.table
-    indices = indices_in(tick.signers, len(table.operators))
+    indices = decode_bitmap(tick.signers, len(table.operators))
     if not indices:
         raise ValueError("the tick has no signers")
     message_hash = scope.message_hash(tick)

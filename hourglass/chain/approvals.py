@@ -14,7 +14,7 @@ RECOVERIES_PER_STEP = 16
 """Signers recovered before other tasks may run, which takes about a millisecond."""
 
 CheckContract = Callable[[Digest, Address, bytes], Awaitable[bool]]
-"""`Chain.accepts_approval`, bound to a block."""
+"""`Chain.is_contract_approval_valid`, bound to a block."""
 
 
 async def verified_approvals(

@@ -18,7 +18,7 @@ from hourglass.workflow.starting_event import (
     LOGGED_TOPIC_COUNT,
     StartingEvent,
     decode_event_payload,
-    is_result,
+    is_phase_result_log,
 )
 
 MAX_UPSTREAM_DEPTH = 8
@@ -40,7 +40,7 @@ class Accounts(Protocol):
         """Return True if the creator has authorized the account with `Deliveries.setStarter`."""
         ...
 
-    async def starter_of(self, schedule: Address, event: StartingEvent) -> Address | None:
+    async def event_starter(self, schedule: Address, event: StartingEvent) -> Address | None:
         """Return the account that last started the schedule for this event, or None if it is not an event schedule."""
         ...
 
@@ -53,14 +53,14 @@ class Authorization:
     accounts: Accounts | None = None
     """None if no `Deliveries` or `Schedules` contract is configured. In that case only the creator is authorized."""
 
-    async def trusts(self, creator: Address, *accounts: Address) -> bool:
+    async def has_authorized_any(self, creator: Address, *accounts: Address) -> bool:
         """Return True if the creator has authorized any of these accounts to start executions."""
         for account in dict.fromkeys(accounts):
             if self.accounts is not None and await self.accounts.is_trusted(creator, account):
                 return True
         return False
 
-    async def acts_for(self, creator: Address, account: Address) -> bool:
+    async def acts_for_creator(self, creator: Address, account: Address) -> bool:
         """Return True if the account may start executions on the creator's behalf.
 
         Such an account is the creator, an account that the creator trusts, or a schedule owned by one of them.
@@ -68,27 +68,30 @@ class Authorization:
         if account == creator or self.accounts is None:
             return account == creator
         owner = await self.accounts.owner_of(account)
-        return owner == creator or await self.trusts(creator, account, owner)
+        return owner == creator or await self.has_authorized_any(creator, account, owner)
 
-    async def sponsors(self, creator: Address, execution: ExecutionView) -> bool:
+    async def is_sponsored_execution(self, creator: Address, execution: ExecutionView) -> bool:
         """Return True if the creator sponsors the execution.
 
-        The execution's initiator must pass `acts_for`. If the initiator is an event schedule, the account that called
+        The execution's initiator must pass `acts_for_creator`. If the initiator is an event schedule, the account
+        that called
         the schedule is checked too. A third party can make that call, and the schedule's daily limit does not apply to
         the executions that a third party starts.
         """
         initiator, event = execution.initiator, decode_event_payload(execution.payload)
-        if not await self.acts_for(creator, initiator):
+        if not await self.acts_for_creator(creator, initiator):
             return False
         if initiator == creator or event is None or self.accounts is None:
             return True
         # Query the initiator directly: a trusted schedule may come from a factory that this node does not know.
-        starter = await self.accounts.starter_of(initiator, event)
+        starter = await self.accounts.event_starter(initiator, event)
         if starter is None or starter in (creator, await self.accounts.owner_of(initiator)):
             return True
-        return starter in await self.chain.aggregators() or await self.trusts(creator, starter)
+        return starter in await self.chain.aggregators() or await self.has_authorized_any(creator, starter)
 
-    async def unauthorized_cause(self, creator: Address, event: StartingEvent) -> ExecutionView | None:
+    async def find_unauthorized_upstream(
+        self, creator: Address, event: StartingEvent
+    ) -> ExecutionView | None:
         """Return the upstream execution that a third party started, or None if the chain of causes has none.
 
         Args:
@@ -101,9 +104,11 @@ class Authorization:
         """
         creators = [creator]
         for _ in range(MAX_UPSTREAM_DEPTH):
-            if not is_result(event.topics):
+            if not is_phase_result_log(event.topics):
                 return None
-            upstream = await self.chain.beside(event.emitter).execution(ExecutionId(event.topics[1]))
+            upstream = await self.chain.for_state_machine(event.emitter).execution(
+                ExecutionId(event.topics[1])
+            )
             if upstream is None:
                 raise ChainError(
                     Reason.ENDPOINT_LAGS,
@@ -112,7 +117,7 @@ class Authorization:
             creators.append(Address(event.topics[LOGGED_TOPIC_COUNT][-ADDRESS_BYTES:]))
             if upstream.initiator in creators:
                 return None
-            if not await self._acts_for_any(creators, upstream.initiator):
+            if not await self._any_acts_for_creator(creators, upstream.initiator):
                 return upstream
             starting_event = decode_event_payload(upstream.payload)
             if starting_event is None:
@@ -123,8 +128,8 @@ class Authorization:
             event, _block = found
         return None
 
-    async def _acts_for_any(self, creators: Iterable[Address], account: Address) -> bool:
+    async def _any_acts_for_creator(self, creators: Iterable[Address], account: Address) -> bool:
         for creator in dict.fromkeys(creators):
-            if await self.acts_for(creator, account):
+            if await self.acts_for_creator(creator, account):
                 return True
         return False

@@ -1,6 +1,7 @@
 """Converts durations to block counts.
 
-A limit that represents a duration is a `Span`, converted with the measured block time. The result is an estimate that
+A limit that represents a duration is a `BlockSpan`, converted with the measured block time. The result is an estimate
+that
 differs from node to node. Values that operators must agree on use `first_block_since`, which depends only on block
 timestamps.
 """
@@ -21,7 +22,7 @@ from hourglass.workflow.identifiers import SETTLED_DEPTH, BlockNumber
 MIN_BLOCK_S = 0.1
 """Lower bound on the block time used in conversions. A development chain can mine thousands of blocks per second."""
 SAMPLE_BLOCKS = 1_000
-"""Number of blocks between the two headers that `measure_block_s` compares."""
+"""Number of blocks between the two headers that `measure_block_time_s` compares."""
 MEDIAN_BLOCKS = 6
 MEAN_WINDOW_S, MIN_MEAN_WINDOW_S = 30, 4
 """The maximum and minimum time spans over which the block time is averaged.
@@ -32,7 +33,7 @@ INTERPOLATIONS = 8
 """Number of interpolation steps in a block search before the search falls back to bisection."""
 
 
-class Headers(Protocol):
+class HeaderSource(Protocol):
     """A source of block headers."""
 
     async def block(self, number: BlockNumber) -> Block | None:
@@ -41,13 +42,13 @@ class Headers(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Span:
+class BlockSpan:
     """A duration that converts to at least `min_blocks` blocks, however slow the chain is."""
 
     seconds: float
     min_blocks: int
 
-    def blocks(self, block_s: float) -> int:
+    def to_blocks(self, block_s: float) -> int:
         """Convert the duration to a number of blocks.
 
         Returns `min_blocks` if the block time `block_s` is 0 (unknown).
@@ -57,16 +58,16 @@ class Span:
         return max(self.min_blocks, ceil(self.seconds / max(block_s, MIN_BLOCK_S)))
 
 
-SETTLED_SPAN = Span(128, SETTLED_DEPTH)
+SETTLED_SPAN = BlockSpan(128, SETTLED_DEPTH)
 """The age after which a block is assumed to be safe from reorgs.
 
 The span covers two Ethereum epochs, and also the two minutes that Base takes to post a block to Ethereum.
 """
-MAX_REWIND_SPAN = Span(512, MAX_REWIND_BLOCKS)
+MAX_REWIND_SPAN = BlockSpan(512, MAX_REWIND_BLOCKS)
 """The deepest reorg for which a watcher can undo events. After a deeper reorg it resynchronizes from the chain."""
 
 
-def recent_block_s(blocks: Reversible[Block]) -> float:
+def estimate_block_time_s(blocks: Reversible[Block]) -> float:
     """Estimate the block time from headers in chain order, which need not be adjacent. Returns 0 if unknown."""
     latest = list(islice(reversed(blocks), MEDIAN_BLOCKS))
     if len(latest) < 2:
@@ -84,20 +85,20 @@ def recent_block_s(blocks: Reversible[Block]) -> float:
     return min(1.0, _mean_block_time_s(oldest, newest))
 
 
-async def measure_block_s(chain: Headers, head: Block) -> float:
+async def measure_block_time_s(chain: HeaderSource, head: Block) -> float:
     """Return the mean block time up to `head`, or 0 if unknown. Takes one request. Raises ChainError."""
     earlier = await chain.block(BlockNumber(max(1, head.number - SAMPLE_BLOCKS))) if head.number > 1 else None
     return 0.0 if earlier is None else max(0.0, _mean_block_time_s(earlier, head))
 
 
-async def span_start(chain: Headers, head: Block, span: Span) -> BlockNumber:
+async def estimate_span_start_block(chain: HeaderSource, head: Block, span: BlockSpan) -> BlockNumber:
     """Estimate the block that lies `span` before `head`. Raises ChainError."""
     if head.number <= span.min_blocks:
         return BlockNumber(0)
-    return BlockNumber(max(0, head.number - span.blocks(await measure_block_s(chain, head))))
+    return BlockNumber(max(0, head.number - span.to_blocks(await measure_block_time_s(chain, head))))
 
 
-async def first_block_since(chain: Headers, last: Block, timestamp: int, floor: int = 0) -> BlockNumber:
+async def first_block_since(chain: HeaderSource, last: Block, timestamp: int, floor: int = 0) -> BlockNumber:
     """Return the first block from `floor` to `last` whose timestamp is at least `timestamp`, or `last` if none is.
 
     The result is exact, so all nodes agree on it. Raises ChainError if the endpoint lacks a header.
@@ -122,7 +123,7 @@ async def first_block_since(chain: Headers, last: Block, timestamp: int, floor: 
     return late.number
 
 
-async def require_block(chain: Headers, number: int) -> Block:
+async def require_block(chain: HeaderSource, number: int) -> Block:
     """Return a header. Raises ChainError(ENDPOINT_LAGS) if the endpoint does not have it."""
     block = await chain.block(BlockNumber(number))
     if block is None:

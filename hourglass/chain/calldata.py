@@ -24,42 +24,44 @@ from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 
 
-def calldata(machine: Contract, call: Call) -> bytes:
+def encode_calldata(machine: Contract, call: Call) -> bytes:
     """Return the ABI-encoded function selector and arguments of a call."""
     match call:
         case RegisterWorkflow(definition, triggers):
             return _registration_calldata(machine, definition, triggers)
         case StoreHashesOnly(workflow, phases):
-            return machine.call("storeHashesOnly", workflow, sum(1 << index for index in phases))
+            return machine.encode_call("storeHashesOnly", workflow, sum(1 << index for index in phases))
         case ExecuteWorkflow(workflow, payload):
-            return machine.call("executeWorkflow", workflow, payload)
+            return machine.encode_call("executeWorkflow", workflow, payload)
         case SubmitPhaseResult():
             return call.calldata
         case SubmitTaskResult(_, task_hash, result, certificate):
-            return load_contract("TaskMailbox").call("submitResult", task_hash, certificate.encode(), result)
+            return load_contract("TaskMailbox").encode_call(
+                "submitResult", task_hash, certificate.encode(), result
+            )
         case CheckPhaseTimeout(execution_id, phase_index):
-            return machine.call("checkPhaseTimeout", execution_id, phase_index)
+            return machine.encode_call("checkPhaseTimeout", execution_id, phase_index)
         case Trigger(execution_id, phase_index, data):
-            return machine.call("trigger", execution_id, phase_index, data)
+            return machine.encode_call("trigger", execution_id, phase_index, data)
         case CancelExecution(execution_id):
-            return machine.call("cancelExecution", execution_id)
+            return machine.encode_call("cancelExecution", execution_id)
         case SetPaused(paused):
-            return machine.call("pause" if paused else "unpause")
+            return machine.encode_call("pause" if paused else "unpause")
         case SetMaxTableAge(age_s):
-            return machine.call("setMaxTableAge", age_s)
+            return machine.encode_call("setMaxTableAge", age_s)
         case SetBn254End(last_second):
-            return machine.call("setBn254End", last_second)
+            return machine.encode_call("setBn254End", last_second)
         case CallContract(data=data):
             return data
         case Batch(calls, gas_limits):
             return batch_calldata(
-                machine, [calldata(machine, inner_call) for inner_call in calls], gas_limits
+                machine, [encode_calldata(machine, inner_call) for inner_call in calls], gas_limits
             )
 
 
 def batch_calldata(machine: Contract, calls: Sequence[bytes], gas_limits: Sequence[int]) -> bytes:
     """Return the calldata of a `batch` call that wraps several encoded calls, each with its own gas limit."""
-    return machine.call("batch", list(zip(gas_limits, calls, strict=True)))
+    return machine.encode_call("batch", list(zip(gas_limits, calls, strict=True)))
 
 
 def _registration_calldata(
@@ -67,13 +69,15 @@ def _registration_calldata(
 ) -> bytes:
     phases = [phase_definition_tuple(phase) for phase in definition.phases]
     if definition.has_default_options:
-        return machine.call("registerWorkflow", definition.name, phases, triggers)
+        return machine.encode_call("registerWorkflow", definition.name, phases, triggers)
     options = [phase_options_tuple(phase.options) for phase in definition.phases]
     timeout = definition.execution_timeout_s
-    return machine.call("registerWorkflowWithOptions", definition.name, phases, options, timeout, triggers)
+    return machine.encode_call(
+        "registerWorkflowWithOptions", definition.name, phases, options, timeout, triggers
+    )
 
 
-def value_of(call: Call) -> int:
+def call_value_wei(call: Call) -> int:
     """Return the amount of ether to send with the call, in wei."""
     match call:
         case RegisterWorkflow() | ExecuteWorkflow() | CallContract():
@@ -82,7 +86,7 @@ def value_of(call: Call) -> int:
             return 0
 
 
-def receiver_of(call: Call, state_machine: Address) -> Address:
+def call_target(call: Call, state_machine: Address) -> Address:
     """Return the address of the contract that receives the call."""
     match call:
         case CallContract(to=to):

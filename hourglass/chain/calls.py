@@ -118,7 +118,7 @@ class SubmitPhaseResult(BaseCall):
         """The encoded call. It is cached because simulation, batching and sending all need it."""
         machine = load_contract("WorkflowStateMachine")
         identifiers = self.execution_id, self.phase_index, self.round
-        return machine.call("submitPhaseResult", *identifiers, self.result, self.certificate.encode())
+        return machine.encode_call("submitPhaseResult", *identifiers, self.result, self.certificate.encode())
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,7 +198,8 @@ class CallContract(BaseCall):
 
 @dataclass(frozen=True, slots=True)
 class Batch(BaseCall):
-    """A `batch` call, which submits several results that succeed or revert independently. Built by `Chain.batch`."""
+    """A `batch` call, which submits several results that succeed or revert independently. Built by
+    `Chain.build_batch`."""
 
     is_single_use = True
 

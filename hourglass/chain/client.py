@@ -45,7 +45,7 @@ class EvmChain:
     machine: Contract
     eigenlayer: "EigenLayerTables | None" = None
     """Rebuilds BN254 operator tables from EigenLayer's contracts. None if the verifier stores the full tables."""
-    heads: HeadNotifier = field(default_factory=HeadNotifier, init=False)
+    head_notifier: HeadNotifier = field(default_factory=HeadNotifier, init=False)
     """Notifies watchers of new blocks."""
     max_lag: LagLimit = field(default_factory=LagLimit, init=False)
     """Maximum allowed lag of the endpoint's head block."""
@@ -53,31 +53,47 @@ class EvmChain:
     def __post_init__(self) -> None:
         """Create the helper objects and expose their methods on this client."""
         calls = self._calls = ContractCalls(self.rpc, self.chain_id, self.state_machine, self.machine)
-        self.view, self.call_at, self.schedule_since = calls.view, calls.call_at, calls.schedule_since
-        self.balance, self.balance_at, self.check_id = calls.balance, calls.balance_at, calls.check_id
-        self.accepts_approval = calls.accepts_approval
-        self.code, self.has_code, self.word_at = calls.code, calls.has_code, calls.word_at
+        self.view, self.call_at_block, self.schedule_start_block = (
+            calls.view,
+            calls.call_at_block,
+            calls.schedule_start_block,
+        )
+        self.balance, self.balance_at, self.check_chain_id = (
+            calls.balance,
+            calls.balance_at,
+            calls.check_chain_id,
+        )
+        self.is_contract_approval_valid = calls.is_contract_approval_valid
+        self.code, self.has_code, self.word_at = calls.code, calls.has_code, calls.read_storage_slot
 
         state = StateReader(calls, self.eigenlayer)
         self.workflow, self.latest_workflow = state.workflow, state.latest_workflow
         self.hash_only_phases, self.aggregators = state.hash_only_phases, state.aggregators
         self.execution, self.phase = state.execution, state.phase
-        self.phases_after = state.phases_after
+        self.simulate_phases_after_results = state.simulate_phases_after_results
         self.operator_table, self.stored_non_signers = state.operator_table, state.stored_non_signers
 
         events = self._event_reader = EventReader(calls)
         self.head, self.block, self.start_block = events.head, events.block, events.start_block
-        self.finalized, self.call_latest = events.finalized, calls.call_latest
-        self.events, self.events_of, self.events_about = events.events, events.events_of, events.events_about
-        self.other_events, self.other_events_of = events.other_events, events.other_events_of
-        self.logs, self.logs_of, self.logs_matching = events.logs, events.logs_of, events.logs_matching
+        self.finalized_block_number, self.call_latest = events.finalized_block_number, calls.call_latest
+        self.events, self.events_in_block, self.execution_events = (
+            events.events,
+            events.events_in_block,
+            events.execution_events,
+        )
+        self.other_events, self.other_events_of = events.contract_events, events.contract_events_in_block
+        self.logs, self.transaction_logs, self.logs_matching = (
+            events.logs,
+            events.transaction_logs,
+            events.logs_matching,
+        )
 
         estimates = self._estimates = GasEstimates(calls)
-        self.estimate_gas, self.batch = estimates.estimate_gas, estimates.batch
+        self.estimate_gas, self.build_batch = estimates.estimate_gas, estimates.build_batch
 
         submission = self._submission = TransactionSubmitter(calls)
         self.next_nonce, self.mined_nonce = submission.next_nonce, submission.mined_nonce
-        self.fees, self.new_slot_gas = submission.fees, submission.new_slot_gas
+        self.fees, self.new_storage_slot_gas = submission.fees, submission.new_storage_slot_gas
         self.send, self.calldata_of = submission.send, submission.calldata_of
 
     @classmethod
@@ -101,16 +117,18 @@ class EvmChain:
         async with AsyncExitStack() as stack:
             rpc = await open_endpoints(config, stack, monotonic=monotonic, votes_on_head=votes_on_head)
             calls = ContractCalls(rpc, ChainId(config.chain_id), address, machine)
-            await calls.check_id()
+            await calls.check_chain_id()
             await _check_state_machine(calls)
             tables = None
             if config.eigenlayer is not None:
-                from hourglass.chain.tables.core_chain import configured_tables
+                from hourglass.chain.tables.core_chain import configured_table_reader
 
-                tables = await configured_tables(config.eigenlayer, calls, config.request_timeout_s, stack)
+                tables = await configured_table_reader(
+                    config.eigenlayer, calls, config.request_timeout_s, stack
+                )
             chain = cls(rpc, calls.chain_id, address, machine, tables)
-            chain.heads, chain.max_lag = create_head_notifier(config), config.max_lag
-            stack.push_async_callback(chain.heads.close)
+            chain.head_notifier, chain.max_lag = create_head_notifier(config), config.max_lag
+            stack.push_async_callback(chain.head_notifier.close)
             yield chain
 
     async def uses_eigenlayer(self) -> bool:
@@ -141,17 +159,17 @@ class EvmChain:
         """
         receipt = await self._submission.receipt(tx_hash)
         if receipt is not None and (receipt.reverted or not receipt.succeeded):
-            self._estimates.cache.forget()
+            self._estimates.cache.clear()
         return receipt
 
-    def beside(self, state_machine: Address) -> "EvmChain":
+    def for_state_machine(self, state_machine: Address) -> "EvmChain":
         """Return a client for reading another state machine on the same chain."""
         if state_machine == self.state_machine:
             return self
         # The copy starts with empty caches, so data from the two contracts is never mixed.
         return replace(self, state_machine=state_machine)
 
-    async def companion_contract(self, name: str, address: str) -> Address:
+    async def require_related_contract(self, name: str, address: str) -> Address:
         """Validate and return the address of a companion contract, such as `Deliveries` or `Schedules`.
 
         Raises ChainError(CONTRACT_MISSING) if the contract is missing or belongs to another state machine.

@@ -28,7 +28,7 @@ def fingerprint(runtime_code: bytes) -> str:
     return keccak(bytes(masked))[:FINGERPRINT_BYTES].hex()
 
 
-def bundled_name(runtime_code: bytes, names: Iterable[str]) -> str | None:
+def find_bundled_contract_name(runtime_code: bytes, names: Iterable[str]) -> str | None:
     """Return the name of the first bundled contract whose creation code contains this runtime code, or None.
 
     Only the contracts in `names` are searched, and the values of immutables are ignored.

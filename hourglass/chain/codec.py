@@ -11,7 +11,7 @@ from importlib import resources
 from typing import Any
 
 from hourglass.common.keccak import keccak
-from hourglass.workflow.abi import WORD, decode_loosely, encode
+from hourglass.workflow.abi import WORD, decode_leniently, encode
 
 SELECTOR_BYTES = 4
 PANIC_SELECTOR = bytes.fromhex("4e487b71")
@@ -75,18 +75,18 @@ class Contract:
             case "constructor":
                 self.constructor = inputs
 
-    def call(self, function: str, *arguments: Any) -> bytes:
+    def encode_call(self, function: str, *arguments: Any) -> bytes:
         """Return the calldata for calling `function` with the given arguments."""
         function_abi = self._functions[function]
         return function_abi.selector + encode(function_abi.inputs, arguments)
 
-    def arguments(self, function: str, data: bytes) -> tuple[Any, ...]:
+    def decode_arguments(self, function: str, data: bytes) -> tuple[Any, ...]:
         """Decode the arguments from calldata. Raises ValueError if `data` is not a valid call to `function`."""
         function_abi = self._functions[function]
         if data[:SELECTOR_BYTES] != function_abi.selector:
             raise ValueError(f"the calldata does not start with the selector of {function}")
         try:
-            return decode_loosely(function_abi.inputs, data[SELECTOR_BYTES:])
+            return decode_leniently(function_abi.inputs, data[SELECTOR_BYTES:])
         except ValueError as error:
             raise ValueError(f"not a valid call of {function}: {len(data)} bytes") from error
 
@@ -94,17 +94,17 @@ class Contract:
         """Decode calldata into a function name and arguments. Raises ValueError if the selector is not in the ABI."""
         for name, function_abi in self._functions.items():
             if data[:SELECTOR_BYTES] == function_abi.selector:
-                return name, self.arguments(name, data)
+                return name, self.decode_arguments(name, data)
         raise ValueError(f"no function has the selector 0x{data[:SELECTOR_BYTES].hex()}")
 
     def decode_result(self, function: str, data: bytes) -> tuple[Any, ...]:
         """Decode a function's return values. Raises ValueError if the data is malformed."""
         try:
-            return decode_loosely(self._functions[function].outputs, data)
+            return decode_leniently(self._functions[function].outputs, data)
         except ValueError as error:
             raise ValueError(f"invalid return data from {function}: {len(data)} bytes") from error
 
-    def creation(self, *arguments: Any) -> bytes:
+    def encode_creation_code(self, *arguments: Any) -> bytes:
         """Return the creation bytecode followed by the encoded constructor arguments."""
         return self.bytecode + encode(self.constructor, arguments)
 
@@ -116,21 +116,21 @@ class Contract:
         words = b"".join(topics[1:])
         if len(words) != len(event_abi.indexed) * WORD:
             raise ValueError(f"expected {len(event_abi.indexed)} indexed fields in a {event_abi.name} log")
-        values = decode_loosely(event_abi.indexed, words) + _decode_fields(event_abi.non_indexed, data)
+        values = decode_leniently(event_abi.indexed, words) + _decode_fields(event_abi.non_indexed, data)
         return event_abi.name, dict(zip(event_abi.fields, values, strict=True))
 
-    def log(self, name: str, fields: Mapping[str, Any]) -> tuple[tuple[bytes, ...], bytes]:
+    def encode_log(self, name: str, fields: Mapping[str, Any]) -> tuple[tuple[bytes, ...], bytes]:
         """Encode an event as log topics and data. Raises KeyError if the event is not in the ABI."""
         signature_topic, event_abi = self._named_events[name]
         values = [fields[name] for name in event_abi.fields]
         topics = [encode([kind], [value]) for kind, value in zip(event_abi.indexed, values, strict=False)]
         return (signature_topic, *topics), encode(event_abi.non_indexed, values[len(topics) :])
 
-    def topic(self, event: str) -> bytes:
+    def event_topic(self, event: str) -> bytes:
         """Return an event's signature hash (topic 0). Raises KeyError if the event is not in the ABI."""
         return self._named_events[event][0]
 
-    def error(self, data: bytes) -> tuple[str, tuple[Any, ...]]:
+    def decode_error(self, data: bytes) -> tuple[str, tuple[Any, ...]]:
         """Decode revert data into an error name and fields.
 
         The name is "Panic" or "Error" for Solidity's built-in errors, and empty for an unknown selector.
@@ -147,7 +147,7 @@ class Contract:
         except ValueError:
             return name, ()
 
-    def revert(self, name: str, *fields: Any) -> bytes:
+    def encode_revert(self, name: str, *fields: Any) -> bytes:
         """Encode a custom error as revert data. Raises KeyError if the error is not in the ABI."""
         selector = self.error_selector(name)
         return selector + encode(self._errors[selector][1], fields)
@@ -165,8 +165,8 @@ class Contract:
 def _decode_fields(kinds: Sequence[str], data: bytes) -> tuple[Any, ...]:
     """Decode the fields of an event or error. Invalid UTF-8 in a string becomes replacement characters."""
     if "string" not in kinds:
-        return decode_loosely(kinds, data)
-    values = decode_loosely(["bytes" if kind == "string" else kind for kind in kinds], data)
+        return decode_leniently(kinds, data)
+    values = decode_leniently(["bytes" if kind == "string" else kind for kind in kinds], data)
     return tuple(
         value.decode("utf-8", "replace") if kind == "string" else value
         for kind, value in zip(kinds, values, strict=True)
@@ -195,7 +195,7 @@ def load_contract(name: str) -> Contract:
     )
 
 
-def decode_error_with(contracts: Iterable[str], data: bytes) -> tuple[str, tuple[Any, ...]] | None:
+def decode_error_from_contracts(contracts: Iterable[str], data: bytes) -> tuple[str, tuple[Any, ...]] | None:
     """Decode revert data with the first of the named contracts that defines the error. Returns None if none does."""
-    errors = (load_contract(name).error(data) for name in contracts)
+    errors = (load_contract(name).decode_error(data) for name in contracts)
     return next((error for error in errors if error[0]), None)

@@ -23,7 +23,7 @@ class HeadersConfig(StrictModel):
     """
 
     @model_validator(mode="after")
-    def _has_exactly_one_source(self) -> "HeadersConfig":
+    def _require_exactly_one_source(self) -> "HeadersConfig":
         if (self.file is None) == (self.env is None):
             raise ValueError("set exactly one of `file` and `env`")
         return self
@@ -61,23 +61,23 @@ class EigenLayerConfig(StrictModel):
 
     @field_validator("rpc_url")
     @classmethod
-    def _is_url(cls, value: str | None) -> str | None:
+    def _validate_url_field(cls, value: str | None) -> str | None:
         return None if value is None else _validate_url(value)
 
     @model_validator(mode="after")
-    def _has_valid_endpoints(self) -> Self:
+    def _validate_endpoints(self) -> Self:
         _check_headers(self.rpc_url, self.rpc_headers)
         if self.rpc_url is None and (self.fallback_rpc_urls or self.fallback_rpc_headers or self.quorum > 1):
             raise ValueError(
                 "fallback endpoints and quorum require rpc_url in the same block: set it, or remove them"
             )
         try:
-            self.connection(chain_id=1, timeout_s=1.0)
+            self.to_connection_config(chain_id=1, timeout_s=1.0)
         except ValidationError as error:
             raise ValueError(error.errors()[0]["msg"].removeprefix("Value error, ")) from None
         return self
 
-    def connection(self, chain_id: int, timeout_s: float) -> "ConnectionConfig | None":
+    def to_connection_config(self, chain_id: int, timeout_s: float) -> "ConnectionConfig | None":
         """Return these endpoints as a `ConnectionConfig`, or None if the source chain's endpoints are to be used."""
         if self.rpc_url is None:
             return None
@@ -117,12 +117,12 @@ class ConnectionConfig(StrictModel):
 
     @field_validator("rpc_url")
     @classmethod
-    def _is_url(cls, value: str) -> str:
+    def _validate_url_field(cls, value: str) -> str:
         return _validate_url(value)
 
     @field_validator("fallback_rpc_urls")
     @classmethod
-    def _are_urls(cls, values: tuple[str, ...]) -> tuple[str, ...]:
+    def _validate_url_list(cls, values: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(map(_validate_url, values))
 
     @property
@@ -135,7 +135,7 @@ class ConnectionConfig(StrictModel):
         )
 
     @model_validator(mode="after")
-    def _has_an_endpoint_for_all_headers(self) -> Self:
+    def _validate_header_endpoints(self) -> Self:
         if len(self.fallback_rpc_headers) > len(self.fallback_rpc_urls):
             raise ValueError("there are more fallback_rpc_headers than fallback_rpc_urls")
         for endpoint in self.endpoints:
@@ -143,7 +143,7 @@ class ConnectionConfig(StrictModel):
         return self
 
     @model_validator(mode="after")
-    def _has_endpoints_for_the_quorum(self) -> Self:
+    def _validate_quorum_size(self) -> Self:
         urls = (self.rpc_url, *self.fallback_rpc_urls)
         if len(set(urls)) < len(urls):
             raise ValueError("duplicate endpoint: the URLs in rpc_url and fallback_rpc_urls must be unique")
@@ -158,7 +158,7 @@ class ConnectionConfig(StrictModel):
         return self
 
     @model_validator(mode="after")
-    def _has_one_lag_limit(self) -> Self:
+    def _require_single_lag_limit(self) -> Self:
         if self.max_lag_s is not None and self.max_lag_blocks is not None:
             raise ValueError(
                 "max_lag_s and max_lag_blocks are both set; use either max_lag_s or max_lag_blocks"
@@ -172,14 +172,14 @@ class ConnectionConfig(StrictModel):
             return LagLimit(self.max_lag_blocks, 0.0)
         return LagLimit() if self.max_lag_s is None else LagLimit(1, self.max_lag_s)
 
-    def setting(self, name: str) -> str:
+    def format_setting_name(self, name: str) -> str:
         """Format a setting's name for use in an error message."""
         return f"`chain.{name}`"
 
     def advice_for(self, reason: Reason) -> str:
         """Return the suggested remedy for an error, referring to this chain's settings."""
         if reason is Reason.WRONG_CHAIN:
-            return f"Correct {self.setting('chain_id')}, or use another endpoint."
+            return f"Correct {self.format_setting_name('chain_id')}, or use another endpoint."
         return reason.advice
 
 

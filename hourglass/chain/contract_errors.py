@@ -154,7 +154,7 @@ FINAL_REASONS = frozenset({Reason.ALREADY_DECIDED, Reason.EXECUTION_CANCELLED, R
 """Reason codes for final states, which no later transaction can change."""
 
 
-def reason_of(error_name: str, fields: Sequence[object] = ()) -> Reason:
+def reason_for_contract_error(error_name: str, fields: Sequence[object] = ()) -> Reason:
     """Return the reason code for a custom error and its fields, or CALL_REFUSED if the error has no specific code."""
     from hourglass.chain.tasks.values import TaskStatus
 
@@ -177,6 +177,6 @@ def reason_of(error_name: str, fields: Sequence[object] = ()) -> Reason:
             return REASONS.get(error_name, Reason.CALL_REFUSED)
 
 
-def reason_not_started(error_name: str) -> Reason:
+def reason_for_failed_start(error_name: str) -> Reason:
     """Return the reason code for a phase that could not start, given the error in its `PhaseFailed` event."""
-    return PHASE_START_REASONS.get(error_name) or reason_of(error_name)
+    return PHASE_START_REASONS.get(error_name) or reason_for_contract_error(error_name)

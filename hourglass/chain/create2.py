@@ -18,7 +18,7 @@ Ethereum, its testnets, OP Stack chains and anvil.
 SALT = bytes(WORD_BYTES)
 
 
-def address_of_creation(code: bytes, salt: bytes = SALT) -> Address:
+def compute_create2_address(code: bytes, salt: bytes = SALT) -> Address:
     """Return the CREATE2 address for the given creation code, which includes the constructor arguments.
 
     `salt` is 32 bytes, and distinguishes contracts with identical code.
@@ -27,13 +27,15 @@ def address_of_creation(code: bytes, salt: bytes = SALT) -> Address:
     return Address(digest[-ADDRESS_BYTES:])
 
 
-async def deploy_once(chain: EvmChain, sender: TransactionSender, code: bytes, salt: bytes = SALT) -> int:
+async def deploy_if_missing(
+    chain: EvmChain, sender: TransactionSender, code: bytes, salt: bytes = SALT
+) -> int:
     """Deploy the contract unless it exists; returns the gas used, 0 if nothing was sent.
 
     The factory is the contract's creator, so its constructor must not depend on the caller. Raises
     ConfigError(INVALID_CONFIG) on a chain without the factory, and ChainError.
     """
-    address = address_of_creation(code, salt)
+    address = compute_create2_address(code, salt)
     if await chain.has_code(address):
         return 0
     if not await chain.has_code(FACTORY):

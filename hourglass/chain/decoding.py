@@ -49,7 +49,7 @@ when blocks are read again.
 """
 
 
-def block(header: Json) -> Block:
+def decode_block(header: Json) -> Block:
     """Decode an `eth_getBlockByNumber` result. Raises ValueError if the number or timestamp exceeds 64 bits."""
     number, timestamp = int(header["number"], 16), int(header["timestamp"], 16)
     if max(number, timestamp) > MAX_UINT64:
@@ -63,17 +63,19 @@ def block(header: Json) -> Block:
     )
 
 
-def event(machine: Contract, log: Json) -> LoggedEvent | None:
+def decode_event(machine: Contract, log: Json) -> LoggedEvent | None:
     """Decode a state machine log. Returns None for events that nodes ignore, such as role changes and upgrades."""
     position = log["blockNumber"], log["blockHash"], log["logIndex"], log["transactionHash"]
-    return _event(machine, tuple(log["topics"]), log["data"], *position)
+    return _decode_event(machine, tuple(log["topics"]), log["data"], *position)
 
 
 @lru_cache(EVENT_CACHE_SIZE)
-def _event(machine: Contract, topics: tuple[str, ...], data: str, *position: str) -> LoggedEvent | None:
+def _decode_event(
+    machine: Contract, topics: tuple[str, ...], data: str, *position: str
+) -> LoggedEvent | None:
     known = decode_log(machine, {"topics": topics, "data": data})
     found = None if known is None else _workflow_event(machine, *known)
-    return None if found is None else LoggedEvent(*_position(*position), found)
+    return None if found is None else LoggedEvent(*_parse_log_position(*position), found)
 
 
 def decode_log(contract: Contract, log: Json) -> tuple[str, Json] | None:
@@ -83,28 +85,28 @@ def decode_log(contract: Contract, log: Json) -> tuple[str, Json] | None:
 
 def log_position(log: Json) -> tuple[BlockNumber, bytes, int, TxHash]:
     """Return a log's block number, block hash, log index and transaction hash."""
-    return _position(log["blockNumber"], log["blockHash"], log["logIndex"], log["transactionHash"])
+    return _parse_log_position(log["blockNumber"], log["blockHash"], log["logIndex"], log["transactionHash"])
 
 
-def _position(
+def _parse_log_position(
     block: str, block_hash: str, index: str, tx_hash: str
 ) -> tuple[BlockNumber, bytes, int, TxHash]:
     return BlockNumber(int(block, 16)), _from_hex(block_hash), int(index, 16), TxHash(_from_hex(tx_hash))
 
 
-def events(machine: Contract, logs: list[Json]) -> tuple[LoggedEvent, ...]:
+def decode_events(machine: Contract, logs: list[Json]) -> tuple[LoggedEvent, ...]:
     """Decode the state machine's events from an `eth_getLogs` result, preserving their order."""
-    return tuple(decoded for log in logs if (decoded := event(machine, log)) is not None)
+    return tuple(decoded for log in logs if (decoded := decode_event(machine, log)) is not None)
 
 
-def in_camel_case(name: str) -> str:
+def to_camel_case(name: str) -> str:
     """Convert a snake_case field name to the camelCase name that the contract uses."""
     first, *others = name.split("_")
     return first + "".join(map(str.capitalize, others))
 
 
 EVENTS: dict[str, tuple[type[WorkflowEvent], list[str]]] = {
-    kind.__name__: (kind, [in_camel_case(event_field.name) for event_field in fields(kind)])
+    kind.__name__: (kind, [to_camel_case(event_field.name) for event_field in fields(kind)])
     for kind in get_args(WorkflowEvent)
 }
 """Maps each event name to its dataclass and the Solidity names of its fields."""
@@ -126,7 +128,7 @@ def _workflow_event(machine: Contract, name: str, values: Json) -> WorkflowEvent
     return kind(*[values[field_name] for field_name in names])
 
 
-def log(raw_log: Json) -> ChainLog:
+def decode_chain_log(raw_log: Json) -> ChainLog:
     """Decode a JSON-RPC log of any contract into a `ChainLog`."""
     return ChainLog(
         BlockNumber(int(raw_log["blockNumber"], 16)),
@@ -138,12 +140,12 @@ def log(raw_log: Json) -> ChainLog:
     )
 
 
-def logs(raw_logs: list[Json]) -> tuple[ChainLog, ...]:
+def decode_chain_logs(raw_logs: list[Json]) -> tuple[ChainLog, ...]:
     """Decode an `eth_getLogs` result, preserving the order of the logs."""
-    return tuple(map(log, raw_logs))
+    return tuple(map(decode_chain_log, raw_logs))
 
 
-def workflow(
+def decode_workflow(
     view: tuple[Any, ...], phases: tuple[tuple[Any, ...], ...], options: tuple[tuple[Any, ...], ...]
 ) -> RegisteredWorkflow:
     """Decode a `WorkflowView` with its phases and their options.
@@ -184,7 +186,7 @@ def _phase_definition(defined: tuple[Any, ...], options: tuple[Any, ...]) -> Pha
     )
 
 
-def execution(view: tuple[Any, ...]) -> ExecutionView:
+def decode_execution(view: tuple[Any, ...]) -> ExecutionView:
     """Decode the contract's `ExecutionView` struct."""
     (as_of, execution_id, workflow_id, initiator, status, started_at, deadline, phases, resolved, payload) = (
         view
@@ -201,16 +203,16 @@ def execution(view: tuple[Any, ...]) -> ExecutionView:
         ChainTime(deadline) if deadline else None,
         payload,
         phases,
-        phases_in(resolved, phases),
+        decode_phase_mask(resolved, phases),
     )
 
 
-def phases_in(bits: int, count: int) -> frozenset[PhaseIndex]:
+def decode_phase_mask(bits: int, count: int) -> frozenset[PhaseIndex]:
     """Convert a bitmask to a set of phase indices, where bit i represents phase i."""
     return frozenset(PhaseIndex(index) for index in range(count) if bits >> index & 1)
 
 
-def phase(view: tuple[Any, ...]) -> PhaseView:
+def decode_phase(view: tuple[Any, ...]) -> PhaseView:
     """Decode the contract's `PhaseView` struct, whose fields are in the same order as the Python class's."""
     as_of, execution_status, workflow_id, hash_, kind, status, attempt, avs, number, *others, _curve = view
     return PhaseView(

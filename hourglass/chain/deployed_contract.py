@@ -31,28 +31,30 @@ class DeployedContract:
         (value,) = await self.read(function, *arguments)
         return value
 
-    def call(self, function: str, *arguments: object, value_wei: int = 0) -> CallContract:
+    def build_call(self, function: str, *arguments: object, value_wei: int = 0) -> CallContract:
         """Encode a call to one of the contract's functions, ready to be sent as a transaction."""
-        return CallContract(self.address, self.contract.call(function, *arguments), value_wei)
+        return CallContract(self.address, self.contract.encode_call(function, *arguments), value_wei)
 
 
 class FollowedContract(DeployedContract, ABC, Generic[Logged]):
     """A contract whose events nodes follow."""
 
     @abstractmethod
-    def logged(self, log: decoding.Json, name: str, f: decoding.Json) -> Logged | None:
+    def build_logged_event(self, log: decoding.Json, name: str, f: decoding.Json) -> Logged | None:
         """Build a typed event from a log, its event name and its decoded fields. Returns None for unused events."""
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[Logged, ...]:
         """Return the contract's events from block `first` to block `last`, inclusive."""
-        return await self.chain.other_events(self.address, first, last, self._events)
+        return await self.chain.other_events(self.address, first, last, self._fetch_events)
 
-    async def events_of(self, block: Block) -> tuple[Logged, ...]:
+    async def events_in_block(self, block: Block) -> tuple[Logged, ...]:
         """Return the contract's events in the block with this exact hash (EIP-234)."""
-        return await self.chain.other_events_of(self.address, block, self._events)
+        return await self.chain.other_events_of(self.address, block, self._fetch_events)
 
-    def _events(self, logs: list[Any]) -> tuple[Logged, ...]:
+    def _fetch_events(self, logs: list[Any]) -> tuple[Logged, ...]:
         found = (
-            self.logged(log, *named) for log in logs if (named := decoding.decode_log(self.contract, log))
+            self.build_logged_event(log, *named)
+            for log in logs
+            if (named := decoding.decode_log(self.contract, log))
         )
         return tuple(event for event in found if event is not None)

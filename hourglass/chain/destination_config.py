@@ -33,7 +33,7 @@ def destination_advice(chain_id: int, reason: Reason) -> str:
 class DestinationSettings(ChainConfig):
     """A destination chain's settings as a `ChainConfig`, with `state_machine` set to the `RemoteDeliveries` address."""
 
-    def setting(self, name: str) -> str:
+    def format_setting_name(self, name: str) -> str:
         """Format a setting's name for use in an error message."""
         return f"`{name}` of chain {self.chain_id} in `chains`"
 
@@ -48,7 +48,7 @@ class WatchedChainConfig(ConnectionConfig):
     deliveries: ChecksummedAddress
     """Address of the `RemoteDeliveries` contract on the destination chain."""
 
-    def settings(self) -> DestinationSettings:
+    def to_chain_config(self) -> DestinationSettings:
         """Convert these settings to the `ChainConfig` form that chain clients and transaction senders accept."""
         shared = {name: value for name, value in self if name not in ("deliveries", "key")}
         return DestinationSettings(state_machine=self.deliveries, **shared)
@@ -65,14 +65,14 @@ class OtherChainConfig(TransactionsConfig, WatchedChainConfig):
     """
 
 
-def check_chains(source: ChainConfig, chains: Sequence[OtherChainConfig]) -> None:
+def check_destination_chains(source: ChainConfig, chains: Sequence[OtherChainConfig]) -> None:
     """Raise ValueError if the settings do not allow results to be delivered to the destination chains."""
     if chains and source.reports is None:
         raise ValueError("`chains` needs `chain.reports`: set it to the address of the Reports contract")
-    check_watched(source, chains)
+    check_watched_chains(source, chains)
 
 
-def check_watched(source: ChainConfig, chains: Sequence[WatchedChainConfig]) -> None:
+def check_watched_chains(source: ChainConfig, chains: Sequence[WatchedChainConfig]) -> None:
     """Raise ValueError if destination chains are set without `chain.deliveries`, or if a chain ID is repeated."""
     if chains and source.deliveries is None:
         raise ValueError(

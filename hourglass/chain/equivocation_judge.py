@@ -21,7 +21,7 @@ class Judge:
     chain: EvmChain
     address: Address
 
-    async def judges_across_rounds(self) -> bool:
+    async def supports_cross_round_evidence(self) -> bool:
         """Return True if the contract accepts evidence across rounds. Older versions accept only two digests in one
         slot.
         """
@@ -36,21 +36,23 @@ class Judge:
 
         Raises ChainError, or RevertedError if the contract is too old to support commitments.
         """
-        (time,) = await self._view("committedAt", str(operator))
+        (time,) = await self._call_view("committedAt", str(operator))
         return ChainTime(time) if time else None
 
-    def commit(self) -> CallContract:
+    def build_commit_call(self) -> CallContract:
         """Build a `commit` call, which irrevocably makes the sender slashable for equivocation across rounds."""
-        return CallContract(self.address, load_contract("EquivocationJudge").call("commit"))
+        return CallContract(self.address, load_contract("EquivocationJudge").encode_call("commit"))
 
     async def has_judged(self, evidence: Equivocation) -> bool:
         """Return True if the operator has already been judged for this offence. Raises ChainError."""
-        is_per_round = evidence.offence != evidence.slot and not await self.judges_across_rounds()
-        slot = evidence.slot if is_per_round else evidence.offence
-        (judged,) = await self._view("judged", await self._evidence_id(slot, evidence.operator))
+        is_per_round = (
+            evidence.offence_slot != evidence.slot and not await self.supports_cross_round_evidence()
+        )
+        slot = evidence.slot if is_per_round else evidence.offence_slot
+        (judged,) = await self._call_view("judged", await self._evidence_id(slot, evidence.operator))
         return bool(judged)
 
-    def call(self, evidence: Equivocation) -> CallContract:
+    def build_judge_call(self, evidence: Equivocation) -> CallContract:
         """Build the `judge` or `judgeAcrossRounds` call for the evidence. It costs about 300,000 gas for BN254 keys.
 
         Raises RefusedError(EVIDENCE_VOID) if the evidence concerns a TaskMailbox task or another state machine.
@@ -67,26 +69,26 @@ class Judge:
             )
             raise RefusedError(Reason.EVIDENCE_VOID, detail)
         return CallContract(
-            self.address, load_contract("EquivocationJudge").call(*_judge_function_and_args(evidence))
+            self.address, load_contract("EquivocationJudge").encode_call(*_judge_function_and_args(evidence))
         )
 
-    async def check_owner(self, evidence: Equivocation) -> None:
+    async def check_key_owner(self, evidence: Equivocation) -> None:
         """Check that the key in the evidence belongs to the operator that the evidence names.
 
         The contract slashes the key's owner, whichever operator is named. Raises RefusedError(EVIDENCE_VOID) on a
         mismatch, or ChainError if the simulated call reverts.
         """
-        (judged,) = await self._view(*_judge_function_and_args(evidence))
-        slot = evidence.slot if evidence.second_round is None else evidence.offence
+        (judged,) = await self._call_view(*_judge_function_and_args(evidence))
+        slot = evidence.slot if evidence.second_round is None else evidence.offence_slot
         if judged != await self._evidence_id(slot, evidence.operator):
             detail = f"The key that signed both statements does not belong to {evidence.operator}."
             raise RefusedError(Reason.EVIDENCE_VOID, detail)
 
     async def _evidence_id(self, slot: Slot, operator: Address) -> bytes:
-        (evidence_id,) = await self._view("evidenceIdOf", _slot_tuple(slot), str(operator))
+        (evidence_id,) = await self._call_view("evidenceIdOf", _slot_tuple(slot), str(operator))
         return bytes(evidence_id)
 
-    async def _view(self, function: str, *arguments: Any) -> tuple[Any, ...]:
+    async def _call_view(self, function: str, *arguments: Any) -> tuple[Any, ...]:
         return await self.chain.view(load_contract("EquivocationJudge"), self.address, function, *arguments)
 
 

@@ -60,7 +60,9 @@ class EventReader:
         return await self._head_reads.read(None, self._read_head)
 
     async def _read_head(self) -> Block:
-        newest = await self.calls.request_decoded(decoding.block, "eth_getBlockByNumber", "latest", False)
+        newest = await self.calls.request_decoded(
+            decoding.decode_block, "eth_getBlockByNumber", "latest", False
+        )
         self.late.record_head(newest, time.time())
         return newest
 
@@ -70,12 +72,14 @@ class EventReader:
 
     async def _read_block(self, number: BlockNumber) -> Block | None:
         found = await self.calls.request("eth_getBlockByNumber", hex(number), False)
-        return None if found is None else self.calls.decode(decoding.block, found)
+        return None if found is None else self.calls.decode(decoding.decode_block, found)
 
-    async def finalized(self) -> BlockNumber:
+    async def finalized_block_number(self) -> BlockNumber:
         """Return the number of the latest finalized block."""
         return (
-            await self.calls.request_decoded(decoding.block, "eth_getBlockByNumber", "finalized", False)
+            await self.calls.request_decoded(
+                decoding.decode_block, "eth_getBlockByNumber", "finalized", False
+            )
         ).number
 
     async def start_block(self) -> BlockNumber:
@@ -85,9 +89,9 @@ class EventReader:
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedEvent, ...]:
         """Return the state machine's events from block `first` to block `last`, in order."""
-        return (await self._followed_in(first, last)).own
+        return (await self._followed_events_in_range(first, last)).own
 
-    async def events_about(
+    async def execution_events(
         self, execution_id: ExecutionId, first: BlockNumber, last: BlockNumber
     ) -> tuple[LoggedEvent, ...]:
         """Return one execution's events in a block range, filtered by the execution ID in the first indexed field."""
@@ -98,41 +102,45 @@ class EventReader:
         }
         return await self.logs(
             {"address": str(self.calls.state_machine), **block_filter},
-            partial(decoding.events, self.calls.machine),
+            partial(decoding.decode_events, self.calls.machine),
         )
 
-    async def events_of(self, block: Block) -> tuple[LoggedEvent, ...]:
+    async def events_in_block(self, block: Block) -> tuple[LoggedEvent, ...]:
         """Return the state machine's events in the block with this exact hash (EIP-234)."""
-        return (await self._followed_at(block)).own
+        return (await self._followed_events_in_block(block)).own
 
-    async def other_events(
+    async def contract_events(
         self, contract: Address, first: BlockNumber, last: BlockNumber, convert: LogDecoder[T]
     ) -> tuple[T, ...]:
         """Return another contract's events in a block range, decoded with `convert`."""
         if contract not in self._others:
             block_filter = {"address": str(contract), "fromBlock": hex(first), "toBlock": hex(last)}
             return await self.logs(block_filter, convert)
-        found = await self._followed_in(first, last)
+        found = await self._followed_events_in_range(first, last)
         return self.calls.decode(convert, found.others.get(contract, []))
 
-    async def other_events_of(self, contract: Address, block: Block, convert: LogDecoder[T]) -> tuple[T, ...]:
+    async def contract_events_in_block(
+        self, contract: Address, block: Block, convert: LogDecoder[T]
+    ) -> tuple[T, ...]:
         """Return another contract's events in the block with this exact hash.
 
         From then on the contract is followed, so its logs are read in the same requests as the state machine's.
         """
         if contract not in self._others:
             self._others.append(contract)
-        found = await self._followed_at(block)
+        found = await self._followed_events_in_block(block)
         return self.calls.decode(convert, found.others.get(contract, []))
 
-    async def _followed_in(self, first: BlockNumber, last: BlockNumber) -> FollowedEvents:
+    async def _followed_events_in_range(self, first: BlockNumber, last: BlockNumber) -> FollowedEvents:
         key = first, last, len(self._others)
-        return await self._events.read(key, partial(self._read_events_in, first, last))
+        return await self._events.read(key, partial(self._read_events_in_range, first, last))
 
-    async def _followed_at(self, block: Block) -> FollowedEvents:
-        return await self._events.read((block.hash, len(self._others)), partial(self._read_events_of, block))
+    async def _followed_events_in_block(self, block: Block) -> FollowedEvents:
+        return await self._events.read(
+            (block.hash, len(self._others)), partial(self._read_events_in_block, block)
+        )
 
-    async def _read_events_in(self, first: BlockNumber, last: BlockNumber) -> FollowedEvents:
+    async def _read_events_in_range(self, first: BlockNumber, last: BlockNumber) -> FollowedEvents:
         found = await self._request_logs({"fromBlock": hex(first), "toBlock": hex(last)})
         return self.calls.decode(partial(self._check_blooms_and_decode, self._split_by_contract), found)
 
@@ -142,7 +150,7 @@ class EventReader:
             "eth_getLogs", {"address": followed if self._others else followed[0], **block_filter}
         )
 
-    async def _read_events_of(self, block: Block) -> FollowedEvents:
+    async def _read_events_in_block(self, block: Block) -> FollowedEvents:
         followed = (self.calls.state_machine, *self._others)
         may_have = any(may_have_events(block.log_bloom, address) for address in followed)
         if self._blooms_are_reliable and block.log_bloom and not may_have:
@@ -158,7 +166,7 @@ class EventReader:
         for log in logs:
             by_contract.setdefault(Address.parse(log["address"]), []).append(log)
         own = by_contract.pop(self.calls.state_machine, [])
-        return FollowedEvents(decoding.events(self.calls.machine, own), by_contract)
+        return FollowedEvents(decoding.decode_events(self.calls.machine, own), by_contract)
 
     async def logs_matching(
         self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
@@ -170,17 +178,17 @@ class EventReader:
             "toBlock": hex(last),
             "topics": [None if topic is None else "0x" + topic.hex() for topic in topics],
         }
-        found = await self.calls.request_decoded(decoding.logs, "eth_getLogs", query)
+        found = await self.calls.request_decoded(decoding.decode_chain_logs, "eth_getLogs", query)
         # Endpoints disagree on whether a trailing null matches a log without that topic. Follow geth, where it does
         # not.
         return tuple(log for log in found if len(log.topics) >= len(topics))
 
-    async def logs_of(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
+    async def transaction_logs(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
         """Return all logs of a mined transaction in order, or an empty tuple if it is not mined."""
         found = await self.calls.request("eth_getTransactionReceipt", "0x" + tx_hash.hex())
         if found is None:
             return ()
-        return self.calls.decode(lambda receipt: decoding.logs(receipt["logs"]), found)
+        return self.calls.decode(lambda receipt: decoding.decode_chain_logs(receipt["logs"]), found)
 
     async def logs(self, query: dict[str, Any], convert: LogDecoder[T]) -> tuple[T, ...]:
         """Run an `eth_getLogs` query and decode the logs with `convert`."""

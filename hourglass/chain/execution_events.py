@@ -2,7 +2,7 @@
 
 from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
-from hourglass.chain.missing_events import ScannedBlocks, missing_since, phase_start_blocks
+from hourglass.chain.missing_events import ScannedBlocks, first_block_with_missing_events, phase_start_blocks
 from hourglass.chain.port import Chain, ExecutionView, PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -26,7 +26,7 @@ async def events_of_execution(chain: Chain, execution_id: ExecutionId) -> tuple[
     read, size = ScannedBlocks(), RangeSize(FIRST_RANGE)
 
     async def look(first: BlockNumber, last: BlockNumber) -> bool:
-        events = await chain.events_about(execution_id, first, last)
+        events = await chain.execution_events(execution_id, first, last)
         read.add(first, last)
         found.update({(logged.block, logged.log_index): logged for logged in events})
         return bool(events)
@@ -39,15 +39,15 @@ async def events_of_execution(chain: Chain, execution_id: ExecutionId) -> tuple[
     start_block = await _find_start_block(chain, execution, list(phases.values()))
     await read_until_found(start_block, head.number)
     for block in phase_start_blocks(phases.values()):
-        if read.next_gap(block, block) is not None:
+        if read.next_unscanned_range(block, block) is not None:
             await look(block, block)
     while True:
         events = tuple(found[position] for position in sorted(found))
         if not events or not isinstance(events[0].event, WorkflowExecutionStarted):
             detail = f"The endpoint does not have the start events of execution 0x{execution_id.hex()}."
             raise ChainError(Reason.ENDPOINT_REFUSED, detail)
-        since = missing_since(execution, phases, workflow.definition, events)
-        gap = None if since is None else read.next_gap(since, head.number)
+        since = first_block_with_missing_events(execution, phases, workflow.definition, events)
+        gap = None if since is None else read.next_unscanned_range(since, head.number)
         if gap is None:
             return events
         await read_until_found(*gap)
@@ -59,10 +59,10 @@ async def _find_start_block(chain: Chain, execution: ExecutionView, phases: list
     if any(initial_blocks):
         return min(filter(None, initial_blocks))
     # All initial phases were retried, or the execution began under a contract version without start blocks.
-    return await block_at(chain, execution.started_at)
+    return await find_block_at_time(chain, execution.started_at)
 
 
-async def block_at(chain: Chain, time: ChainTime) -> BlockNumber:
+async def find_block_at_time(chain: Chain, time: ChainTime) -> BlockNumber:
     """Return the first block since deployment with a timestamp of at least `time`, or the head if all are older."""
     first, last = await chain.start_block(), (await chain.head()).number
     while first < last:

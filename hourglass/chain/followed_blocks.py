@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from hourglass.chain.block_time import MAX_REWIND_SPAN, MIN_BLOCK_S, SETTLED_SPAN, recent_block_s
+from hourglass.chain.block_time import MAX_REWIND_SPAN, MIN_BLOCK_S, SETTLED_SPAN, estimate_block_time_s
 from hourglass.chain.endpoints.block_ranges import RangeSize
 from hourglass.chain.port import Block
 from hourglass.workflow.identifiers import BlockNumber
@@ -86,7 +86,7 @@ class FollowedBlocks:
         """The number of the first unprocessed block."""
         return self.first if self.tip is None else BlockNumber(self.tip.number + 1)
 
-    def step(self, head: Block, target: BlockNumber) -> Step:
+    def next_step(self, head: Block, target: BlockNumber) -> Step:
         """Return the watcher's next step, given the chain's `head` and the last block to process, `target`."""
         newest = self.unchecked or self.tip
         if newest is not None and newest.hash == head.hash:
@@ -94,20 +94,20 @@ class FollowedBlocks:
             return WaitForBlock()
         after = self.next_block
         if after > target:
-            return FindCommonAncestor() if self._contradicts(head) else WaitForBlock()
+            return FindCommonAncestor() if self._head_indicates_reorg(head) else WaitForBlock()
         if self.unchecked is not None and target <= self.unchecked.number and target < head.number:
             return WaitForBlock()
         settled, furthest = (
-            min(target, head.number - SETTLED_SPAN.blocks(self.block_s)),
+            min(target, head.number - SETTLED_SPAN.to_blocks(self.block_s)),
             after + self.range_size.blocks - 1,
         )
         if after <= settled:
             return ReadSettledRange(after, BlockNumber(min(settled, furthest)))
-        if self.unchecked is not None or (self.is_fast and after < target):
+        if self.unchecked is not None or (self.is_fast_chain and after < target):
             return ReadRecentRange(after, BlockNumber(min(target, furthest)))
         return ReadEachBlock(after, BlockNumber(min(target, after + MAX_CONCURRENT_BLOCKS - 1)))
 
-    def _contradicts(self, head: Block) -> bool:
+    def _head_indicates_reorg(self, head: Block) -> bool:
         """Return True if the head block shows that a reorg has replaced a processed block.
 
         A head block with a lower number does not prove a reorg, because the endpoint may only be lagging. If the chain
@@ -119,7 +119,7 @@ class FollowedBlocks:
         return kept is not None and (kept.number < head.number or kept.hash != head.hash)
 
     @property
-    def is_fast(self) -> bool:
+    def is_fast_chain(self) -> bool:
         """True if the block time is below both FAST_BLOCK_S and the poll interval."""
         return self.block_s > 0 and max(self.block_s, MIN_BLOCK_S) < min(FAST_BLOCK_S, self.poll_interval_s)
 
@@ -134,9 +134,9 @@ class FollowedBlocks:
     def extend(self, block: Block) -> None:
         """Record that the events of this block and of all earlier blocks have been processed."""
         self._blocks.append(block)
-        self.unchecked, self.block_s = None, recent_block_s(self._blocks) or self.block_s
+        self.unchecked, self.block_s = None, estimate_block_time_s(self._blocks) or self.block_s
         # Keep only as many blocks as event consumers can rewind.
-        while len(self._blocks) > MAX_REWIND_SPAN.blocks(self.block_s):
+        while len(self._blocks) > MAX_REWIND_SPAN.to_blocks(self.block_s):
             self._blocks.popleft()
 
     def rewind_to(self, ancestor: Block | None) -> BlockNumber:

@@ -50,7 +50,7 @@ class EvmInitiators:
         """Return True if the creator has authorized the account to start executions on the creator's behalf."""
         return self.deliveries is not None and await self.deliveries.is_sponsored_starter(creator, account)
 
-    async def starter_of(self, schedule: Address, event: StartingEvent) -> Address | None:
+    async def event_starter(self, schedule: Address, event: StartingEvent) -> Address | None:
         """Return the account that triggered a schedule's execution for this event.
 
         Returns the zero address if no account did, or if the event is referenced by hash and is not on the chain.

@@ -14,7 +14,7 @@ BITS = 2_048
 
 def may_have_events(bloom: int, emitter: Address) -> bool:
     """Return False if the Bloom filter proves that the contract emitted no events in the block."""
-    mask = _mask(emitter)
+    mask = _bloom_mask(emitter)
     return bloom & mask == mask
 
 
@@ -27,7 +27,7 @@ def read_bloom(found: object) -> int:
 
 
 @cache
-def _mask(emitter: Address) -> int:
+def _bloom_mask(emitter: Address) -> int:
     digest, mask = keccak(bytes(emitter)), 0
     for start in (0, 2, 4):
         mask |= 1 << int.from_bytes(digest[start : start + 2], "big") % BITS

@@ -45,7 +45,7 @@ class ScannedBlocks:
         )
         self.ranges = sorted([*disjoint, (min(firsts), max(lasts))])
 
-    def next_gap(self, block: int, end: int) -> tuple[int, int] | None:
+    def next_unscanned_range(self, block: int, end: int) -> tuple[int, int] | None:
         """Return the first unread range from `block` to `end`, or None if all of those blocks were read."""
         for first, last in self.ranges:
             if first <= block <= last:
@@ -59,7 +59,7 @@ def phase_start_blocks(phases: Iterable[PhaseView]) -> list[BlockNumber]:
     return sorted({view.started_block for view in phases if view.started_block})
 
 
-def missing_since(
+def first_block_with_missing_events(
     execution: ExecutionView,
     phases: Mapping[PhaseIndex, PhaseView],
     definition: WorkflowDefinition,

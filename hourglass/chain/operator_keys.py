@@ -18,7 +18,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig, EigenLayerConfig
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoints
 from hourglass.chain.port import Block
@@ -102,43 +102,45 @@ class OperatorKeys:
         """
         return bool(await self._read_one(self.registrar, "isKeyGloballyRegistered", keccak(key.to_bytes())))
 
-    async def delay_blocks(self) -> int:
+    async def deallocation_delay_blocks(self) -> int:
         """Return the number of blocks for which an operator stays slashable after leaving a set."""
         return int(await self._read_one(self.manager, "DEALLOCATION_DELAY"))
 
     async def last_slashable_block(self, newest: Block) -> BlockNumber:
         """Return the last block in which the operator is slashable after having left the set."""
-        delay = await self.delay_blocks()
-        topics = CORE.topic(REMOVAL_EVENT), bytes(12) + bytes(self.operator)
+        delay = await self.deallocation_delay_blocks()
+        topics = CORE.event_topic(REMOVAL_EVENT), bytes(12) + bytes(self.operator)
         left = BlockNumber(newest.number)
         first = BlockNumber(max(0, newest.number - delay))
         read = partial(self.chain.logs_matching, self.manager, topics)
-        async for _, logs in read_in_ranges(read, first, newest.number, size=wide_ranges()):
+        async for _, logs in read_in_ranges(read, first, newest.number, size=sparse_search_range_size()):
             for log in logs:
                 _, fields = CORE.event(list(log.topics), log.data) or ("", {})
                 if fields["operatorSet"] == self.operator_set:
                     left = log.block
         return BlockNumber(left + delay)
 
-    def leave_call(self) -> CallContract:
+    def build_deregister_call(self) -> CallContract:
         """Build the call that deregisters the operator from the operator set."""
         parameters = self.operator, self.operator_set.avs, [self.operator_set.number]
-        return CallContract(self.manager, CORE.call("deregisterFromOperatorSets", parameters))
+        return CallContract(self.manager, CORE.encode_call("deregisterFromOperatorSets", parameters))
 
-    async def exchange_calls(
+    async def build_key_rotation_calls(
         self, state: OperatorKeyState, new: KeyRegistration, key: G1Point
     ) -> Sequence[CallContract]:
         """Build the remaining calls that deregister the old key, register the new key and rejoin the operator set."""
         calls = []
         operator_and_set = self.operator, self.operator_set
         if state.key not in (None, key):
-            calls.append(CallContract(self.registrar, CORE.call("deregisterKey", *operator_and_set)))
+            calls.append(CallContract(self.registrar, CORE.encode_call("deregisterKey", *operator_and_set)))
         if state.key != key:
             calls.append(CallContract(self.registrar, new.calldata))
         if state.is_member:
             return calls
         joining = self.operator_set.avs, [self.operator_set.number], await self._registration_data()
-        calls.append(CallContract(self.manager, CORE.call("registerForOperatorSets", self.operator, joining)))
+        calls.append(
+            CallContract(self.manager, CORE.encode_call("registerForOperatorSets", self.operator, joining))
+        )
         return calls
 
     async def _registration_data(self) -> bytes:

@@ -9,7 +9,7 @@ from hourglass.chain.codec import SELECTOR_BYTES, Contract
 from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import PROJECT, project_folder
 from hourglass.project.foundry_output import foundry_output
-from hourglass.workflow.abi_signatures import FunctionSignature, function
+from hourglass.workflow.abi_signatures import FunctionSignature, parse_function_signature
 
 EIGENLAYER_ERRORS = """
 ArrayLengthMismatch() CannotDisableGeneratorRoot() CertificateInvalid() CertificateStale() ConfigurationAlreadySet()
@@ -33,21 +33,24 @@ TimestampAtCreation() VerificationFailed() ZeroAddress() ZeroPubkey()
 def decode_external_error(data: bytes) -> tuple[str, tuple[Any, ...]]:
     """Decode revert data into an error name and fields. The name is empty if the error is unknown."""
     for own in _project_contracts(Path.cwd()):
-        name, fields = own.error(data)
+        name, fields = own.decode_error(data)
         if name:
             return name, fields
     known = _eigenlayer_errors().get(data[:SELECTOR_BYTES])
     if known is None:
         return "", ()
     try:
-        return known.signature.partition("(")[0], known.arguments(data)
+        return known.signature.partition("(")[0], known.decode_arguments(data)
     except ValueError:
         return known.signature.partition("(")[0], ()
 
 
 @cache
 def _eigenlayer_errors() -> dict[bytes, FunctionSignature]:
-    return {signature.selector: signature for signature in map(function, EIGENLAYER_ERRORS.split())}
+    return {
+        signature.selector: signature
+        for signature in map(parse_function_signature, EIGENLAYER_ERRORS.split())
+    }
 
 
 @cache

@@ -32,7 +32,7 @@ class EventContract(Protocol):
         """Return the contract's events from block `first` to block `last`, inclusive, in order."""
         ...
 
-    async def events_of(self, block: Block) -> tuple[Any, ...]:
+    async def events_in_block(self, block: Block) -> tuple[Any, ...]:
         """Return the contract's events in the block with this exact hash."""
         ...
 
@@ -56,19 +56,21 @@ class AllEvents:
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[Any, ...]:
         """Return the events of all followed contracts in a block range, in chain order."""
-        return _in_order(
+        return _sort_in_chain_order(
             await gather_or_cancel([contract.events(first, last) for contract in (self.chain, *self.others)])
         )
 
-    async def events_of(self, block: Block) -> tuple[Any, ...]:
+    async def events_in_block(self, block: Block) -> tuple[Any, ...]:
         """Return the events of all followed contracts in one block, in chain order."""
         self.new_block(block)
-        return _in_order(
-            await gather_or_cancel([contract.events_of(block) for contract in (self.chain, *self.others)])
+        return _sort_in_chain_order(
+            await gather_or_cancel(
+                [contract.events_in_block(block) for contract in (self.chain, *self.others)]
+            )
         )
 
 
-def _in_order(found: list[tuple[Any, ...]]) -> tuple[Any, ...]:
+def _sort_in_chain_order(found: list[tuple[Any, ...]]) -> tuple[Any, ...]:
     non_empty = [events for events in found if events]
     if len(non_empty) < 2:
         return non_empty[0] if non_empty else ()
@@ -132,7 +134,7 @@ class BackfillHorizon:
         return False
 
 
-async def watch_from_now(
+async def watch_with_backfill(
     chain: EventSource[E],
     first: BlockNumber,
     earliest: BlockNumber,
@@ -178,10 +180,10 @@ async def backfill_events(
         try:
             events = await chain.events(start, last)
             if horizon is None:
-                newest = await _block(chain, last)
+                newest = await _fetch_block(chain, last)
                 horizon = BackfillHorizon(newest, BlockNumber(max(0, last - FIRST_RANGE)))
             if not is_old and start <= horizon.next_to_check:
-                is_old = horizon.is_reached(await _block(chain, start))
+                is_old = horizon.is_reached(await _fetch_block(chain, start))
         except ChainError as error:
             is_refused = error.reason is Reason.ENDPOINT_REFUSED
             if is_refused and start < last:
@@ -207,7 +209,7 @@ async def backfill_events(
     yield BackfillBatch(first, (), is_old=True, is_last=True)
 
 
-async def _block(chain: EventSource[E], number: BlockNumber) -> Block:
+async def _fetch_block(chain: EventSource[E], number: BlockNumber) -> Block:
     block = await chain.block(number)
     if block is None:
         raise ChainError(

@@ -1,7 +1,7 @@
 """Reconstructs a phase attempt and its inputs from contract state, without replaying the execution's events."""
 
 from hourglass.chain.port import Chain, ExecutionView, PhaseView
-from hourglass.chain.results import result_of
+from hourglass.chain.results import read_phase_result
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
@@ -10,7 +10,7 @@ from hourglass.workflow.execution import OPEN, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 
-def open_attempt(execution_id: ExecutionId, index: PhaseIndex, view: PhaseView) -> PhaseStarted | None:
+def read_open_attempt(execution_id: ExecutionId, index: PhaseIndex, view: PhaseView) -> PhaseStarted | None:
     """Reconstruct the `PhaseStarted` event of the current attempt. Returns None if the attempt is not open."""
     if view.execution_status is not ExecutionStatus.RUNNING or view.status not in OPEN:
         return None
@@ -32,13 +32,13 @@ async def dependency_results(
     """Return the results of the phase's dependencies, in the form of `Execution.results`. Raises ChainError."""
     return tuple(
         [
-            (dependency, await _result(chain, execution.execution_id, definition, dependency))
+            (dependency, await _read_phase_result(chain, execution.execution_id, definition, dependency))
             for dependency in definition.phases[index].dependencies
         ]
     )
 
 
-async def _result(
+async def _read_phase_result(
     chain: Chain, execution_id: ExecutionId, definition: WorkflowDefinition, index: PhaseIndex
 ) -> bytes | None:
     """Return the result of the phase or of its fallback phase, or None if there is no result."""
@@ -53,7 +53,7 @@ async def _result(
         index = fallback
     if view.status is not PhaseStatus.COMPLETED:
         return None
-    found = await result_of(chain, execution_id, index, view)
+    found = await read_phase_result(chain, execution_id, index, view)
     if found is None:
         detail = f"The endpoint does not have the event with the result of phase {index}."
         raise ChainError(Reason.ENDPOINT_REFUSED, detail)

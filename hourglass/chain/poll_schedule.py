@@ -54,7 +54,7 @@ class PollSchedule:
     _earlier_s: float = EARLIER_S
     _has_missed: bool = False
 
-    def observe(self, head: Block, polled_at: float) -> None:
+    def record_poll(self, head: Block, polled_at: float) -> None:
         """Record the result of a poll that was sent at `polled_at`."""
         previous = self._head
         if previous is not None and head.hash == previous.hash:
@@ -62,27 +62,29 @@ class PollSchedule:
             return
         self._head = head
         if previous is not None and head.number == previous.number + 1:
-            self._count_gap(head.timestamp - previous.timestamp)
+            self._record_block_interval(head.timestamp - previous.timestamp)
             self._observed_delays.append(polled_at - head.timestamp)
         else:
             # After a reorg, an outage or an endpoint switch, the learned delay may no longer apply.
             self._streak = 0
             self._observed_delays.clear()
-        self._delay_s = self._next_delay_s() if self._is_steady else None
+        self._delay_s = self._next_delay_s() if self._has_steady_block_time else None
         self._has_missed = False
 
-    def next_poll(self, now: float) -> float | None:
+    def next_poll_time(self, now: float) -> float | None:
         """Return the time of the next poll, or None to poll at the usual interval."""
         if self._head is None or self._delay_s is None:
             return None
         first = self._head.timestamp + self._slot_s + self._delay_s
-        return min(first, now + self._slot_s) if first > now + EARLIER_S else self._retry_after(first, now)
+        return (
+            min(first, now + self._slot_s) if first > now + EARLIER_S else self._next_retry_time(first, now)
+        )
 
-    def _retry_after(self, first: float, now: float) -> float:
+    def _next_retry_time(self, first: float, now: float) -> float:
         return first + (max(0.0, now - first + EARLIER_S) // self.interval_s + 1) * self.interval_s
 
-    def _count_gap(self, gap_s: int) -> None:
-        is_steady = self._is_steady
+    def _record_block_interval(self, gap_s: int) -> None:
+        is_steady = self._has_steady_block_time
         if gap_s == self._slot_s:
             self._streak += 1
         elif not (is_steady and gap_s > 0 and gap_s % self._slot_s == 0):  # not just empty slots
@@ -92,7 +94,7 @@ class PollSchedule:
             self._observed_delays.clear()
 
     @property
-    def _is_steady(self) -> bool:
+    def _has_steady_block_time(self) -> bool:
         return (
             self._streak >= self._required
             and self.interval_s >= MIN_INTERVAL_S

@@ -131,11 +131,11 @@ class Chain(Protocol):
         ...
 
     @property
-    def heads(self) -> "HeadNotifier | None":
+    def head_notifier(self) -> "HeadNotifier | None":
         """The source of new-block notifications, or None if callers must poll."""
         ...
 
-    def beside(self, state_machine: Address) -> "Chain":
+    def for_state_machine(self, state_machine: Address) -> "Chain":
         """Return a reader for another state machine on the same chain."""
         ...
 
@@ -147,7 +147,7 @@ class Chain(Protocol):
         """Return the block with this number, or None if it does not exist yet or is no longer available."""
         ...
 
-    async def finalized(self) -> BlockNumber:
+    async def finalized_block_number(self) -> BlockNumber:
         """Return the number of the latest finalized block.
 
         Raises ChainError if the endpoint does not support that tag.
@@ -162,13 +162,13 @@ class Chain(Protocol):
         """Return the state machine's events from block `first` to block `last`, inclusive, in order."""
         ...
 
-    async def events_about(
+    async def execution_events(
         self, execution_id: ExecutionId, first: BlockNumber, last: BlockNumber
     ) -> tuple[LoggedEvent, ...]:
         """Return the events of one execution in a block range."""
         ...
 
-    async def events_of(self, block: Block) -> tuple[LoggedEvent, ...]:
+    async def events_in_block(self, block: Block) -> tuple[LoggedEvent, ...]:
         """Return the state machine's events in the block with this exact hash, in order.
 
         Raises ChainError if the endpoint does not have the block. Prefer this method near the head, where `events`
@@ -199,7 +199,7 @@ class Chain(Protocol):
         """Return a phase's state, read in one call, or None if the execution or phase is unknown."""
         ...
 
-    async def phases_after(
+    async def simulate_phases_after_results(
         self,
         execution_id: ExecutionId,
         certified: Sequence[PhaseCertificate],
@@ -222,7 +222,7 @@ class Chain(Protocol):
         """Return a contract's logs in an inclusive block range, in order. A topic of None matches any value."""
         ...
 
-    async def logs_of(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
+    async def transaction_logs(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
         """Return all logs of a mined transaction in order, or an empty tuple if it is not mined."""
         ...
 
@@ -232,7 +232,7 @@ class Chain(Protocol):
         """
         ...
 
-    async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
+    async def call_at_block(self, to: Address, data: bytes, block: Block) -> bytes:
         """Call a contract at exactly this block and return its return data, which is empty if there is no contract.
 
         Raises RevertedError, with the same text for every endpoint, if the call reverts. Raises ChainError if the
@@ -240,7 +240,7 @@ class Chain(Protocol):
         """
         ...
 
-    async def accepts_approval(
+    async def is_contract_approval_valid(
         self, digest: Digest, account: Address, signature: bytes, block: Block | None = None
     ) -> bool:
         """Return True if `TriggerConditions` accepts this contract account's ERC-1271 signature.
@@ -250,7 +250,7 @@ class Chain(Protocol):
         """
         ...
 
-    async def schedule_since(self, account: Address, block: Block) -> BlockNumber | None:
+    async def schedule_start_block(self, account: Address, block: Block) -> BlockNumber | None:
         """Return the first block whose events the schedule accepts, according to the state at `block`.
 
         Returns None if the account is not an event schedule. Raises the same errors as `call_at`.
@@ -280,7 +280,7 @@ class Chain(Protocol):
         """
         ...
 
-    async def check_id(self) -> None:
+    async def check_chain_id(self) -> None:
         """Raise ChainError(WRONG_CHAIN) if the endpoint no longer serves the configured chain."""
         ...
 
@@ -308,7 +308,7 @@ class Chain(Protocol):
         """Return the base fee and priority fee for the next block."""
         ...
 
-    async def new_slot_gas(self) -> int:
+    async def new_storage_slot_gas(self) -> int:
         """Return the gas cost of writing a new storage slot, or the standard cost if the endpoint cannot report it."""
         ...
 
@@ -319,7 +319,7 @@ class Chain(Protocol):
         """
         ...
 
-    async def batch(self, calls: "Sequence[SubmitPhaseResult]", sender: Address) -> "Batch | None":
+    async def build_batch(self, calls: "Sequence[SubmitPhaseResult]", sender: Address) -> "Batch | None":
         """Build a batch from the calls that would succeed together in one transaction.
 
         If any call is contested, the calls are simulated after pending transactions. Returns None if fewer than two

@@ -1,6 +1,7 @@
 """Registers workflows. Selecting hash-only result storage takes a second transaction after the registration.
 
-If the process stops between the two transactions, `match_storage` detects the difference and sends the second one.
+If the process stops between the two transactions, `sync_hash_only_phases` detects the difference and sends the second
+one.
 """
 
 from dataclasses import dataclass
@@ -38,7 +39,7 @@ async def register(
     """
     await require_hash_storage(sender.chain, definition)
     if definition.hash_only_phases and await sender.chain.hash_only_phases(NO_WORKFLOW) is None:
-        definition = definition.with_hash_only(frozenset())
+        definition = definition.with_hash_only_phases(frozenset())
     receipt = await sender.send(RegisterWorkflow(definition, triggers, value_wei))
     (event,) = (logged.event for logged in receipt.events if isinstance(logged.event, WorkflowRegistered))
     if not definition.hash_only_phases:
@@ -54,7 +55,7 @@ async def register(
     return RegisteredVersion(event, receipt.gas_used + stored.gas_used)
 
 
-async def match_storage(
+async def sync_hash_only_phases(
     sender: TransactionSender, workflow_id: WorkflowId, definition: WorkflowDefinition
 ) -> int | None:
     """Update a registered workflow's hash-only phases to match the definition. Return the gas used, or 0 if unchanged.

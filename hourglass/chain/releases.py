@@ -79,7 +79,7 @@ class EvmReleases:
         return self._call("withdraw", digest)
 
     def _call(self, function: str, *arguments: object) -> CallContract:
-        return CallContract(self.address, load_contract("Releases").call(function, *arguments))
+        return CallContract(self.address, load_contract("Releases").encode_call(function, *arguments))
 
     async def _view(self, function: str, *arguments: object) -> tuple[Any, ...]:
         return await self.chain.view(load_contract("Releases"), self.address, function, *arguments)

@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.events import PhaseCompleted
@@ -15,10 +15,14 @@ async def last_final_block(chain: Chain, confirmations: int, head: BlockNumber) 
     Raises:
         ChainError: If the `finalized` block is needed and cannot be read.
     """
-    return await chain.finalized() if confirmations == UNTIL_FINALIZED else BlockNumber(head - confirmations)
+    return (
+        await chain.finalized_block_number()
+        if confirmations == UNTIL_FINALIZED
+        else BlockNumber(head - confirmations)
+    )
 
 
-async def completed_by(
+async def is_completed_by_block(
     chain: Chain,
     execution_id: ExecutionId,
     phase_index: PhaseIndex,
@@ -35,12 +39,12 @@ async def completed_by(
         ChainError: If the events cannot be read.
     """
     ranges = read_in_ranges(
-        partial(chain.events_about, execution_id),
+        partial(chain.execution_events, execution_id),
         view.started_block,
         last,
         # `started_block` is 0 for phases that started under an older contract version.
         newest_first=not view.started_block,
-        size=wide_ranges(),
+        size=sparse_search_range_size(),
     )
     async for _, events in ranges:
         for logged in events:

@@ -10,7 +10,7 @@ from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, PHASE_COMPLETED_TOPIC, origin_topics
 
 
-async def result_of(
+async def read_phase_result(
     chain: Chain, execution_id: ExecutionId, index: PhaseIndex, view: PhaseView
 ) -> bytes | None:
     """Return a completed phase's result, or None if only its hash is stored and the endpoint lacks the event."""
@@ -28,14 +28,14 @@ async def result_of(
     return None
 
 
-async def with_origin(chain: Chain, log: ChainLog) -> ChainLog:
+async def add_origin_topics(chain: Chain, log: ChainLog) -> ChainLog:
     """Append topics that identify the workflow and phase to a `PhaseCompleted` log. Raises ChainError.
 
     Other logs are returned unchanged, as are logs whose execution the emitting state machine does not know.
     """
     if log.topics[:1] != (PHASE_COMPLETED_TOPIC,) or len(log.topics) != LOGGED_TOPIC_COUNT:
         return log
-    machine = chain.beside(log.emitter)
+    machine = chain.for_state_machine(log.emitter)
     execution = await machine.execution(ExecutionId(log.topics[1]))
     workflow = None if execution is None else await machine.workflow(execution.workflow_id)
     index = int.from_bytes(log.topics[2], "big")

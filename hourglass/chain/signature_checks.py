@@ -12,10 +12,10 @@ with preserve_recursion_limit():
     from eth_account.typed_transactions.typed_transaction import TypedTransaction
     from hexbytes import HexBytes
 
-__all__ = ["EthAccount", "fields_of", "sender_of"]
+__all__ = ["EthAccount", "recover_sender", "transaction_fields"]
 
 
-def fields_of(transaction: Transaction) -> dict[str, Any]:
+def transaction_fields(transaction: Transaction) -> dict[str, Any]:
     """Return the transaction's fields under their JSON-RPC names, with an empty access list."""
     plan = transaction.plan
     return {
@@ -32,7 +32,7 @@ def fields_of(transaction: Transaction) -> dict[str, Any]:
     }
 
 
-def sender_of(raw: bytes, transaction: Transaction) -> Address:
+def recover_sender(raw: bytes, transaction: Transaction) -> Address:
     """Recover the signer of a raw transaction.
 
     Raises ValueError, naming the fields, if it differs from `transaction`.
@@ -40,12 +40,12 @@ def sender_of(raw: bytes, transaction: Transaction) -> Address:
     try:
         found = TypedTransaction.from_bytes(HexBytes(raw)).as_dict()
         signed = TypedTransaction.from_dict(
-            fields_of(transaction) | {name: found[name] for name in ("v", "r", "s")}
+            transaction_fields(transaction) | {name: found[name] for name in ("v", "r", "s")}
         )
     except Exception as error:  # eth-account and rlp share no common exception type
         raise ValueError("the signed data is not a typed transaction") from error
     if signed.encode() != raw:
-        wanted = TypedTransaction.from_dict(fields_of(transaction)).as_dict()
+        wanted = TypedTransaction.from_dict(transaction_fields(transaction)).as_dict()
         differ = sorted(name for name, value in wanted.items() if found.get(name) != value)
         raise ValueError(
             f"the signed transaction does not match the request: {', '.join(differ) or 'its encoding'} differs"

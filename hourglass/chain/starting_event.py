@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 from hourglass.chain.port import Chain
-from hourglass.chain.results import with_origin
+from hourglass.chain.results import add_origin_topics
 from hourglass.workflow.identifiers import BlockNumber, TxHash
-from hourglass.workflow.starting_event import StartingEvent, hash_if_oversized, is_result
+from hourglass.workflow.starting_event import StartingEvent, hash_if_oversized, is_phase_result_log
 
 
 async def find_starting_event(chain: Chain, event: StartingEvent) -> tuple[StartingEvent, BlockNumber] | None:
@@ -13,11 +13,11 @@ async def find_starting_event(chain: Chain, event: StartingEvent) -> tuple[Start
 
     Returns None if the chain has no such event. Raises ChainError if the lookup fails.
     """
-    logs = await chain.logs_of(TxHash(event.transaction_hash))
+    logs = await chain.transaction_logs(TxHash(event.transaction_hash))
     if event.index >= len(logs):
         return None
     log = logs[event.index]
-    if is_result(event.topics):
-        log = await with_origin(chain, log)
+    if is_phase_result_log(event.topics):
+        log = await add_origin_topics(chain, log)
     whole = replace(event, emitter=log.emitter, topics=log.topics, data=log.data)
     return (whole, log.block) if hash_if_oversized(whole) == event else None

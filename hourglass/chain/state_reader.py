@@ -13,7 +13,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.chain.simulated_block import simulate_block
-from hourglass.chain.view_calls import UNNAMED_ERROR, ContractCalls, as_bytes
+from hourglass.chain.view_calls import UNNAMED_ERROR, ContractCalls, parse_hex_bytes
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -69,7 +69,7 @@ class StateReader:
             return None
         (phases,) = await self.calls.read("getWorkflowPhases", wanted)
         (options,) = await self.calls.read("getWorkflowOptions", wanted)
-        found = self.calls.decode(lambda parts: decoding.workflow(*parts), (view[0], phases, options))
+        found = self.calls.decode(lambda parts: decoding.decode_workflow(*parts), (view[0], phases, options))
         if definition_hash(found.definition) != found.definition_hash:
             raise ChainError(
                 Reason.CHAIN_UNREACHABLE,
@@ -95,42 +95,44 @@ class StateReader:
             if error.error_name == UNNAMED_ERROR:
                 return None
             raise
-        return frozenset() if result is None else decoding.phases_in(result[0], MAX_PHASES)
+        return frozenset() if result is None else decoding.decode_phase_mask(result[0], MAX_PHASES)
 
     async def execution(self, execution_id: ExecutionId) -> ExecutionView | None:
         """Return an execution's state, or None if the execution is unknown."""
         view = await self.calls.read_or_none("getExecution", execution_id)
-        return None if view is None else self.calls.decode(decoding.execution, view[0])
+        return None if view is None else self.calls.decode(decoding.decode_execution, view[0])
 
     async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> PhaseView | None:
         """Return a phase's state, read in one call, or None if the execution or phase is unknown."""
         result = await self.calls.read_or_none("getPhase", execution_id, phase_index)
         if result is None:
             return None
-        view = self.calls.decode(decoding.phase, result[0])
+        view = self.calls.decode(decoding.decode_phase, result[0])
         known = self._workflows.get(view.workflow_id)
         if known is not None and known.definition_hash != view.definition_hash:
             # The ID covers the name and version but not the definition, so a reorg can replace the definition.
             del self._workflows[view.workflow_id]
         return view
 
-    async def phases_after(
+    async def simulate_phases_after_results(
         self,
         execution_id: ExecutionId,
         certified: Sequence[PhaseCertificate],
         indices: Sequence[PhaseIndex],
         before: Sequence[PhaseIndex] = (),
     ) -> tuple[PhaseView, ...] | None:
-        """Return the phases' state after simulating the results, or None if unsupported. See `Chain.phases_after`."""
+        """Return the phases' state after simulating the results, or None if unsupported. See
+        `Chain.simulate_phases_after_results`."""
         machine = self.calls.machine
         submitted = [
-            machine.call("submitPhaseResult", execution_id, *certificate) for certificate in certified
+            machine.encode_call("submitPhaseResult", execution_id, *certificate) for certificate in certified
         ]
         first, last = (
-            [machine.call("getPhase", execution_id, index) for index in group] for group in (before, indices)
+            [machine.encode_call("getPhase", execution_id, index) for index in group]
+            for group in (before, indices)
         )
         to = str(self.calls.state_machine)
-        inputs = *first, *submitted, machine.call("FIRST_ROUND_AHEAD"), *last
+        inputs = *first, *submitted, machine.encode_call("FIRST_ROUND_AHEAD"), *last
         calls = [{"to": to, "input": "0x" + data.hex()} for data in inputs]
         outcomes = await simulate_block(self.calls.rpc, calls)
         if outcomes is None:
@@ -144,8 +146,8 @@ class StateReader:
     def _decode_simulated_phase(self, outcome: dict[str, str]) -> PhaseView:
         if not int(outcome["status"], 16):
             raise ChainError(Reason.UNKNOWN_EXECUTION)
-        (view,) = self.calls.machine.decode_result("getPhase", as_bytes(outcome["returnData"]))
-        return decoding.phase(view)
+        (view,) = self.calls.machine.decode_result("getPhase", parse_hex_bytes(outcome["returnData"]))
+        return decoding.decode_phase(view)
 
     async def aggregators(self) -> tuple[Address, ...]:
         """Return the registered aggregators in the contract's order."""
@@ -189,7 +191,7 @@ class StateReader:
         """Read an operator table from the ECDSA verifier if that verifier has it, and otherwise from the BN254
         verifier.
         """
-        from hourglass.chain.tables.core_chain import default_tables, is_eigenlayer_verifier
+        from hourglass.chain.tables.core_chain import default_table_reader, is_eigenlayer_verifier
         from hourglass.chain.tables.ecdsa import has_ecdsa_table
 
         (verifier,), (ecdsa_verifier,) = await asyncio.gather(
@@ -200,16 +202,18 @@ class StateReader:
         verifier = ecdsa_verifier if is_ecdsa else verifier
         is_detected = self.eigenlayer is not None
         try:
-            return await self._read_from(verifier, is_ecdsa, table_id)
+            return await self._read_table_from_verifier(verifier, is_ecdsa, table_id)
         except ChainError as error:
             # Probe for EigenLayer's verifier only after a failed read, to save requests on local networks.
             lacks_rows = isinstance(error, RevertedError) or error.reason is Reason.TABLE_UNAVAILABLE
             if is_detected or not lacks_rows or not await is_eigenlayer_verifier(self.calls, verifier):
                 raise
-        self.eigenlayer = default_tables(self.calls)
-        return await self._read_from(verifier, is_ecdsa, table_id)
+        self.eigenlayer = default_table_reader(self.calls)
+        return await self._read_table_from_verifier(verifier, is_ecdsa, table_id)
 
-    async def _read_from(self, verifier: Address, is_ecdsa: bool, table_id: TableId) -> "AnyTable":
+    async def _read_table_from_verifier(
+        self, verifier: Address, is_ecdsa: bool, table_id: TableId
+    ) -> "AnyTable":
         from hourglass.chain.tables.bn254 import read_table
         from hourglass.chain.tables.ecdsa import read_ecdsa_table
         from hourglass.chain.tables.roots import root_is_disabled
@@ -218,7 +222,7 @@ class StateReader:
         if is_ecdsa:
             holder_of = None
             if self.eigenlayer is not None:
-                holder_of = self.eigenlayer.holder_of
+                holder_of = self.eigenlayer.operator_for_key
                 if await root_is_disabled(self.calls, verifier, table_id[1]):
                     raise ChainError(
                         Reason.TABLE_DISABLED,

@@ -5,7 +5,12 @@ account or a batch, so the call is searched for within the data. A certificate i
 """
 
 from hourglass.bls.curve import Backend
-from hourglass.certificate.certification import AnyCertificate, AnyTable, decode_certificate, verify_any
+from hourglass.certificate.certification import (
+    AnyCertificate,
+    AnyTable,
+    decode_certificate,
+    verify_certificate_for_curve,
+)
 from hourglass.chain.codec import SELECTOR_BYTES, load_contract
 from hourglass.errors import RefusedError
 from hourglass.workflow.events import PhaseCompleted
@@ -23,12 +28,14 @@ def extract_certificate(
 ) -> AnyCertificate | None:
     """Return the certificate over `expected` that completed the phase, or None if the calldata does not contain it."""
     machine = load_contract("WorkflowStateMachine")
-    head = machine.call(SUBMIT, completed.execution_id, completed.phase_index, completed.round, b"", b"")
+    head = machine.encode_call(
+        SUBMIT, completed.execution_id, completed.phase_index, completed.round, b"", b""
+    )
     start = data.find(head[: SELECTOR_BYTES + 3 * WORD_BYTES])
     if start < 0:
         return None
     try:
-        *_, encoded = machine.arguments(SUBMIT, data[start:])
+        *_, encoded = machine.decode_arguments(SUBMIT, data[start:])
         return decode_verified_certificate(encoded, expected, table, backend)
     except ValueError:
         return None
@@ -41,7 +48,7 @@ def decode_verified_certificate(
     try:
         certificate = decode_certificate(table, encoded)
         # The on-chain verifier may have cached any operator, so require no non-signer proofs.
-        verify_any(certificate, table, backend, stored=range(len(table.operators)))
+        verify_certificate_for_curve(certificate, table, backend, stored=range(len(table.operators)))
     except (RefusedError, ValueError):
         return None
     return certificate if certificate.message_hash == expected else None

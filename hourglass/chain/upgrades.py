@@ -7,10 +7,10 @@ from hourglass.chain import decoding
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import address_of_creation
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
+from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import Block, ChainLog
-from hourglass.chain.transactions.storage_costs import guess_storage_prices
+from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -75,30 +75,32 @@ class UpgradePlan:
     """The reason why the upgrade must not proceed, or an empty string if it may."""
 
     @property
-    def is_one_way(self) -> bool:
+    def is_irreversible(self) -> bool:
         """True if the current version cannot read the new version's storage, which prevents a later rollback."""
-        return self.then is not None and is_older(self.now, self.then.version)
+        return self.then is not None and has_older_storage_layout(self.now, self.then.version)
 
-    async def gas(self, chain: EvmChain) -> int:
+    async def estimate_total_gas(self, chain: EvmChain) -> int:
         """Estimate the total gas of the deployments and the upgrade call."""
-        of_byte = GAS_OF_BYTE + (await guess_storage_prices(chain.rpc)).code_byte
+        of_byte = GAS_OF_BYTE + (await read_storage_prices_or_default(chain.rpc)).code_byte
         return GAS_OF_UPGRADE + sum(GAS_OF_CREATION + of_byte * len(code) for code in self.missing.values())
 
-    async def call(self, chain: EvmChain, by: Address) -> CallContract:
+    async def build_upgrade_call(self, chain: EvmChain, by: Address) -> CallContract:
         """Build the call that upgrades the state machine.
 
         If the fee vault still needs a number and the sender `by` is an admin, the call also assigns that number.
         """
         assert self.then is not None
         data = b""
-        if is_older(self.now, WITH_NUMBERED_VAULTS) and not is_older(self.then, WITH_NUMBERED_VAULTS):
+        if has_older_storage_layout(self.now, WITH_NUMBERED_VAULTS) and not has_older_storage_layout(
+            self.then, WITH_NUMBERED_VAULTS
+        ):
             (vault,) = await chain.view(chain.machine, chain.state_machine, "feeVault")
             role = bytes(WORD_BYTES)  # DEFAULT_ADMIN_ROLE
             (is_admin,) = await chain.view(chain.machine, chain.state_machine, "hasRole", role, str(by))
             if is_admin and vault != ZERO_ADDRESS:
-                data = chain.machine.call("setFeeVault", vault)
+                data = chain.machine.encode_call("setFeeVault", vault)
         arguments = str(self.then.address), data
-        return CallContract(chain.state_machine, chain.machine.call("upgradeToAndCall", *arguments))
+        return CallContract(chain.state_machine, chain.machine.encode_call("upgradeToAndCall", *arguments))
 
 
 async def plan_upgrade(chain: EvmChain, to: Address | None) -> UpgradePlan:
@@ -111,16 +113,16 @@ async def plan_upgrade(chain: EvmChain, to: Address | None) -> UpgradePlan:
     if to is None:
         is_current = current.version == VERSIONS[-1] and await is_this_release(chain, current.address)
         codes = released_contracts()
-        target = Implementation(address_of_creation(codes[MACHINE]), VERSIONS[-1])
-        deployed = {name: await chain.has_code(address_of_creation(code)) for name, code in codes.items()}
+        target = Implementation(compute_create2_address(codes[MACHINE]), VERSIONS[-1])
+        deployed = {name: await chain.has_code(compute_create2_address(code)) for name, code in codes.items()}
         missing = {name: code for name, code in codes.items() if not deployed[name]}
     else:
         target, is_current, missing = await implementation_at(chain, to), to == current.address, {}
-    blocker = "" if is_current else await _find_blocker(chain, current, target, history, newest)
+    blocker = "" if is_current else await _find_upgrade_blocker(chain, current, target, history, newest)
     return UpgradePlan(current, None if is_current else target, before, history.upgraders, missing, blocker)
 
 
-async def _find_blocker(
+async def _find_upgrade_blocker(
     chain: EvmChain, current: Implementation, target: Implementation, history: UpgradeHistory, newest: Block
 ) -> str:
     for implementation in (current, target):
@@ -129,7 +131,9 @@ async def _find_blocker(
                 f"{implementation.address} has version {implementation.version}, "
                 "which this release does not know. → Use a newer one."
             )
-    if is_older(target, current.version) and await _has_stored_since(chain, history.latest, newest):
+    if has_older_storage_layout(target, current.version) and await _has_storage_changes_since(
+        chain, history.latest, newest
+    ):
         return (
             f"Version {target.version} would misread what {current.version} has stored since block {history.latest}: "
             "executions would be lost. → Upgrade to a newer release instead."
@@ -137,7 +141,7 @@ async def _find_blocker(
     return "" if history.upgraders else "No account has UPGRADER_ROLE. → The admin can grant it."
 
 
-def is_older(implementation: Implementation, version: str) -> bool:
+def has_older_storage_layout(implementation: Implementation, version: str) -> bool:
     """Return True if the implementation's storage layout is older than that of `version`."""
     own_layout, other_layout = (
         VERSIONS.index(SAME_STORAGE_LAYOUT.get(name, name)) for name in (implementation.version, version)
@@ -150,9 +154,9 @@ def is_older(implementation: Implementation, version: str) -> bool:
 
 def released_contracts() -> dict[str, bytes]:
     """Return the creation code of this release's implementation and helper contracts, in deployment order."""
-    parts = {name: load_contract(name).creation() for name in PARTS}
-    addresses = (str(address_of_creation(code)) for code in parts.values())
-    return parts | {MACHINE: load_contract(MACHINE).creation(*addresses)}
+    parts = {name: load_contract(name).encode_creation_code() for name in PARTS}
+    addresses = (str(compute_create2_address(code)) for code in parts.values())
+    return parts | {MACHINE: load_contract(MACHINE).encode_creation_code(*addresses)}
 
 
 async def current_implementation(chain: EvmChain, block: Block) -> Implementation:
@@ -160,7 +164,7 @@ async def current_implementation(chain: EvmChain, block: Block) -> Implementatio
     address = Address((await chain.word_at(chain.state_machine, IMPLEMENTATION_SLOT, block))[-ADDRESS_BYTES:])
     if address == ZERO_ADDRESS:
         raise ChainError(Reason.CONTRACT_MISSING, f"{chain.state_machine} is not an ERC-1967 proxy.")
-    return_data = await chain.call_at(chain.state_machine, chain.machine.call("version"), block)
+    return_data = await chain.call_at_block(chain.state_machine, chain.machine.encode_call("version"), block)
     return Implementation(address, *chain.machine.decode_result("version", return_data))
 
 
@@ -199,15 +203,17 @@ async def is_this_release(chain: EvmChain, implementation: Address) -> bool:
 
 async def read_history(chain: EvmChain, newest: Block) -> UpgradeHistory:
     """Read the state machine's role and upgrade events since its deployment."""
-    topics = {name: chain.machine.topic(name) for name in ("RoleGranted", "RoleRevoked", "Upgraded")}
+    topics = {name: chain.machine.event_topic(name) for name in ("RoleGranted", "RoleRevoked", "Upgraded")}
     (role,) = await chain.view(chain.machine, chain.state_machine, "UPGRADER_ROLE")
     upgraders: dict[Address, None] = {}
     upgrades: list[tuple[Address, BlockNumber]] = []
 
     async def read(first: BlockNumber, last: BlockNumber) -> tuple[ChainLog, ...]:
-        return await _logs(chain, first, last, topics.values())
+        return await _fetch_logs(chain, first, last, topics.values())
 
-    async for _, logs in read_in_ranges(read, await chain.start_block(), newest.number, size=wide_ranges()):
+    async for _, logs in read_in_ranges(
+        read, await chain.start_block(), newest.number, size=sparse_search_range_size()
+    ):
         for log in logs:
             if log.topics[0] == topics["Upgraded"]:
                 upgrades.append((Address(log.topics[1][-ADDRESS_BYTES:]), log.block))
@@ -221,18 +227,20 @@ async def read_history(chain: EvmChain, newest: Block) -> UpgradeHistory:
     )
 
 
-async def _has_stored_since(chain: EvmChain, first: BlockNumber, newest: Block) -> bool:
-    alike = {chain.machine.topic(name) for name in VERSION_NEUTRAL_EVENTS}
-    async for _, logs in read_in_ranges(lambda start, end: _logs(chain, start, end), first, newest.number):
+async def _has_storage_changes_since(chain: EvmChain, first: BlockNumber, newest: Block) -> bool:
+    alike = {chain.machine.event_topic(name) for name in VERSION_NEUTRAL_EVENTS}
+    async for _, logs in read_in_ranges(
+        lambda start, end: _fetch_logs(chain, start, end), first, newest.number
+    ):
         if any(log.topics[0] not in alike for log in logs):
             return True
     return False
 
 
-async def _logs(
+async def _fetch_logs(
     chain: EvmChain, first: BlockNumber, last: BlockNumber, topics: Iterable[bytes] = ()
 ) -> tuple[ChainLog, ...]:
     """Return the state machine's logs in a block range, filtered by event signature if `topics` is given."""
     query = {"address": str(chain.state_machine), "fromBlock": hex(first), "toBlock": hex(last)}
     wanted = {"topics": [["0x" + topic.hex() for topic in topics]]} if topics else {}
-    return await chain.logs(query | wanted, decoding.logs)
+    return await chain.logs(query | wanted, decoding.decode_chain_logs)

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from hourglass.chain import decoding
-from hourglass.chain.codec import Contract, decode_error_with, load_contract
-from hourglass.chain.contract_errors import reason_of
+from hourglass.chain.codec import Contract, decode_error_from_contracts, load_contract
+from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.endpoints.provider_errors import (
     BLOCK_MISSING,
     OUT_OF_GAS,
@@ -14,7 +14,7 @@ from hourglass.chain.endpoints.provider_errors import (
     mempool_rejection_reason,
 )
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
-from hourglass.chain.endpoints.urls import masked
+from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.other_errors import decode_external_error
 from hourglass.chain.port import Block
@@ -55,15 +55,15 @@ class ContractCalls:
     state_machine: Address
     machine: Contract
 
-    async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
+    async def call_at_block(self, to: Address, data: bytes, block: Block) -> bytes:
         """Call a contract at exactly this block (EIP-1898) and return its return data."""
-        return await self._call_any(to, data, block_hash_param(block))
+        return await self._call_contract(to, data, block_hash_param(block))
 
     async def call_latest(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the latest block and return its return data."""
-        return await self._call_any(to, data, "latest")
+        return await self._call_contract(to, data, "latest")
 
-    async def _call_any(self, to: Address, data: bytes, block: dict[str, Any] | str) -> bytes:
+    async def _call_contract(self, to: Address, data: bytes, block: dict[str, Any] | str) -> bytes:
         # Set the gas explicitly, because endpoints have different defaults.
         transaction = {"to": str(to), "data": "0x" + data.hex(), "gas": hex(GAS_CAP)}
         try:
@@ -76,34 +76,34 @@ class ContractCalls:
                 revert_text = describe_revert(error.data)
                 raise RevertedError(Reason.CALL_REFUSED, UNNAMED_ERROR, revert_text, error.data) from error
             raise self.translate_error("eth_call", error) from error
-        return self.decode(as_bytes, response)
+        return self.decode(parse_hex_bytes, response)
 
-    async def accepts_approval(
+    async def is_contract_approval_valid(
         self, digest: Digest, account: Address, signature: bytes, block: Block | None = None
     ) -> bool:
         """Check an ERC-1271 approval through `TriggerConditions`, so that the caller and gas match a real trigger."""
         (address,) = await self.read("triggerConditions")
         conditions = load_contract("TriggerConditions")
-        call = conditions.call(
+        call = conditions.encode_call(
             "holds",
             trigger_encoding.encode(MultiSig((account,), 1)),
             (0, 0, digest, (), (), ()),
             abi.encode(["bytes[]"], [[contract_approval(account, signature)]]),
         )
         try:
-            return_data = await self._call_any(
+            return_data = await self._call_contract(
                 Address.parse(address), call, "latest" if block is None else block_hash_param(block)
             )
         except RevertedError:
             return False  # releases before 0.6.0 reject the encoding
         return return_data == abi.encode(["bool"], [True])
 
-    async def schedule_since(self, account: Address, block: Block) -> BlockNumber | None:
+    async def schedule_start_block(self, account: Address, block: Block) -> BlockNumber | None:
         """Return the first block whose events the schedule accepts, or None if the account is not an event schedule."""
         contract = load_contract("EventSchedule")
         try:
             (since,) = contract.decode_result(
-                "since", await self.call_at(account, contract.call("since"), block)
+                "since", await self.call_at_block(account, contract.encode_call("since"), block)
             )
         except (RevertedError, ValueError):
             return None
@@ -116,28 +116,30 @@ class ContractCalls:
 
     async def balance_at(self, account: Address, block: Block) -> int:
         """Return the account's balance in wei at exactly this block."""
-        return await self.request_decoded(as_number, "eth_getBalance", str(account), block_hash_param(block))
+        return await self.request_decoded(
+            parse_hex_quantity, "eth_getBalance", str(account), block_hash_param(block)
+        )
 
-    async def check_id(self) -> None:
+    async def check_chain_id(self) -> None:
         """Raise ChainError(WRONG_CHAIN) if the endpoint does not serve the configured chain."""
-        found = await self.request_decoded(as_number, "eth_chainId")
+        found = await self.request_decoded(parse_hex_quantity, "eth_chainId")
         if found != self.chain_id:
-            detail = f"{masked(self.rpc.url)} is chain {found}, not {self.chain_id}."
+            detail = f"{mask_url(self.rpc.url)} is chain {found}, not {self.chain_id}."
             raise ChainError(Reason.WRONG_CHAIN, detail)
 
     async def balance(self, account: Address) -> int:
         """Return the account's balance in wei."""
-        return await self.request_decoded(as_number, "eth_getBalance", str(account), "latest")
+        return await self.request_decoded(parse_hex_quantity, "eth_getBalance", str(account), "latest")
 
-    async def word_at(self, account: Address, slot: int, block: Block) -> bytes:
+    async def read_storage_slot(self, account: Address, slot: int, block: Block) -> bytes:
         """Return the value of a contract's storage slot at exactly this block."""
         return await self.request_decoded(
-            as_bytes, "eth_getStorageAt", str(account), hex(slot), block_hash_param(block)
+            parse_hex_bytes, "eth_getStorageAt", str(account), hex(slot), block_hash_param(block)
         )
 
     async def code(self, address: Address) -> bytes:
         """Return the runtime code at an address, which is empty if there is no contract."""
-        return await self.request_decoded(as_bytes, "eth_getCode", str(address), "latest")
+        return await self.request_decoded(parse_hex_bytes, "eth_getCode", str(address), "latest")
 
     async def has_code(self, address: Address) -> bool:
         """Return True if a contract is deployed at the address."""
@@ -148,7 +150,7 @@ class ContractCalls:
 
         Raises ChainError(CONTRACT_MISSING) if it does not match the ABI.
         """
-        data = await self.call(to, contract.call(function, *arguments))
+        data = await self.call(to, contract.encode_call(function, *arguments))
         try:
             return contract.decode_result(function, data)
         except ValueError as error:
@@ -172,7 +174,7 @@ class ContractCalls:
         """Call a contract at the given block, by default the latest, and return its return data."""
         at = "latest" if block is None else hex(block)
         return await self.request_decoded(
-            as_bytes, "eth_call", {"to": str(to), "data": "0x" + data.hex()}, at
+            parse_hex_bytes, "eth_call", {"to": str(to), "data": "0x" + data.hex()}, at
         )
 
     async def request_decoded(self, convert: Callable[[Any], T], method: str, *parameters: Any) -> T:
@@ -191,7 +193,7 @@ class ContractCalls:
         try:
             return convert(found)
         except decoding.DECODING_ERRORS as error:
-            detail = f"{masked(self.rpc.url)} returned a malformed response: {type(error).__name__}."
+            detail = f"{mask_url(self.rpc.url)} returned a malformed response: {type(error).__name__}."
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
 
     def translate_error(self, method: str, error: RpcRefusedError) -> ChainError:
@@ -200,7 +202,7 @@ class ContractCalls:
         simulated = method == "eth_estimateGas" and error.code in SIMULATION_CODES and not lacks_state
         if error.is_revert or simulated:
             name, fields = self._decode_error(error.data)
-            reason = reason_of(name, fields)
+            reason = reason_for_contract_error(name, fields)
             if not error.is_revert and mempool_rejection_reason(str(error)) is Reason.INSUFFICIENT_FUNDS:
                 # The contract was never called: the sender's balance is less than the value to send.
                 reason = Reason.INSUFFICIENT_FUNDS
@@ -210,15 +212,15 @@ class ContractCalls:
         reason = (
             mempool_rejection_reason(str(error)) if method.startswith("eth_send") else Reason.ENDPOINT_REFUSED
         )
-        return ChainError(reason, f"{masked(self.rpc.url)} on {method}: {error}")
+        return ChainError(reason, f"{mask_url(self.rpc.url)} on {method}: {error}")
 
     def _decode_error(self, data: bytes) -> tuple[str, tuple[Any, ...]]:
         """Decode revert data with the state machine's ABI, then other bundled ABIs, then external contracts' errors."""
-        name, fields = self.machine.error(data)
+        name, fields = self.machine.decode_error(data)
         return (
             (name, fields)
             if name
-            else decode_error_with(COMPANION_CONTRACTS, data) or decode_external_error(data)
+            else decode_error_from_contracts(COMPANION_CONTRACTS, data) or decode_external_error(data)
         )
 
 
@@ -227,11 +229,11 @@ def block_hash_param(block: Block) -> dict[str, Any]:
     return {"blockHash": "0x" + block.hash.hex(), "requireCanonical": True}
 
 
-def as_number(text: str) -> int:
+def parse_hex_quantity(text: str) -> int:
     """Parse a hexadecimal JSON-RPC quantity."""
     return int(text, 16)
 
 
-def as_bytes(text: str) -> bytes:
+def parse_hex_bytes(text: str) -> bytes:
     """Parse hexadecimal JSON-RPC data into bytes."""
     return bytes.fromhex(text[2:])

@@ -97,7 +97,7 @@ class EventSource(Protocol[Logged]):
         """Return the events from block `first` to block `last`, inclusive."""
         ...
 
-    async def events_of(self, block: Block) -> tuple[Logged, ...]:
+    async def events_in_block(self, block: Block) -> tuple[Logged, ...]:
         """Return the events in the block with this exact hash."""
         ...
 
@@ -131,7 +131,7 @@ async def watch(
         backoff = poll_interval_s
         for item in seen:
             yield item
-        if watcher.caught_up:
+        if watcher.is_caught_up:
             await watcher.wait_for_head(poll_interval_s)
 
 
@@ -170,7 +170,7 @@ class _Watcher(Generic[E]):
     """
 
     @property
-    def caught_up(self) -> bool:
+    def is_caught_up(self) -> bool:
         return self.head is None
 
     def handle_failure(self, is_refused: bool) -> None:
@@ -185,11 +185,11 @@ class _Watcher(Generic[E]):
     async def wait_for_head(self, poll_interval_s: float) -> None:
         """Wait until a new head block may exist."""
         now = loop_time()
-        poll_at = self.polls.next_poll(now)
+        poll_at = self.polls.next_poll_time(now)
         if self.heads is None:
             await asyncio.sleep(poll_interval_s if poll_at is None else poll_at - now)
             return
-        if self.followed.is_fast and self.heads.newest is not None:
+        if self.followed.is_fast_chain and self.heads.newest is not None:
             await asyncio.sleep(self.polled_at + min(MIN_POLL_GAP_S, poll_interval_s) - now)
         await self.heads.wait(self.announced_before, self.seen, poll_interval_s, poll_at)
 
@@ -199,10 +199,10 @@ class _Watcher(Generic[E]):
             self.announced_before = 0 if self.heads is None else self.heads.count
             self.polled_at = loop_time()
             self.head = await self.chain.head()
-            self.polls.observe(self.head, self.polled_at)
+            self.polls.record_poll(self.head, self.polled_at)
             self.seen = self.head.number
         target = BlockNumber(self.head.number - self.confirmations)
-        match self.followed.step(self.head, target):
+        match self.followed.next_step(self.head, target):
             case ReadSettledRange(first, last):
                 return await self._read_settled_range(first, last)
             case ReadEachBlock(first, last):
@@ -213,18 +213,18 @@ class _Watcher(Generic[E]):
                 return await self._handle_reorg(self.head)
             case WaitForBlock():
                 if len(self.read_once) >= self.read_again_at and await self._has_missed_events():
-                    return (self._rewind_before(self.read_once[0].first),)
+                    return (self._rewind_before_block(self.read_once[0].first),)
                 now, self.head = self.head.timestamp, None
-                return self._announce(now)
+                return self._announce_new_head(now)
 
     async def _read_settled_range(
         self, first: BlockNumber, last: BlockNumber
     ) -> tuple[E | Reorged | HeadAdvanced, ...]:
         assert self.head is not None
-        if not self.followed.extends_tip(await self._block(first)):
+        if not self.followed.extends_tip(await self._fetch_block(first)):
             return await self._handle_reorg(self.head)
         events = await self.chain.events(first, last)
-        self.followed.extend(await self._block(last))
+        self.followed.extend(await self._fetch_block(last))
         self.followed.range_size.record_success()
         self.read_once.clear()
         return events
@@ -234,7 +234,7 @@ class _Watcher(Generic[E]):
     ) -> tuple[E | Reorged | HeadAdvanced, ...]:
         end = min(last + 1, first + self.concurrency)
         blocks = await gather_or_cancel(
-            [self._block(BlockNumber(item)) for item in range(first, min(end, head.number))]
+            [self._fetch_block(BlockNumber(item)) for item in range(first, min(end, head.number))]
         )
         if end > head.number:
             blocks.append(head)
@@ -243,7 +243,7 @@ class _Watcher(Generic[E]):
         # If a reorg happened between two responses, keep only the linked blocks. The next step handles the reorg.
         linked = takewhile(lambda pair: pair[1].parent_hash == pair[0].hash, pairwise(blocks))
         blocks = [blocks[0], *(block for _, block in linked)]
-        found = await gather_or_cancel([self.chain.events_of(block) for block in blocks])
+        found = await gather_or_cancel([self.chain.events_in_block(block) for block in blocks])
         for block, events in zip(blocks, found, strict=True):
             self.followed.extend(block)
             self._record_read(block.number, block, len(events))
@@ -257,7 +257,7 @@ class _Watcher(Generic[E]):
         tip, unchecked, is_full = followed.tip, followed.unchecked, count == size.blocks
         assert tip is not None
         # Read the header before the events, so that a reorg between the two makes a later hash check fail.
-        end = head if last == head.number else await self._block(last)
+        end = head if last == head.number else await self._fetch_block(last)
         try:
             events: tuple[Any, ...] = await self.chain.events(first, last)
         except ChainError as error:
@@ -273,7 +273,7 @@ class _Watcher(Generic[E]):
             followed.unchecked = end
             return ()
         ends = (tip, end) if events else (tip,)
-        canonical = await gather_or_cancel([self._block(block.number) for block in ends])
+        canonical = await gather_or_cancel([self._fetch_block(block.number) for block in ends])
         if any(found.hash != block.hash for found, block in zip(canonical, ends, strict=True)):
             return await self._handle_reorg(head)
         if events and unchecked is not None and events[0].block <= unchecked.number:
@@ -298,7 +298,7 @@ class _Watcher(Generic[E]):
             ranges = read_in_ranges(self.chain.events, first, last.number)
             known = sum([len(events) async for _, events in ranges])
             has_more = known > sum(read.events for read in again)
-            has_left_out = has_more and (await self._block(last.number)).hash == last.hash
+            has_left_out = has_more and (await self._fetch_block(last.number)).hash == last.hash
         except ChainError as error:
             log.info("blocks are not read twice yet", reason=error.reason.code, detail=error.detail)
             self.read_once = self.read_once[-MAX_REREAD_BACKLOG:]
@@ -311,7 +311,7 @@ class _Watcher(Generic[E]):
         self.read_once = rest
         return False
 
-    def _rewind_before(self, number: BlockNumber) -> Reorged:
+    def _rewind_before_block(self, number: BlockNumber) -> Reorged:
         """Rewind so that this block and all later blocks are processed again."""
         return self._rewind_to(next(self.followed.blocks_up_to(BlockNumber(number - 1)), None))
 
@@ -324,7 +324,7 @@ class _Watcher(Generic[E]):
         tip = self.followed.tip
         ancestor = None
         for kept in list(self.followed.blocks_up_to(head.number)):
-            if (await self._block(kept.number)).hash == kept.hash:
+            if (await self._fetch_block(kept.number)).hash == kept.hash:
                 ancestor = kept
                 break
         if tip is None or ancestor == next(self.followed.blocks_up_to(head.number), None):
@@ -333,7 +333,7 @@ class _Watcher(Generic[E]):
             return ()
         return (self._rewind_to(ancestor),)
 
-    async def _block(self, number: BlockNumber) -> Block:
+    async def _fetch_block(self, number: BlockNumber) -> Block:
         block = await self.chain.block(number)
         if block is None:
             raise ChainError(
@@ -342,7 +342,7 @@ class _Watcher(Generic[E]):
             )
         return block
 
-    def _announce(self, now: ChainTime) -> tuple[E | Reorged | HeadAdvanced, ...]:
+    def _announce_new_head(self, now: ChainTime) -> tuple[E | Reorged | HeadAdvanced, ...]:
         tip = self.followed.unchecked or self.followed.tip
         if tip is None or tip == self.announced:
             return ()

@@ -13,7 +13,7 @@ from hourglass import __version__
 from hourglass.cli.commands import RootGroup
 from hourglass.cli.common.exit_codes import Exit, exit_code
 from hourglass.cli.common.output import enable_ascii_fallback, print_error
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import HourglassError
 
 EXIT_INTERRUPTED = 130
@@ -54,7 +54,7 @@ def _unwrap_error(error: Exception) -> Exception:
     while isinstance(error, ExceptionGroup):
         error = error.exceptions[0]
     if isinstance(error, OSError) and error.filename is not None:
-        return invalid_config(f"{error.filename}: {error.strerror}.")
+        return invalid_config_error(f"{error.filename}: {error.strerror}.")
     return error
 
 

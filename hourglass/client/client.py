@@ -17,13 +17,13 @@ from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.endpoints.opening import require_web3
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
-from hourglass.chain.endpoints.urls import is_http, masked
+from hourglass.chain.endpoints.urls import is_http, mask_url
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import Spending
+from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.client import registration as registering
 from hourglass.client.connection import Connection
 from hourglass.client.cursor import Cursor
-from hourglass.client.execution import Execution, phase_index_in, start
+from hourglass.client.execution import Execution, resolve_phase_index, start
 from hourglass.client.payments import resolve_account
 from hourglass.client.registration import Registration
 from hourglass.client.reports import SignedReport, fetch_signed_report
@@ -144,7 +144,7 @@ class Client:
             ConfigError: web3.py is not installed, or `account` is invalid.
         """
         require_web3("The client")
-        from hourglass.chain.endpoints.web3_provider import new_heads, open_web3
+        from hourglass.chain.endpoints.web3_provider import open_web3, subscribe_new_heads
 
         if not structlog.is_configured():
             # structlog writes to stdout by default, which belongs to the application.
@@ -153,12 +153,14 @@ class Client:
             requests = await stack.enter_async_context(open_web3(self._rpc, self._request_timeout_s))
             chain = await _connect_chain(MonotonicReads(requests), self._state_machine)
             if isinstance(self._rpc, str) and not is_http(self._rpc):
-                chain.heads = HeadNotifier([partial(new_heads, self._rpc, self._request_timeout_s)])
-                stack.push_async_callback(chain.heads.close)
+                chain.head_notifier = HeadNotifier(
+                    [partial(subscribe_new_heads, self._rpc, self._request_timeout_s)]
+                )
+                stack.push_async_callback(chain.head_notifier.close)
             account = resolve_account(self._account, requests)
             sender = None
             if account is not None:
-                spending = Spending(max_fee_gwei=self._max_fee_gwei)
+                spending = SpendingLimits(max_fee_gwei=self._max_fee_gwei)
                 timeout_s = self._transaction_timeout_s
                 sender = TransactionSender(chain, account, timeout_s=timeout_s, spending=spending)
             self._opened = Connection(
@@ -361,7 +363,7 @@ class Client:
             verified_proofs(
                 self._connection,
                 registered,
-                phase_index_in(workflow, phase),
+                resolve_phase_index(workflow, phase),
                 payload_bytes(payload),
                 follow=True,
             )
@@ -394,11 +396,13 @@ class Client:
                 Reason.INVALID_CONFIG, "Pass the address of the Deliveries contract as `deliveries`."
             )
         deliveries = EvmDeliveries(self._connection.chain, self._deliveries)
-        index = phase_index_in(execution.workflow, phase)
-        result = await deliveries.result_of(execution.id, index)
+        index = resolve_phase_index(execution.workflow, phase)
+        result = await deliveries.read_phase_result(execution.id, index)
         if result is None:
             raise ConfigError(Reason.CALL_REFUSED, f"Phase {phase.name!r} has no result.")
-        arguments = DeliveryArguments(execution.id, index, await deliveries.number_of(execution.id), result)
+        arguments = DeliveryArguments(
+            execution.id, index, await deliveries.get_execution_number(execution.id), result
+        )
         request = self._sources.aggregators, self._sources.token, chain_id, arguments
         return await asyncio.to_thread(fetch_signed_report, *request)
 
@@ -449,7 +453,7 @@ async def _connect_chain(requests: RpcConnection, state_machine: Address) -> Evm
         chain_id = ChainId(int(await requests.request("eth_chainId"), 16))
     except (RpcRefusedError, TypeError, ValueError) as error:
         raise ChainError(
-            Reason.ENDPOINT_REFUSED, f"{masked(requests.url)} did not return a valid chain ID."
+            Reason.ENDPOINT_REFUSED, f"{mask_url(requests.url)} did not return a valid chain ID."
         ) from error
     chain = EvmChain(requests, chain_id, state_machine, load_contract("WorkflowStateMachine"))
     if not await chain.start_block():

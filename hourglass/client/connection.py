@@ -38,7 +38,7 @@ class Connection:
     """Aggregator status APIs, queried for failure explanations, stream values and cross-chain reports."""
 
     @property
-    def confirmed(self) -> EvmChain:
+    def confirmed_chain(self) -> EvmChain:
         """A view of the chain at the latest block with enough confirmations. Results are read from this view."""
         if not self.confirmations:
             return self.chain

@@ -52,7 +52,7 @@ class Cursor:
         self.advance(block)
         return before is None or before.result != seen.result
 
-    def replaces(self, execution_id: ExecutionId, result: bytes) -> bool:
+    def replaces_earlier_result(self, execution_id: ExecutionId, result: bytes) -> bool:
         """Return True if a different result of this execution was yielded before a reorg. Call this before `add`."""
         before = self._yielded.get(execution_id[:EXECUTION_PREFIX_BYTES])
         return before is not None and before.result != keccak(result)[:RESULT_HASH_PREFIX_BYTES]

@@ -10,7 +10,7 @@ from hourglass.chain.calls import CancelExecution, ExecuteWorkflow, Trigger
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import ExecutionView, PhaseView
-from hourglass.chain.results import result_of
+from hourglass.chain.results import read_phase_result
 from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.client.connection import Connection
@@ -73,7 +73,7 @@ class Execution:
             ConfigError: The phase belongs to another workflow, or the execution does not exist or runs a different
                 version.
         """
-        index = phase_index_in(self.workflow, phase)
+        index = resolve_phase_index(self.workflow, phase)
         definition = self.workflow.compile()
         data = await self._poll_with_timeout(lambda: self._read_result(definition, index), timeout_s)
         return phase.result_type.decode(data)
@@ -91,7 +91,7 @@ class Execution:
             TimeoutError: The timeout elapsed. The message explains what the execution is waiting for.
             ConfigError: The execution does not exist.
         """
-        return (await self._poll_with_timeout(self._read_if_ended, timeout_s)).status
+        return (await self._poll_with_timeout(self._read_execution_if_ended, timeout_s)).status
 
     async def trigger(self, phase: Phase[Any], data: bytes = b"") -> None:
         """Trigger a CONDITIONAL phase with `triggered_by="source"`. The client's account must be a trigger source.
@@ -105,7 +105,7 @@ class Execution:
             ConfigError: The client is read-only, or the phase belongs to another workflow.
         """
         await self._connection.required_sender.send(
-            Trigger(self.id, phase_index_in(self.workflow, phase), data)
+            Trigger(self.id, resolve_phase_index(self.workflow, phase), data)
         )
 
     async def cancel(self) -> None:
@@ -140,8 +140,8 @@ class Execution:
                 f"Execution {self} is still running after {timeout_s} s. {await self.why()}"
             ) from error
 
-    async def _read_if_ended(self) -> ExecutionView | None:
-        return if_ended(await self._read_execution())
+    async def _read_execution_if_ended(self) -> ExecutionView | None:
+        return view_if_ended(await self._read_execution())
 
     async def _read_result(self, definition: WorkflowDefinition, index: PhaseIndex) -> bytes | None:
         """Return the phase's raw result, or None if the phase may still produce one."""
@@ -166,7 +166,7 @@ class Execution:
                 raise await self._build_failure_error()
             name = definition.phases[index].name
             raise NoResultError(f"Phase {name!r} of execution {self} ended without a result.")
-        result = await result_of(self._connection.confirmed, self.id, index, phase)
+        result = await read_phase_result(self._connection.confirmed_chain, self.id, index, phase)
         if result is None:
             detail = f"The RPC endpoint did not return the event with the result of phase {index} of {self}."
             raise ChainError(Reason.ENDPOINT_REFUSED, detail)
@@ -190,7 +190,7 @@ class Execution:
 
         Raises ConfigError(UNKNOWN_NAME) if the execution stays unknown for `UNKNOWN_EXECUTION_GRACE_S` seconds.
         """
-        view = await self._connection.confirmed.execution(self.id)
+        view = await self._connection.confirmed_chain.execution(self.id)
         if view is not None or await self._connection.chain.execution(self.id) is not None:
             self._unknown_since = None
             return view
@@ -202,7 +202,7 @@ class Execution:
         return None
 
     async def _read_phase(self, definition: WorkflowDefinition, index: PhaseIndex) -> PhaseView:
-        view = await self._connection.confirmed.phase(self.id, index)
+        view = await self._connection.confirmed_chain.phase(self.id, index)
         if view is None:
             raise ChainError(
                 Reason.ENDPOINT_REFUSED,
@@ -225,7 +225,7 @@ class Execution:
         return definition_hash(with_release(registered.definition, None)) == definition_hash(definition)
 
 
-def if_ended(view: ExecutionView | None) -> ExecutionView | None:
+def view_if_ended(view: ExecutionView | None) -> ExecutionView | None:
     """Return the view if the execution has ended, or None if it is unknown or still running."""
     return None if view is None or view.status is ExecutionStatus.RUNNING else view
 
@@ -234,7 +234,7 @@ async def wait_until_ended(connection: Connection, execution_id: ExecutionId) ->
     """Wait until an execution ends, retrying while the RPC endpoint is down."""
 
     async def read() -> ExecutionView | None:
-        return if_ended(await connection.confirmed.execution(execution_id))
+        return view_if_ended(await connection.confirmed_chain.execution(execution_id))
 
     return await connection.poll_until(read)
 
@@ -263,7 +263,7 @@ async def start(
     return started.execution_id
 
 
-def phase_index_in(workflow: Workflow, phase: Phase[Any]) -> PhaseIndex:
+def resolve_phase_index(workflow: Workflow, phase: Phase[Any]) -> PhaseIndex:
     """Return the phase's index. Raises ConfigError(UNKNOWN_NAME) if the phase belongs to another workflow."""
     if not any(phase is candidate for candidate in workflow.phases):
         raise ConfigError(Reason.UNKNOWN_NAME, f"{phase.name!r} is not a phase of {workflow.name!r}.")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, cast
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account, SigningAccount
 from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.tokens import approvals, currency_of
+from hourglass.chain.fees.tokens import build_approval_calls, read_currency
 from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ConfigError
@@ -38,7 +38,7 @@ async def prepare_fee_payment(
     If the price is in a token, this first sends an ERC-20 approval for the vault, or for `taken_by` if another contract
     collects the fee. Raises ConfigError(FEE_NOT_MET), before sending anything, if the price exceeds `max_fee`.
     """
-    currency = await currency_of(chain, price.token)
+    currency = await read_currency(chain, price.token)
     formatted_price = currency.format_amount(price.amount)
     if max_fee is not None and price.amount > currency.parse_amount(max_fee, "The limit of the fee"):
         raise ConfigError(
@@ -49,7 +49,7 @@ async def prepare_fee_payment(
     if price.token is None:
         return price.amount, formatted_price
     spender = taken_by or vault.address
-    for call in await approvals(chain, price.token, sender.account.address, spender, price.amount):
+    for call in await build_approval_calls(chain, price.token, sender.account.address, spender, price.amount):
         await sender.send(call)
     return 0, formatted_price
 

@@ -4,12 +4,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from hourglass.certificate.digests import definition_hash
-from hourglass.chain.calldata import calldata
+from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.vault import FeeVault, Price
-from hourglass.chain.registration import match_storage, require_hash_storage
 from hourglass.chain.registration import register as register_next
+from hourglass.chain.registration import require_hash_storage, sync_hash_only_phases
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.client.payments import FeeCallback, ignore_fee, prepare_fee_payment
 from hourglass.errors import ConfigError
@@ -82,7 +82,7 @@ async def register(
         )
         raise ConfigError(Reason.INVALID_CONFIG, detail)
     consumers = b"".join(consumer.account for consumer in definition.consumers.values())
-    registration = calldata(chain.machine, RegisterWorkflow(definition, trigger_sources))
+    registration = encode_calldata(chain.machine, RegisterWorkflow(definition, trigger_sources))
     check_addresses_match_chain(registration + consumers, chain.chain_id)
     await require_hash_storage(chain, definition)
     latest = await chain.latest_workflow(sender.account.address, definition.name)
@@ -92,7 +92,7 @@ async def register(
         )
         raise ConfigError(Reason.RELEASE_DIFFERS, detail)
     if latest is not None and not again and is_already_registered(latest, definition, trigger_sources):
-        gas_used = await match_storage(sender, latest.workflow_id, definition)
+        gas_used = await sync_hash_only_phases(sender, latest.workflow_id, definition)
         if gas_used is not None:
             gas_used += await set_consumers(sender, deliveries, latest.workflow_id, definition)
             gas_used += await set_remote_consumers(
@@ -101,7 +101,7 @@ async def register(
             return _build_registration(latest, False, gas_used)
     vault, value_wei, fee = await FeeVault.find(chain), 0, ""
     if vault is not None:
-        schedule = await vault.schedule()
+        schedule = await vault.fee_schedule()
         price = Price(schedule.token, schedule.workflow_fee)
         value_wei, fee = await prepare_fee_payment(chain, sender, vault, price, max_fee, tell)
     registered = await register_next(sender, definition, trigger_sources, value_wei)

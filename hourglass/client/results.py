@@ -8,13 +8,13 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Generic, TypeVar
 
-from hourglass.chain.block_time import SETTLED_SPAN, measure_block_s
+from hourglass.chain.block_time import SETTLED_SPAN, measure_block_time_s
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Block, ExecutionView
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
 from hourglass.client.connection import Connection
 from hourglass.client.cursor import Cursor
-from hourglass.client.execution import Execution, phase_index_in
+from hourglass.client.execution import Execution, resolve_phase_index
 from hourglass.common.keccak import keccak
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError
@@ -75,20 +75,20 @@ class Result(Generic[T]):
 
 async def cursor_at_head(connection: Connection, workflow: Workflow, phase: Phase[Any]) -> Cursor:
     """Return a cursor positioned after all current results of the phase."""
-    indices = workflow.compile().fallback_chain(phase_index_in(workflow, phase))
-    head, depth = await _head_and_depth(connection)
+    indices = workflow.compile().fallback_chain(resolve_phase_index(workflow, phase))
+    head, depth = await _confirmed_head_and_reorg_depth(connection)
     cursor = Cursor(BlockNumber(max(0, head - depth)), depth)
-    async for _, events in read_in_ranges(connection.confirmed.events, cursor.first, head):
+    async for _, events in read_in_ranges(connection.confirmed_chain.events, cursor.first, head):
         for logged in events:
             if isinstance(logged.event, PhaseCompleted) and logged.event.phase_index in indices:
                 cursor.add(logged.event.execution_id, logged.event.result, logged.block)
     return cursor
 
 
-async def _head_and_depth(connection: Connection) -> tuple[BlockNumber, int]:
+async def _confirmed_head_and_reorg_depth(connection: Connection) -> tuple[BlockNumber, int]:
     """Return the latest confirmed block number, and the depth in blocks that is safe from reorgs."""
-    head = await connection.confirmed.head()
-    return head.number, SETTLED_SPAN.blocks(await measure_block_s(connection.confirmed, head))
+    head = await connection.confirmed_chain.head()
+    return head.number, SETTLED_SPAN.to_blocks(await measure_block_time_s(connection.confirmed_chain, head))
 
 
 async def follow_results(
@@ -104,10 +104,12 @@ async def follow_results(
     Raises ConfigError(INVALID_CONFIG) if the cursor is beyond the head block.
     """
     await _wait_for_cursor_block(connection, cursor)
-    _, cursor.settled_depth = await connection.poll_until(lambda: _head_and_depth(connection))
-    versions = PhaseVersionMatcher(workflow.compile(), phase_index_in(workflow, phase), creator)
-    chain, indices_by_execution = connection.confirmed, dict[ExecutionId, tuple[PhaseIndex, ...]]()
-    async with aclosing(watch(chain, cursor.first, connection.poll_interval_s, heads=chain.heads)) as events:
+    _, cursor.settled_depth = await connection.poll_until(lambda: _confirmed_head_and_reorg_depth(connection))
+    versions = PhaseVersionMatcher(workflow.compile(), resolve_phase_index(workflow, phase), creator)
+    chain, indices_by_execution = connection.confirmed_chain, dict[ExecutionId, tuple[PhaseIndex, ...]]()
+    async with aclosing(
+        watch(chain, cursor.first, connection.poll_interval_s, heads=chain.head_notifier)
+    ) as events:
         async for update in events:
             match update:
                 case Reorged(first_removed):
@@ -127,10 +129,10 @@ async def follow_results(
                     registered = await connection.poll_until(partial(chain.workflow, view.workflow_id))
                     if len(indices_by_execution) == EXECUTION_CACHE_SIZE:
                         indices_by_execution.clear()
-                    indices_by_execution[completed.execution_id] = versions.indices(registered)
+                    indices_by_execution[completed.execution_id] = versions.find_phase_indices(registered)
                     if completed.phase_index not in indices_by_execution[completed.execution_id]:
                         continue
-                    replaces = cursor.replaces(completed.execution_id, completed.result)
+                    replaces = cursor.replaces_earlier_result(completed.execution_id, completed.result)
                     if cursor.add(completed.execution_id, completed.result, block_number):
                         try:
                             value = phase.result_type.decode(completed.result)
@@ -160,7 +162,7 @@ async def _wait_for_cursor_block(connection: Connection, cursor: Cursor) -> None
     """Wait for the endpoint to reach the cursor's block. Raises ConfigError(INVALID_CONFIG) on timeout."""
     clock = asyncio.get_running_loop().time
     since = clock()
-    while (head := (await connection.poll_until(connection.confirmed.head)).number) < cursor.first:
+    while (head := (await connection.poll_until(connection.confirmed_chain.head)).number) < cursor.first:
         if clock() - since > CURSOR_CATCH_UP_TIMEOUT_S:
             detail = (
                 f"The cursor is at block {cursor.first}, but the head block is {head}. "
@@ -177,7 +179,7 @@ async def _confirm_event(
 
     Raises ChainError(ENDPOINTS_DISAGREE) if the state keeps contradicting the event.
     """
-    chain, contradictions = connection.confirmed, 0
+    chain, contradictions = connection.confirmed_chain, 0
 
     async def look() -> tuple[tuple[ExecutionView, Block] | None] | None:
         nonlocal contradictions
@@ -216,7 +218,7 @@ class PhaseVersionMatcher:
     index: PhaseIndex
     creator: Address | None
 
-    def indices(self, registered: RegisteredWorkflow) -> tuple[PhaseIndex, ...]:
+    def find_phase_indices(self, registered: RegisteredWorkflow) -> tuple[PhaseIndex, ...]:
         """Return the indices of the phase and its fallbacks in `registered`, or () if that workflow does not match."""
         definition = registered.definition
         if _without_time_limits(definition) == _without_time_limits(self.definition):

@@ -26,7 +26,7 @@ from hourglass.errors import ConfigError, HourglassError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Attempt, ChainTime, ExecutionId, PhaseIndex
-from hourglass.workflow.series import decode_continuous
+from hourglass.workflow.series import decode_continuous_metadata
 from hourglass.workflow.streams import MAX_STREAM_PAYLOAD_BYTES
 
 if TYPE_CHECKING:
@@ -98,8 +98,8 @@ class StreamVerifier:
             raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)
         identity = chain.chain_id, chain.state_machine, workflow.creator, workflow.definition.name
         source = StreamSource(*identity, index, self.payload, workflow.operator_set(index))
-        execution = proof.execution(source)
-        view = await self._view(execution, proof.attempt)
+        execution = proof.compute_execution_id(source)
+        view = await self._read_phase_view(execution, proof.attempt)
         table = await chain.operator_table(view.operator_set, view.reference_timestamp)
         await asyncio.to_thread(proof.check, source, table, view.consensus_threshold, default_backend())
         required, total = workflow.definition.phases[index].required_stake, table.total_weights[0]
@@ -125,7 +125,7 @@ class StreamVerifier:
         ):
             raise RefusedError(Reason.CERTIFICATE_REJECTED, f"The value's time {signed_at} is in the future.")
 
-    async def _view(self, execution: ExecutionId, attempt: Attempt) -> PhaseView:
+    async def _read_phase_view(self, execution: ExecutionId, attempt: Attempt) -> PhaseView:
         """Return the attempt's pinned parameters. They never change, so they are cached."""
         key = execution, attempt
         if key not in self._views:
@@ -277,7 +277,9 @@ class _Readers:
         registered, latest, last_error = checks.registered, self.latest, ""
         url = f"{base_url}/streams/0x{registered.workflow_id.hex()}/events"
         query = {"phase": self.phase_name, "payload": "0x" + self.payload.hex()}
-        interval_s = decode_continuous(registered.definition.phases[checks.phase_index].metadata).interval_s
+        interval_s = decode_continuous_metadata(
+            registered.definition.phases[checks.phase_index].metadata
+        ).interval_s
         while True:
             try:
                 async with self.session.get(url, params=query) as response:

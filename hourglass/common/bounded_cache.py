@@ -12,7 +12,7 @@ class BoundedCache(MutableMapping[K, V]):
     """A mapping that evicts its oldest entry when an insertion exceeds `limit`.
 
     Iteration runs from the oldest entry to the newest. As in a `dict`, reading a key or assigning to an existing key
-    keeps its position. Use `put_newest` to evict by last write instead of by first insertion.
+    keeps its position. Use `put_most_recent` to evict by last write instead of by first insertion.
     """
 
     __slots__ = ("_entries", "limit")
@@ -21,7 +21,7 @@ class BoundedCache(MutableMapping[K, V]):
         self.limit = limit
         self._entries: OrderedDict[K, V] = OrderedDict()
 
-    def put_newest(self, key: K, value: V) -> None:
+    def put_most_recent(self, key: K, value: V) -> None:
         """Store the value and make it the last entry to be evicted, even if the key is already present."""
         self._entries.pop(key, None)
         self[key] = value

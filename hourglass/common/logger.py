@@ -15,7 +15,7 @@ _setup_callbacks: list[Callable[[], None]] = []
 """Logging setup functions that run before the first log line."""
 
 
-def before_first_line(set_up: Callable[[], None]) -> None:
+def register_lazy_setup(set_up: Callable[[], None]) -> None:
     """Register a function that configures logging just before the first log line."""
     _setup_callbacks.append(set_up)
 
@@ -24,7 +24,7 @@ class Logger:
     """A proxy for `structlog.get_logger()` that imports structlog on first use."""
 
     @cached_property
-    def _structlog(self) -> Any:
+    def _get_structlog_logger(self) -> Any:
         import structlog
 
         return structlog.get_logger()
@@ -32,7 +32,7 @@ class Logger:
     def __getattr__(self, method: str) -> Any:
         while _setup_callbacks:
             _setup_callbacks.pop()()
-        return getattr(self._structlog, method)
+        return getattr(self._get_structlog_logger, method)
 
 
 PERIOD_S = 600.0
@@ -49,7 +49,7 @@ class LogRateLimiter:
     _period_ends_at: float = 0.0
     _times: Counter[Hashable] = field(default_factory=Counter)
 
-    def times(self, kind: Hashable) -> int:
+    def count_if_due(self, kind: Hashable) -> int:
         """Count an occurrence. Return the count if the line should be logged (the 1st, 2nd, 4th, 8th …), else 0."""
         now = self.clock()
         if now >= self._period_ends_at:

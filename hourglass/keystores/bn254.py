@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Any
 
-from hourglass.bls.curve import SUBGROUP_ORDER, Backend, compressed
+from hourglass.bls.curve import SUBGROUP_ORDER, Backend, compress_point
 from hourglass.bls.signatures import PublicKey, SecretKey
 from hourglass.errors import ConfigError
 from hourglass.keystores.encryption import (
@@ -21,13 +21,13 @@ from hourglass.keystores.encryption import (
     MALFORMED_ERRORS,
     SCRYPT_N,
     Checksum,
-    aes,
+    aes_128_ctr,
     check_supported,
     decrypt,
     decrypt_v3,
-    derive,
+    derive_key,
     encrypt_v3,
-    parse,
+    parse_keystore_json,
     scrypt_parameters,
     unusable_key_error,
 )
@@ -50,7 +50,7 @@ class Bn254Keystore(Enum):
     """
 
 
-def kind_of(keystore: Mapping[str, Any]) -> Bn254Keystore:
+def detect_keystore_format(keystore: Mapping[str, Any]) -> Bn254Keystore:
     """The keystore's format. Raises ConfigError(KEY_UNUSABLE) if it is not a BN254 keystore."""
     crypto = keystore.get("crypto")
     if not isinstance(crypto, dict):
@@ -71,8 +71,8 @@ def read_keystore(data: bytes, password: str, backend: Backend, is_named: bool =
     Raises ConfigError(KEY_UNUSABLE) if the file is not a BN254 keystore, the password is wrong, parameters are out of
     bounds, or the key does not match the file's public key.
     """
-    keystore = parse(data)
-    kind = kind_of(keystore)
+    keystore = parse_keystore_json(data)
+    kind = detect_keystore_format(keystore)
     try:
         match kind:
             case Bn254Keystore.EIP2335:
@@ -87,7 +87,7 @@ def read_keystore(data: bytes, password: str, backend: Backend, is_named: bool =
                 "bn254`."
             )
         if stored is not None:
-            _check_public(stored, secret.public_key(backend))
+            _check_public_key(stored, secret.public_key(backend))
     except ConfigError:
         raise
     except MALFORMED_ERRORS as error:
@@ -140,8 +140,8 @@ def write_keystore(
 
 def _encrypt_eip2335(secret: bytes, password: str, salt: bytes, iv: bytes, scrypt_n: int) -> dict[str, Any]:
     kdf = scrypt_parameters(salt, scrypt_n)
-    key = derive("scrypt", kdf, _normalized(password))
-    ciphertext = aes(key, iv, secret)
+    key = derive_key("scrypt", kdf, _normalize_password(password))
+    ciphertext = aes_128_ctr(key, iv, secret)
     checksum = Checksum.SHA256.compute(key, ciphertext).hex()
     return {
         "kdf": {"function": "scrypt", "params": kdf, "message": ""},
@@ -161,11 +161,11 @@ def _decrypt_eip2335(crypto: Mapping[str, Any], password: str) -> bytes:
         cipher["params"]["iv"],
         cipher["message"],
         stored,
-        _normalized(password),
+        _normalize_password(password),
     )
 
 
-def _normalized(password: str) -> bytes:
+def _normalize_password(password: str) -> bytes:
     """Normalize a password as EIP-2335 requires: NFKD, with control codes removed."""
     text = unicodedata.normalize("NFKD", password)
     return "".join(character for character in text if ord(character) not in CONTROL_CODES).encode("utf-8")
@@ -184,12 +184,12 @@ def _check_curve(keystore: Mapping[str, Any]) -> None:
         )
 
 
-def _check_public(stored: str, computed: PublicKey) -> None:
+def _check_public_key(stored: str, computed: PublicKey) -> None:
     declared = stored.removeprefix("0x").lower()
     g1, g2 = computed.g1.to_bytes().hex(), computed.g2.to_bytes().hex()
     # The checksum does not cover the IV, so only this comparison detects a file that decrypts to the wrong key.
     in_decimal = f"e([{computed.g1.x},{computed.g1.y}])"
-    if declared not in (g2, g1, computed.key_data.hex(), compressed(computed.g1).hex(), in_decimal):
+    if declared not in (g2, g1, computed.key_data.hex(), compress_point(computed.g1).hex(), in_decimal):
         raise unusable_key_error(
             f"The keystore's public key is {declared or 'missing'}, but the key inside has {g2}."
         )

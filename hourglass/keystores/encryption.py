@@ -56,7 +56,7 @@ class Checksum(Enum):
         return hashlib.sha256(data).digest() if self is Checksum.SHA256 else bytes(keccak(data))
 
 
-def parse(data: bytes) -> Mapping[str, Any]:
+def parse_keystore_json(data: bytes) -> Mapping[str, Any]:
     """Parse a keystore file as a JSON object. Raises ConfigError(KEY_UNUSABLE)."""
     if len(data) > MAX_KEYSTORE_BYTES:
         raise unusable_key_error(
@@ -84,11 +84,11 @@ def decrypt(
     encrypted, iv_bytes = from_hex(ciphertext), from_hex(iv).rjust(IV_BYTES, b"\0")
     if not 0 < len(encrypted) <= MAX_SECRET_BYTES or len(iv_bytes) != IV_BYTES:
         raise ValueError("the ciphertext or iv has an invalid length")
-    key = derive(kdf, parameters, password)
+    key = derive_key(kdf, parameters, password)
     kind, stored = checksum
     if not hmac.compare_digest(kind.compute(key, encrypted), from_hex(stored)):
         raise unusable_key_error("The password is wrong.")
-    return aes(key, iv_bytes, encrypted)
+    return aes_128_ctr(key, iv_bytes, encrypted)
 
 
 def lowercase_keys(fields: Mapping[str, Any]) -> dict[str, Any]:
@@ -115,8 +115,8 @@ def decrypt_v3(crypto: Mapping[str, Any], password: str) -> bytes:
 def encrypt_v3(secret: bytes, password: str, salt: bytes, iv: bytes, scrypt_n: int) -> dict[str, Any]:
     """Return the `crypto` object of an Ethereum version 3 keystore. Raises ValueError for a bad salt or IV length."""
     kdf = scrypt_parameters(salt, scrypt_n)
-    key = derive("scrypt", kdf, password.encode("utf-8"))
-    ciphertext = aes(key, iv, secret)
+    key = derive_key("scrypt", kdf, password.encode("utf-8"))
+    ciphertext = aes_128_ctr(key, iv, secret)
     return {
         "cipher": CIPHER,
         "ciphertext": ciphertext.hex(),
@@ -127,12 +127,12 @@ def encrypt_v3(secret: bytes, password: str, salt: bytes, iv: bytes, scrypt_n: i
     }
 
 
-def derive(kdf: str, parameters: Mapping[str, Any], password: bytes) -> bytes:
+def derive_key(kdf: str, parameters: Mapping[str, Any], password: bytes) -> bytes:
     """Derive a key of at least 32 bytes from the password.
 
     Raises ConfigError(KEY_UNUSABLE) for parameters out of bounds, or one of `MALFORMED_ERRORS` for a malformed field.
     """
-    salt, length = from_hex(parameters["salt"]), _number(parameters, "dklen")
+    salt, length = from_hex(parameters["salt"]), _positive_int_parameter(parameters, "dklen")
     _check_bound("salt", len(salt), MAX_SALT_BYTES)
     _check_bound("derived key", length, MAX_DERIVED_BYTES)
     if length < KEY_BYTES:
@@ -141,11 +141,11 @@ def derive(kdf: str, parameters: Mapping[str, Any], password: bytes) -> bytes:
         )
     match kdf:
         case "scrypt":
-            n, r, p = (_number(parameters, name) for name in ("n", "r", "p"))
+            n, r, p = (_positive_int_parameter(parameters, name) for name in ("n", "r", "p"))
             return _scrypt(password, salt, n, r, p, length)
         case "pbkdf2":
             check_supported("pseudo-random function", parameters["prf"], PBKDF2_FUNCTION)
-            rounds = _number(parameters, "c")
+            rounds = _positive_int_parameter(parameters, "c")
             _check_bound("PBKDF2's rounds", rounds, MAX_PBKDF2_ROUNDS)
             return hashlib.pbkdf2_hmac("sha256", password, salt, rounds, length)
         case _:
@@ -173,7 +173,7 @@ def scrypt_parameters(salt: bytes, n: int = SCRYPT_N) -> dict[str, Any]:
     return {"dklen": KEY_BYTES, "n": n, "r": SCRYPT_R, "p": SCRYPT_P, "salt": salt.hex()}
 
 
-def aes(key: bytes, iv: bytes, data: bytes) -> bytes:
+def aes_128_ctr(key: bytes, iv: bytes, data: bytes) -> bytes:
     """Encrypt or decrypt with AES-128-CTR. Raises ValueError unless the IV has 16 bytes."""
     if len(iv) != IV_BYTES:
         raise ValueError(f"a keystore needs {IV_BYTES} bytes of iv, not {len(iv)}")
@@ -207,7 +207,7 @@ def parse_integer(value: Any) -> int:
     return int(number)
 
 
-def _number(parameters: Mapping[str, Any], name: str) -> int:
+def _positive_int_parameter(parameters: Mapping[str, Any], name: str) -> int:
     number = parse_integer(parameters[name])
     if number < 1:
         raise ValueError(f"{name} is not a positive integer")

@@ -20,12 +20,12 @@ from hourglass.keystores.encryption import (
     Checksum,
     check_supported,
     decrypt_v3,
-    derive,
+    derive_key,
     encrypt_v3,
     from_hex,
     lowercase_keys,
-    parse,
     parse_integer,
+    parse_keystore_json,
     unusable_key_error,
 )
 from hourglass.workflow.identifiers import Address
@@ -49,7 +49,7 @@ def read_ethereum_keystore(data: bytes, password: str) -> bytes:
     Raises ConfigError(KEY_UNUSABLE) if the file is not an Ethereum keystore, the password is wrong, parameters are out
     of bounds, or the key does not match the file's address.
     """
-    document = parse(data)
+    document = parse_keystore_json(data)
     if not is_ethereum_keystore(document):
         raise unusable_key_error("The file is not a keystore of an Ethereum account.")
     keystore = lowercase_keys(document)
@@ -76,7 +76,7 @@ def read_ethereum_keystore(data: bytes, password: str) -> bytes:
 
 
 def _decrypt_v1(crypto: Mapping[str, Any], password: str) -> bytes:
-    key = derive(crypto["kdf"], crypto["kdfparams"], password.encode("utf-8"))
+    key = derive_key(crypto["kdf"], crypto["kdfparams"], password.encode("utf-8"))
     encrypted = from_hex(crypto["ciphertext"])
     if not hmac.compare_digest(Checksum.KECCAK.compute(key, encrypted), from_hex(crypto["mac"])):
         raise unusable_key_error("The password is wrong.")

@@ -28,7 +28,7 @@ class EventLoopLag:
     _window_end: float = 0.0
 
     @property
-    def longest_s(self) -> float | None:
+    def max_lag_s(self) -> float | None:
         """The maximum lag in the last one to two minutes, or None if measurement has not started."""
         return None if self._current_max is None else max(self._previous_max, self._current_max)
 
@@ -43,7 +43,7 @@ class EventLoopLag:
         self._current_max = max(self._current_max or 0.0, lag_s)
 
     @contextmanager
-    def measuring(self) -> Iterator[None]:
+    def measure_lag(self) -> Iterator[None]:
         """Measure event loop lag for the duration of the context."""
         self.record(0.0, time.monotonic())
         task = asyncio.create_task(self._measure(), name="event loop lag")

@@ -65,7 +65,7 @@ class Metric:
 
 
 @dataclass(slots=True)
-class Durations:
+class DurationBuckets:
     """The non-cumulative bucket counts (see `BUCKETS_S`) and the sum of one histogram series."""
 
     counts: list[int] = field(default_factory=lambda: [0] * (len(BUCKETS_S) + 1))
@@ -85,11 +85,11 @@ class Histogram:
     """
 
     metric: Metric
-    _series: dict[tuple[str, ...], Durations] = field(default_factory=dict)
+    _series: dict[tuple[str, ...], DurationBuckets] = field(default_factory=dict)
 
-    def labels(self, *values: str) -> Durations:
+    def labels(self, *values: str) -> DurationBuckets:
         """Return the series with these label values, creating and exporting it on first use."""
-        return self._series.setdefault(values, Durations())
+        return self._series.setdefault(values, DurationBuckets())
 
     def collect(self) -> Iterator[Family]:
         """Yield the histogram's current values as a metric family."""
@@ -167,13 +167,13 @@ class CommonMetrics:
         )
 
     @property
-    def all(self) -> tuple[Metric, ...]:
+    def all_metrics(self) -> tuple[Metric, ...]:
         """All common metric definitions."""
         return tuple(getattr(self, metric_field.name) for metric_field in fields(self))
 
 
 @dataclass(frozen=True, slots=True)
-class Exposition:
+class MetricsExporter:
     """Collects one node's metrics and renders them in the Prometheus text format."""
 
     common: CommonMetrics
@@ -184,21 +184,21 @@ class Exposition:
     """Yields the node-specific metrics. A slow metric yields None between steps, to let other tasks run."""
     lag: EventLoopLag = field(default_factory=EventLoopLag)
 
-    async def text(self) -> bytes:
+    async def render_text(self) -> bytes:
         """Run the readiness checks and render the current metrics in the Prometheus text format."""
-        return render_metrics(await self.families(await self.readiness.failures()))
+        return render_metrics(await self.metric_families(await self.readiness.run_checks()))
 
-    async def families(self, failures: Mapping[str, HourglassError | None]) -> list[Family]:
+    async def metric_families(self, failures: Mapping[str, HourglassError | None]) -> list[Family]:
         """Collect the current metrics. `failures` comes from the readiness checks, which also refresh chain data."""
         if failures.get("bus") is None:
             await self.dependencies.refresh_certificate_expiry()
         checks: dict[tuple[str, ...], float] = {
             (name,): float(failure is None) for name, failure in failures.items()
         }
-        found = await LoopThrottle().collect(chain(self._common(checks), self.node_metrics()))
+        found = await LoopThrottle().collect(chain(self._common_metric_families(checks), self.node_metrics()))
         return [family for family in found if family is not None]
 
-    def _common(self, checks: Mapping[tuple[str, ...], float]) -> Iterator[Family]:
+    def _common_metric_families(self, checks: Mapping[tuple[str, ...], float]) -> Iterator[Family]:
         common, head = self.common, self.dependencies.head
         yield common.build.with_samples({(__version__, platform.python_version()): 1})
         yield common.setting.with_samples({(name,): value for name, value in numeric_settings(self.settings)})
@@ -207,7 +207,7 @@ class Exposition:
         yield common.head_time.with_value(None if head is None else head.timestamp)
         yield common.certificate.with_value(self.dependencies.certified_until)
         yield common.clock.with_value(self.dependencies.bus.clock_ahead_s)
-        yield common.lag.with_value(self.lag.longest_s)
+        yield common.lag.with_value(self.lag.max_lag_s)
         yield from PROCESS.collect()
 
 

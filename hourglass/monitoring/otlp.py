@@ -60,7 +60,7 @@ class OtlpTracer:
         self._headers = read_collector_headers(config) | {"Content-Type": "application/x-protobuf"}
         # OTEL_RESOURCE_ATTRIBUTES can add further attributes of the node.
         node = {"service.name": config.service_name or f"hourglass-{kind}", "service.instance.id": name}
-        self._node = OtlpResource(attributes=_attributes(Resource.create(node).attributes))
+        self._node = OtlpResource(attributes=_encode_attributes(Resource.create(node).attributes))
         self._sample_threshold = int(config.sample_ratio * 2**64)
         self._queue: deque[Span] = deque(maxlen=MAX_QUEUED_SPANS)
         self._flush_requested = asyncio.Event()
@@ -150,7 +150,7 @@ class OtlpTracer:
         clock = time.time() - asyncio.get_running_loop().time()
         # Most spans of one message or phase share their attributes.
         shared = {id(span.attributes): span.attributes for span in spans}
-        attributes = {key: _attributes(each) for key, each in shared.items()}
+        attributes = {key: _encode_attributes(each) for key, each in shared.items()}
         otlp_spans = [_to_otlp_span(span, attributes[id(span.attributes)], clock) for span in spans]
         resource_spans = ResourceSpans(
             resource=self._node, scope_spans=[ScopeSpans(scope=SCOPE, spans=otlp_spans)]
@@ -170,17 +170,17 @@ def _to_otlp_span(span: Span, attributes: list[KeyValue], clock: float) -> OtlpS
         attributes=attributes,
     )
     if span.reason is not None:
-        otlp_span.attributes.append(_attribute("hourglass.reason", span.reason.code))
+        otlp_span.attributes.append(_encode_attribute("hourglass.reason", span.reason.code))
         if span.reason.fault is not Fault.NOBODY:
             otlp_span.status.CopyFrom(Status(code=Status.STATUS_CODE_ERROR, message=span.reason.summary))
     return otlp_span
 
 
-def _attributes(values: Mapping[str, object]) -> list[KeyValue]:
-    return [_attribute(name, value) for name, value in values.items()]
+def _encode_attributes(values: Mapping[str, object]) -> list[KeyValue]:
+    return [_encode_attribute(name, value) for name, value in values.items()]
 
 
-def _attribute(name: str, value: object) -> KeyValue:
+def _encode_attribute(name: str, value: object) -> KeyValue:
     match value:
         case bool():
             return KeyValue(key=name, value=AnyValue(bool_value=value))

@@ -13,7 +13,7 @@ from hourglass.bus.port import Bus
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import BusError, HourglassError
 from hourglass.reasons import Reason
-from hourglass.secrets.redaction import without_secrets
+from hourglass.secrets.redaction import redact_for_publication
 from messages.subjects import STREAMS
 
 CHECK_TIMEOUT_S = 2.0
@@ -32,7 +32,7 @@ T = TypeVar("T")
 
 
 @dataclass(slots=True)
-class Cached(Generic[T]):
+class CachedResult(Generic[T]):
     """Caches the result of an expensive coroutine function for a short time."""
 
     compute: Callable[[], Awaitable[T]]
@@ -65,7 +65,7 @@ class ReadinessCheck:
     depends_on: Callable[[], object] = lambda: None
     """A function that returns the state on which the check depends. If that state changes, the check runs again."""
 
-    async def failure(self) -> HourglassError | None:
+    async def run_check(self) -> HourglassError | None:
         """Run the check, and return its error or None if it passes."""
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_S):
@@ -110,7 +110,7 @@ class NodeDependencies:
                 self.certified_until = await self.bus.certificate_expiry()
 
     async def _check_chain(self) -> None:
-        newest, _ = await asyncio.gather(self.chain.head(), self.chain.check_id())
+        newest, _ = await asyncio.gather(self.chain.head(), self.chain.check_chain_id())
         self.head = newest
         await self.chain.check_lag(newest, time.time() - max(0.0, self.bus.clock_ahead_s))
 
@@ -124,11 +124,11 @@ class Readiness:
     def __init__(self, obstacle: Callable[[], Reason | None], checks: tuple[ReadinessCheck, ...]) -> None:
         self._not_ready_reason = obstacle
         self._checks = checks
-        self._cached_results = Cached(self._run_all)
+        self._cached_results = CachedResult(self._run_all)
         self._passed: dict[str, tuple[float, object]] = {}
         """For each check whose last run passed, the time of that run and the value of `depends_on`."""
 
-    async def failures(self, reuse: float = 0.0) -> dict[str, HourglassError | None]:
+    async def run_checks(self, reuse: float = 0.0) -> dict[str, HourglassError | None]:
         """Run the checks, and return each check's error, or None if it passed.
 
         A check that passed less than `reuse * reuse_for_s` seconds ago is not run again. Health probes pass 0 for
@@ -148,7 +148,7 @@ class Readiness:
             passed_at, passed_with = self._passed[check.name]
             if now < passed_at + reuse * check.reuse_for_s and value == passed_with:
                 return None
-        failure = await check.failure()
+        failure = await check.run_check()
         if failure is None:
             self._passed[check.name] = now, value
         else:
@@ -167,4 +167,4 @@ def readiness_report(failures: dict[str, HourglassError | None]) -> dict[str, An
 def _format_check(failure: HourglassError | None) -> dict[str, Any]:
     if failure is None:
         return {"passes": True}
-    return {"passes": False, "reason": failure.reason.code, "says": without_secrets(str(failure))}
+    return {"passes": False, "reason": failure.reason.code, "says": redact_for_publication(str(failure))}

@@ -24,8 +24,8 @@ from aiohttp.http_exceptions import HttpProcessingError
 from hourglass.errors import ConfigError
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.event_loop import LoopThrottle
-from hourglass.monitoring.metrics import CONTENT_TYPE, Exposition
-from hourglass.monitoring.readiness import Cached, readiness_report
+from hourglass.monitoring.metrics import CONTENT_TYPE, MetricsExporter
+from hourglass.monitoring.readiness import CachedResult, readiness_report
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import redact_json
 
@@ -83,7 +83,7 @@ class MonitoredNode(Protocol):
 @asynccontextmanager
 async def serve_status_api(
     node: MonitoredNode,
-    exposition: Exposition,
+    exposition: MetricsExporter,
     config: ApiConfig | None,
     routes: Iterable[web.RouteDef] = (),
     guarded: Callable[[RequestHandler], RequestHandler] = reject_dns_rebinding,
@@ -100,18 +100,20 @@ async def serve_status_api(
         yield None
         return
     application = web.Application(client_max_size=MAX_REQUEST_BYTES, middlewares=[_redact_secrets])
-    application.add_routes([*_routes(node, exposition, guarded), *routes])
+    application.add_routes([*_build_routes(node, exposition, guarded), *routes])
     runner = web.AppRunner(application, access_log=None, logger=log, shutdown_timeout=SHUTDOWN_TIMEOUT_S)
     await runner.setup()
     try:
         loop = asyncio.get_running_loop()
         try:
-            listening = await loop.create_server(partial(_accept, runner), config.host, config.port)
+            listening = await loop.create_server(
+                partial(_accept_connection, runner), config.host, config.port
+            )
         except OSError as error:
             detail = f"`api`: can't listen on {config.host}:{config.port}: {error.strerror}."
             raise ConfigError(Reason.INVALID_CONFIG, detail) from error
         try:
-            with exposition.lag.measuring():
+            with exposition.lag.measure_lag():
                 yield listening.sockets[0].getsockname()[1]
         finally:
             listening.close()
@@ -132,7 +134,7 @@ async def _redact_secrets(request: web.Request, handler: RequestHandler) -> web.
     return response
 
 
-def _accept(runner: web.AppRunner) -> asyncio.BaseProtocol:
+def _accept_connection(runner: web.AppRunner) -> asyncio.BaseProtocol:
     """Accept a connection, closing the oldest ones if there are too many. Health probes thus always get through."""
     server = runner.server
     if server is None:  # the server is shutting down
@@ -144,17 +146,17 @@ def _accept(runner: web.AppRunner) -> asyncio.BaseProtocol:
     return server()
 
 
-def _routes(
-    node: MonitoredNode, exposition: Exposition, guarded: Callable[[RequestHandler], RequestHandler]
+def _build_routes(
+    node: MonitoredNode, exposition: MetricsExporter, guarded: Callable[[RequestHandler], RequestHandler]
 ) -> list[web.RouteDef]:
-    cached_metrics = Cached(exposition.text)
+    cached_metrics = CachedResult(exposition.render_text)
 
     async def alive(_: web.Request) -> web.Response:
         ended = [task.get_name() for task in node.main_tasks if task.done()]
         return web.json_response({"alive": not ended, "ended": ended}, status=503 if ended else 200)
 
     async def ready(_: web.Request) -> web.Response:
-        body = readiness_report(await exposition.readiness.failures())
+        body = readiness_report(await exposition.readiness.run_checks())
         return web.json_response(body, status=200 if body["ready"] else 503)
 
     async def status(_: web.Request) -> web.Response:

@@ -9,7 +9,7 @@ from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
 
 
 @asynccontextmanager
-async def tracing(config: TracingConfig | None, kind: str, name: str) -> AsyncIterator[Tracer]:
+async def open_tracer(config: TracingConfig | None, kind: str, name: str) -> AsyncIterator[Tracer]:
     """Run a tracer for the duration of the context. Yields a no-op tracer if `config` is None.
 
     `kind` is "agent" or "aggregator", and `name` identifies the instance. Raises `ConfigError(KEY_UNUSABLE)` if the

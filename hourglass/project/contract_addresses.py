@@ -88,7 +88,7 @@ def check_addresses_match_chain(data: bytes, chain_id: int) -> None:
         )
 
 
-def looked_up_contracts(chain_id: int) -> dict[Path, dict[str, Address]]:
+def resolved_contract_addresses(chain_id: int) -> dict[Path, dict[str, Address]]:
     """Return the addresses that `contract_address` has returned for this chain, by project folder and name."""
     found: dict[Path, dict[str, Address]] = {}
     for address, (folder, name, lookup_chain_id) in _returned_addresses.items():

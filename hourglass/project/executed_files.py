@@ -15,12 +15,12 @@ from hourglass.workflow.authoring import Workflow
 
 
 @dataclass(frozen=True, slots=True)
-class _Executed:
+class _ExecutedModule:
     module: ModuleType
     contracts: frozenset[tuple[Path, str]]
     """The (project folder, contract name) pairs that were looked up while the module ran."""
     inputs: object
-    """The value of `_inputs` just after the module ran, used to detect changes."""
+    """The value of `_snapshot_module_inputs` just after the module ran, used to detect changes."""
 
 
 class ExecutedFiles:
@@ -32,23 +32,25 @@ class ExecutedFiles:
 
     def __init__(self) -> None:
         self.expires = True
-        self._files: dict[Path, _Executed] = {}
+        self._files: dict[Path, _ExecutedModule] = {}
 
     @property
     def paths(self) -> list[Path]:
         """The files that were executed."""
         return list(self._files)
 
-    def module_of(self, path: Path) -> ModuleType | None:
+    def get_cached_module(self, path: Path) -> ModuleType | None:
         """Return the module of this resolved path, or None if the file has to be executed."""
         executed = self._files.get(path)
-        if executed is None or (self.expires and executed.inputs != _inputs(path, executed.contracts)):
+        if executed is None or (
+            self.expires and executed.inputs != _snapshot_module_inputs(path, executed.contracts)
+        ):
             return None
         requested_contracts.update(executed.contracts)
         return executed.module
 
     @contextmanager
-    def recording(self, path: Path | None = None) -> Iterator[None]:
+    def record_modules(self, path: Path | None = None) -> Iterator[None]:
         """Remember the module of `path`, and all modules with workflows that the block imports."""
         if self not in sys.meta_path:
             sys.meta_path.insert(sys.meta_path.index(PathFinder), self)
@@ -64,7 +66,9 @@ class ExecutedFiles:
             if has_workflow or Path(file) == path:
                 source, contracts = Path(file).resolve(), frozenset(requested_contracts)
                 if source not in self._files or self._files[source].module is not module:
-                    self._files[source] = _Executed(module, contracts, _inputs(source, contracts))
+                    self._files[source] = _ExecutedModule(
+                        module, contracts, _snapshot_module_inputs(source, contracts)
+                    )
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: object = None) -> ModuleSpec | None:
         """Resolve an import of an executed file to its existing module. `importlib.reload` passes a `target`."""
@@ -72,12 +76,12 @@ class ExecutedFiles:
         if target is not None or not any(file.stem == stem for file in self._files):
             return None
         spec = PathFinder.find_spec(name, path)
-        module = self.module_of(Path(spec.origin).resolve()) if spec and spec.origin else None
-        return None if module is None else ModuleSpec(name, _Alias(module), origin=module.__file__)
+        module = self.get_cached_module(Path(spec.origin).resolve()) if spec and spec.origin else None
+        return None if module is None else ModuleSpec(name, _AliasLoader(module), origin=module.__file__)
 
 
 @dataclass(frozen=True)
-class _Alias(Loader):
+class _AliasLoader(Loader):
     module: ModuleType
 
     def exec_module(self, module: ModuleType) -> None:
@@ -85,6 +89,6 @@ class _Alias(Loader):
         sys.modules[module.__name__] = self.module
 
 
-def _inputs(path: Path, contracts: frozenset[tuple[Path, str]]) -> object:
+def _snapshot_module_inputs(path: Path, contracts: frozenset[tuple[Path, str]]) -> object:
     files = (path, *sorted({folder / ADDRESSES for folder, _ in contracts}))
     return dict(os.environ), [file.read_bytes() if file.is_file() else None for file in files]

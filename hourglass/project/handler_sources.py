@@ -65,7 +65,7 @@ def describe_load_error(error: Exception, sources: dict[str, str]) -> str:
         return message
     if isinstance(error, ModuleNotFoundError) and error.name:
         sources[str(Path(lines[0].filename).with_name(error.name.rpartition(".")[2] + ".py"))] = ""
-    return f"{lines[-1].filename}, line {lines[-1].lineno}: {message}{variable_hint(error)}"
+    return f"{lines[-1].filename}, line {lines[-1].lineno}: {message}{missing_env_variable_hint(error)}"
 
 
 def exception_text(error: BaseException) -> str:
@@ -73,7 +73,7 @@ def exception_text(error: BaseException) -> str:
     return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
 
 
-def variable_hint(error: BaseException) -> str:
+def missing_env_variable_hint(error: BaseException) -> str:
     """Return how to pass a variable to handlers if the exception comes from `os.environ[name]`, else ""."""
     frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
     if not (isinstance(error, KeyError) and frames and frames[-1].f_locals.get("self") is os.environ):

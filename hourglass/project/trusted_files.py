@@ -26,16 +26,16 @@ def require_trusted_owner(found: Iterable[Path], allow: Path, beside: Path | Non
     """
     if not POSIX:
         return
-    known = _own_ids() | ({beside.stat().st_uid} if beside is not None else set())
+    known = _current_user_ids() | ({beside.stat().st_uid} if beside is not None else set())
     for path in found:
         owner = path.lstat().st_uid
         if owner not in known and not is_trusted(allow):
-            raise untrusted_file_error(f"{path} belongs to {_name_of(owner)}.", allow)
+            raise untrusted_file_error(f"{path} belongs to {_user_name(owner)}.", allow)
 
 
 def is_owned_by_user(path: Path) -> bool:
     """Return True if the current user owns the file."""
-    return not POSIX or path.lstat().st_uid in _own_ids()
+    return not POSIX or path.lstat().st_uid in _current_user_ids()
 
 
 def untrusted_file_error(problem: str, allow: Path) -> ConfigError:
@@ -47,7 +47,7 @@ def is_trusted(path: Path) -> bool:
     """Return True if the user has trusted this file's current content, or a folder that contains the file."""
     real = path.resolve()
     return any(
-        real == known and digest == _digest(real) if digest else real.is_relative_to(known)
+        real == known and digest == _hash_file(real) if digest else real.is_relative_to(known)
         for known, digest in _trusted_entries()
     )
 
@@ -63,7 +63,7 @@ def trust(path: Path) -> Path:
             Reason.INVALID_CONFIG, "This user has no home folder in which to store the trust list: set HOME."
         )
     real = path.resolve(strict=True)
-    digest = "" if real.is_dir() else _digest(real)
+    digest = "" if real.is_dir() else _hash_file(real)
     kept = [entry for entry in _trusted_entries() if entry[0] != real]
     lines = (json.dumps([str(known), content]) for known, content in (*kept, (real, digest)))
     return write_secret(list_path, "".join(f"{line}\n" for line in lines))
@@ -88,18 +88,18 @@ def _trust_list_path() -> Path | None:
     return Path(base, "hourglass", "trusted") if os.path.isabs(base) else None
 
 
-def _digest(path: Path) -> str:
+def _hash_file(path: Path) -> str:
     return hashlib.sha256(path.read_bytes()).hexdigest() if path.is_file() else ""
 
 
-def _own_ids() -> set[int]:
+def _current_user_ids() -> set[int]:
     """Return the user IDs that count as the current user. Under `sudo`, this includes the invoking user."""
     uid = os.geteuid()
     caller = os.environ.get("SUDO_UID", "")
     return {uid, int(caller)} if uid == ROOT and caller.isascii() and caller.isdecimal() else {uid}
 
 
-def _name_of(owner: int) -> str:
+def _user_name(owner: int) -> str:
     import pwd
 
     try:

@@ -47,7 +47,7 @@ def load_for_handlers(spec: str) -> Workflow:
     location, name = _parse_spec(spec)
     # An edit restarts the process. Loading a second copy of a module here would break pickling and shared state.
     _executed.expires = False
-    return _select_workflow(_import(location, _import_with_priority), location, name)
+    return _select_workflow(_import(location, _import_with_folder_first), location, name)
 
 
 def load_file(path: Path) -> ModuleType:
@@ -100,7 +100,7 @@ def _import(location: str, import_file: Callable[[Path], ModuleType]) -> ModuleT
         return import_file(Path(location).resolve())
     # Search the working directory like `python -m`, but last, so that it cannot shadow installed packages.
     sys.path.append(str(Path.cwd()))
-    with _executed.recording():
+    with _executed.record_modules():
         return importlib.import_module(location)
 
 
@@ -117,11 +117,11 @@ def _select_workflow(module: ModuleType, location: str, name: str) -> Workflow:
     return found[name]
 
 
-def _import_with_priority(path: Path) -> ModuleType:
+def _import_with_folder_first(path: Path) -> ModuleType:
     """Import a file with its folder at the front of `sys.path`."""
-    if module := _executed.module_of(path):
+    if module := _executed.get_cached_module(path):
         return module
-    root, name = _module_at(path)
+    root, name = _resolve_module_name(path)
     sys.path[:0] = dict.fromkeys((str(path.parent), root))
     # Two folders may each have a workflow.py. The first keeps the name, by which pickle finds its functions.
     same_named_modules = {
@@ -130,7 +130,7 @@ def _import_with_priority(path: Path) -> ModuleType:
         if other.parent != path.parent and path.with_name(other.name).is_file() and other.stem in sys.modules
     }
     try:
-        with _executed.recording(path):
+        with _executed.record_modules(path):
             if name != path.stem:
                 return importlib.import_module(name)
             if name not in same_named_modules:
@@ -142,17 +142,17 @@ def _import_with_priority(path: Path) -> ModuleType:
 
 def _import_without_shadowing(path: Path) -> ModuleType:
     """Import a file without shadowing modules that the command may import later."""
-    if module := _executed.module_of(path):
+    if module := _executed.get_cached_module(path):
         return module
-    root, name = _module_at(path)
+    root, name = _resolve_module_name(path)
     folders = [*dict.fromkeys((str(path.parent), root))]
     sys.path += folders
     package = name.rpartition(".")[0].partition(".")[0]
-    with _project_modules_first(folders, package), _executed.recording(path):
-        return importlib.import_module(name) if package else _exec_module(path, _free_name(name))
+    with _prefer_project_modules(folders, package), _executed.record_modules(path):
+        return importlib.import_module(name) if package else _exec_module(path, _unused_module_name(name))
 
 
-def _module_at(path: Path) -> tuple[str, str]:
+def _resolve_module_name(path: Path) -> tuple[str, str]:
     """Return the file's import root and dotted module name, such as `desk.flow` for a file in a package.
 
     Without an `__init__.py`, package membership is inferred from the file's relative imports.
@@ -180,7 +180,7 @@ def _exec_module(path: Path, name: str, alias: str | None = None) -> ModuleType:
     return module
 
 
-def _free_name(stem: str) -> str:
+def _unused_module_name(stem: str) -> str:
     """Return a module name for the file: its stem, with a suffix if the stem would shadow an importable module."""
     try:
         taken = importlib.util.find_spec(stem) is not None
@@ -190,7 +190,7 @@ def _free_name(stem: str) -> str:
 
 
 @contextmanager
-def _project_modules_first(folders: list[str], package: str) -> Iterator[None]:
+def _prefer_project_modules(folders: list[str], package: str) -> Iterator[None]:
     """Temporarily resolve the project's package and names such as `agent` or `messages` to the project's modules."""
     shadowing_names = {
         name

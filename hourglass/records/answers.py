@@ -1,6 +1,6 @@
 """Operators' responses to a phase attempt, and the sources that reported them.
 
-Each source (an aggregator's status API, the bus, a node's log) has only partial information. `merge_answers` combines
+Each source (an aggregator's status API, the bus, a node's log) has only partial information. `merge_responses` combines
 the sources.
 """
 
@@ -71,7 +71,7 @@ class SignedResult:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class OperatorResponse:
     """One operator's responses to one attempt or tick."""
 
     observed: bytes | None = None
@@ -92,10 +92,10 @@ class Answer:
 
 
 @dataclass(frozen=True, slots=True)
-class Answers:
+class OperatorResponses:
     """The operators' responses to an attempt, as known to one source or merged from several."""
 
-    by_operator: Mapping[Address, Answer] = field(default_factory=dict)
+    by_operator: Mapping[Address, OperatorResponse] = field(default_factory=dict)
     """The responses by operator address. Operators with no known response or problem are omitted."""
     aggregator_problems: tuple[Problem, ...] = ()
     """Problems that prevent aggregators from producing a result, oldest first."""
@@ -135,32 +135,33 @@ class Answers:
         }
 
 
-NOTHING_KNOWN = Answers(is_complete=False)
+NOTHING_KNOWN = OperatorResponses(is_complete=False)
 
 
-def answers_from_problems(problems: Mapping[Address, Problem]) -> Answers:
-    """Build `Answers` for a source that reports only why operators did not respond."""
-    return Answers(
-        {operator: Answer(problem=problem) for operator, problem in problems.items()}, is_complete=False
+def responses_from_problems(problems: Mapping[Address, Problem]) -> OperatorResponses:
+    """Build `OperatorResponses` for a source that reports only why operators did not respond."""
+    return OperatorResponses(
+        {operator: OperatorResponse(problem=problem) for operator, problem in problems.items()},
+        is_complete=False,
     )
 
 
-def merge_answers(parts: Iterable[Answers]) -> Answers:
+def merge_responses(parts: Iterable[OperatorResponses]) -> OperatorResponses:
     """Merge the responses from several sources.
 
     If two sources report a problem for the same operator, the earlier source wins unless the later problem is more
     informative.
     """
     sources = list(parts)
-    answers: dict[Address, Answer] = {}
+    answers: dict[Address, OperatorResponse] = {}
     for part in sources:
         for operator, answer in part.by_operator.items():
-            answers[operator] = _merge_answer(answers[operator], answer) if operator in answers else answer
+            answers[operator] = _merge_response(answers[operator], answer) if operator in answers else answer
     firsts = [source.first_signature_s for source in sources if source.first_signature_s is not None]
     lasts = [source.last_signature_s for source in sources if source.last_signature_s is not None]
     problems = (problem for source in sources for problem in source.aggregator_problems)
-    return Answers(
-        {operator: _without_late_request(merged) for operator, merged in answers.items()},
+    return OperatorResponses(
+        {operator: _drop_late_request_problem(merged) for operator, merged in answers.items()},
         tuple(sorted(problems, key=lambda problem: problem.at or 0.0)),
         any(source.is_complete for source in sources),
         any(source.from_aggregator for source in sources),
@@ -170,10 +171,10 @@ def merge_answers(parts: Iterable[Answers]) -> Answers:
     )
 
 
-def _merge_answer(first: Answer, second: Answer) -> Answer:
+def _merge_response(first: OperatorResponse, second: OperatorResponse) -> OperatorResponse:
     observed = second if second.observed and not first.observed else first
     observed = observed if observed.observed is not None else second
-    return Answer(
+    return OperatorResponse(
         observed.observed,
         observed.observed_at,
         first.signed + tuple(result for result in second.signed if result not in first.signed),
@@ -194,7 +195,7 @@ def _is_more_informative(candidate: Problem | None, current: Problem | None) -> 
     return current.reason in SHARED_PROCESS_REASONS and candidate.reason in HANDLER_FAILURE_REASONS
 
 
-def _without_late_request(answer: Answer) -> Answer:
+def _drop_late_request_problem(answer: OperatorResponse) -> OperatorResponse:
     """Drop a TICK_MISSED problem if the operator did respond to the tick.
 
     In that case, the operator refused only a repeated request that arrived after the tick had ended.

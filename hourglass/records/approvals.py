@@ -20,7 +20,7 @@ class ApprovalState:
     missing: tuple[Address, ...]
     """The approvers with no known approval."""
 
-    def sentence(self, names: Mapping[str, str]) -> str:
+    def describe(self, names: Mapping[str, str]) -> str:
         """Describe the state, for example "1 of 2 approvals: alice has approved; bob and carol have not"."""
         given = (
             f"{_format_subject(self.approved, names)} approved" if self.approved else "nobody has approved"

@@ -11,7 +11,7 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import message_hash
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.records.attempt_events import Inputs
+from hourglass.records.attempt_events import PhaseInputs
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution import OPEN, PhaseStatus
 from hourglass.workflow.identifiers import (
@@ -52,7 +52,7 @@ class PhaseAttempt:
     phase: PhaseDefinition
     table: AnyTable
     """The operator table: every operator assigned to the attempt, with its stake at the reference timestamp."""
-    inputs: Inputs
+    inputs: PhaseInputs
     started_at: ChainTime
     deadline: ChainTime
     """The last timestamp at which the contract accepts a result."""
@@ -97,8 +97,8 @@ class PhaseAttempt:
         return replace(
             self,
             slot=self.slot.at_tick(tick),
-            started_at=schedule.due(tick),
-            deadline=ChainTime(schedule.closes(tick) - 1),
+            started_at=schedule.due_time(tick),
+            deadline=ChainTime(schedule.close_time(tick) - 1),
             status=status,
             certified=None,
         )
@@ -162,12 +162,12 @@ class PhaseAttempt:
 
     # ── Stake ─────────────────────────────────────────────────────────────────────────────────────────
 
-    def members(self, operators: Iterable[Address]) -> tuple[Address, ...]:
+    def filter_members(self, operators: Iterable[Address]) -> tuple[Address, ...]:
         """Return those of the given operators that are in the operator table, in table order."""
         addresses = frozenset(operators)
         return tuple(member.address for member in self.table.operators if member.address in addresses)
 
-    def stake(self, operators: Iterable[Address], column: int = 0) -> StakeWeight:
+    def combined_stake(self, operators: Iterable[Address], column: int = 0) -> StakeWeight:
         """Return the operators' combined stake. `column` selects the stake weight type, of which a table may have
         several.
         """

@@ -18,7 +18,7 @@ from hourglass.workflow.events import (
     WorkflowFailed,
     WorkflowRegistered,
 )
-from hourglass.workflow.execution import ExecutionState, apply
+from hourglass.workflow.execution import ExecutionState, apply_event
 from hourglass.workflow.identifiers import ChainTime, ExecutionId, InputsHash, PhaseIndex
 
 
@@ -35,7 +35,7 @@ E = TypeVar("E", bound=HasEvent)
 
 
 @dataclass(frozen=True, slots=True)
-class Inputs:
+class PhaseInputs:
     """The inputs from which operators compute a phase's result."""
 
     hash: InputsHash
@@ -62,7 +62,7 @@ class AttemptEvents(Generic[E]):
     """True if the events show that the deadline had passed when the attempt ended."""
 
     @property
-    def completed(self) -> PhaseCompleted | None:
+    def completion_event(self) -> PhaseCompleted | None:
         """The completion event, or None if the attempt has no result."""
         event = None if self.last is None else self.last.event
         return event if isinstance(event, PhaseCompleted) else None
@@ -74,9 +74,9 @@ class AttemptEvents(Generic[E]):
         """
         return self.is_overdue or (self.last is None and self.started.deadline < now)
 
-    def inputs(self, phase: PhaseDefinition) -> Inputs:
+    def inputs(self, phase: PhaseDefinition) -> PhaseInputs:
         """Return the inputs from which operators computed this attempt's result."""
-        return Inputs(
+        return PhaseInputs(
             self.started.inputs_hash,
             self.execution.payload,
             self.execution.results(phase.dependencies),
@@ -94,7 +94,7 @@ def reconstruct_attempts(events: Iterable[E]) -> list[AttemptEvents[E]]:
         event = entry.event
         if isinstance(event, WorkflowRegistered):
             continue
-        execution = executions[event.execution_id] = apply(executions.get(event.execution_id), event)
+        execution = executions[event.execution_id] = apply_event(executions.get(event.execution_id), event)
         open_attempts = running.setdefault(event.execution_id, {})
         match event:
             case PhaseStarted(phase_index=index):

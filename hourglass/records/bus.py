@@ -11,7 +11,7 @@ from hourglass.reasons import Reason
 from hourglass.records.answers import Problem, Source
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.bus_answers import SECOND_MS, BusMessages, drop_discarded_speculation
-from hourglass.records.participation_record import slot_of, strip_message
+from hourglass.records.participation_record import message_slot, strip_message
 from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId, OperatorSetId
 from messages.subjects import (
     PHASES,
@@ -19,7 +19,7 @@ from messages.subjects import (
     RESPONSE_VERBS,
     RESPONSES,
     TASK_VERB,
-    agent_consumer,
+    agent_consumer_name,
     check_subject,
     requests_filter,
     set_token,
@@ -59,7 +59,7 @@ def read_execution_messages(
     )
 
 
-async def messages_lost_until(bus: StreamReader, now: ChainTime, *streams: StreamSpec) -> float:
+async def message_loss_cutoff(bus: StreamReader, now: ChainTime, *streams: StreamSpec) -> float:
     """Return the Unix time up to which these streams may have lost messages.
 
     Messages are lost through expiry, loss of the store, or a full stream. Returns infinity if a stream does not exist.
@@ -79,12 +79,12 @@ async def read_attempt_messages(bus: StreamReader, attempt: PhaseAttempt) -> Bus
     answers = [f"{verb}.{phase}.*" for verb in RESPONSE_VERBS]
     messages: dict[Message, int] = {}
     async for message, at in read_messages(bus, [request], answers):
-        if slot_of(message) == slot:
+        if message_slot(message) == slot:
             messages.setdefault(message, int(at * SECOND_MS))
     return BusMessages(
         attempt,
         drop_discarded_speculation(attempt, messages),
-        await messages_lost_until(bus, attempt.as_of, PHASES, RESPONSES),
+        await message_loss_cutoff(bus, attempt.as_of, PHASES, RESPONSES),
     )
 
 
@@ -97,7 +97,7 @@ async def read_participation(
     attempt is therefore read only if its signers are known from its on-chain certificate. Other old attempts can be
     scored only from participation records.
     """
-    lost_until = await messages_lost_until(bus, now, RESPONSES)
+    lost_until = await message_loss_cutoff(bus, now, RESPONSES)
     scorable = [
         attempt
         for attempt in attempts
@@ -111,22 +111,22 @@ async def read_participation(
         answers = [f"{verb}.{set_token(operator_set)}.>" for operator_set in sets for verb in RESPONSE_VERBS]
         async for message, at in read_messages(bus, requests_filter(sets), answers):
             stripped = strip_message(message)
-            if stripped is not None and slot_of(stripped) in slots:
+            if stripped is not None and message_slot(stripped) in slots:
                 found[stripped] = min(int(at * SECOND_MS), found.get(stripped, int(at * SECOND_MS)))
     return found
 
 
 @dataclass(frozen=True, slots=True)
-class AgentPositions:
+class AgentStreamPositions:
     """Looks up how far each agent has consumed the request stream, and caches the positions."""
 
     bus: StreamReader
     _seen: dict[Address, ConsumerState | None] = field(default_factory=dict)
 
-    async def explain_silence(self, operator: Address, asked_at: float) -> Problem:
+    async def explain_missing_response(self, operator: Address, asked_at: float) -> Problem:
         """Explain why an operator did not respond to a request published at `asked_at`. Raises BusError."""
         if operator not in self._seen:
-            self._seen[operator] = await self.bus.consumer_state(PHASES.name, agent_consumer(operator))
+            self._seen[operator] = await self.bus.consumer_state(PHASES.name, agent_consumer_name(operator))
         consumer = self._seen[operator]
         if consumer is None:
             return Problem(Reason.NOT_RECEIVED.code, Source.BUS, "the bus has no record of its agent")

@@ -13,11 +13,11 @@ from math import inf
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.certification import Entropy, Signature, find_invalid_signatures, read_signature
 from hourglass.certificate.digests import message_hash
-from hourglass.certificate.ecdsa import is_authentic
+from hourglass.certificate.ecdsa import is_observation_authentic
 from hourglass.certificate.slots import tick_of
 from hourglass.errors import PointError
 from hourglass.reasons import CANNOT_SPECULATE_REASONS, Reason, is_more_informative, reason_by_code
-from hourglass.records.answers import Answer, Answers, Problem, SignedResult, Source
+from hourglass.records.answers import OperatorResponse, OperatorResponses, Problem, SignedResult, Source
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.participation_record import Record, is_speculative
 from hourglass.workflow.identifiers import Address, Digest, Tick
@@ -122,7 +122,7 @@ def first_observations(attempt: PhaseAttempt, messages: Record) -> dict[Address,
             continue
         if len(message.observation.value) > observation_limit(attempt.phase, len(table.operators)):
             continue
-        is_signed_by_operator = is_authentic(
+        is_signed_by_operator = is_observation_authentic(
             message.observation, message.slot, message.operator_set, message.inputs_hash
         )
         if is_signed_by_operator and table.index_of(message.operator) is not None:
@@ -145,7 +145,7 @@ class BusMessages:
         return self.lost_until < self.attempt.started_at
 
     @property
-    def asked_at(self) -> float | None:
+    def first_request_time(self) -> float | None:
         """Unix time of the first request to the operators, or None if the bus has no request."""
         requests = (at for message, at in self.messages.items() if isinstance(message, PhaseRequest))
         first = min(requests, default=None)
@@ -158,7 +158,7 @@ class BusMessages:
         }
         return BusMessages(attempt, messages, self.lost_until)
 
-    def answers(self, entropy: Entropy) -> Answers:
+    def operator_responses(self, entropy: Entropy) -> OperatorResponses:
         """Return each operator's response: what it observed or signed in time, why it refused, or that it was late."""
         attempt, messages = self.attempt, self.messages
         end_ms = (attempt.deadline + 1) * SECOND_MS
@@ -168,10 +168,10 @@ class BusMessages:
         # Ignore a refusal if the operator submitted an observation afterwards.
         problems = {
             operator: refusal
-            for operator, refusal in self._refusals().items()
+            for operator, refusal in self._refusal_problems().items()
             if operator not in observed or (refusal.at or 0.0) * SECOND_MS > messages[observed[operator]]
         }
-        problems |= self._forgeries(proven)
+        problems |= self._invalid_signature_problems(proven)
         matching = {
             attestation: digest
             for attestation, digest in proven.items()
@@ -186,23 +186,23 @@ class BusMessages:
                 detail = f"{messages[attestation] // SECOND_MS - attempt.deadline} s after the deadline"
                 late = Problem(Reason.LATE.code, Source.BUS, detail, messages[attestation] / SECOND_MS)
                 problems[attestation.operator] = late
-        return Answers(
+        return OperatorResponses(
             {
-                operator: Answer(
+                operator: OperatorResponse(
                     observed[operator].observation.value if operator in observed else None,
                     signed=signed.get(operator, ()),
                     problem=problems.get(operator),
                 )
                 for operator in dict.fromkeys([*signed, *observed, *problems])
             },
-            is_complete=self.asked_at is not None and self.is_complete,
+            is_complete=self.first_request_time is not None and self.is_complete,
             # If earlier requests may have been lost, a request after the deadline may not have been the first.
-            asked_at=self.asked_at
-            if self.is_complete or (self.asked_at or 0.0) <= attempt.deadline
+            asked_at=self.first_request_time
+            if self.is_complete or (self.first_request_time or 0.0) <= attempt.deadline
             else None,
         )
 
-    def _forgeries(self, proven: Collection[Attestation]) -> dict[Address, Problem]:
+    def _invalid_signature_problems(self, proven: Collection[Attestation]) -> dict[Address, Problem]:
         """Return a problem for each member that has attestations for this attempt, none of them validly signed."""
         valid_signers, attempt = {attestation.operator for attestation in proven}, self.attempt
         attempt_key = (attempt.table.operator_set, attempt.inputs.hash)
@@ -220,7 +220,7 @@ class BusMessages:
             )
         }
 
-    def _refusals(self) -> dict[Address, Problem]:
+    def _refusal_problems(self) -> dict[Address, Problem]:
         """Return each operator's latest informative refusal as a problem."""
         problems: dict[Address, Problem] = {}
         refusals = [message for message in self.messages if isinstance(message, Refusal)]

@@ -14,14 +14,19 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Chain
 from hourglass.chain.submitted_certificate import decode_verified_certificate, extract_certificate
-from hourglass.chain.tasks.as_phase import as_phase_started, definition_of, task_phase, view_of
+from hourglass.chain.tasks.as_phase import (
+    as_phase_started,
+    build_task_phase_definition,
+    task_to_phase_definition,
+    task_to_phase_view,
+)
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox
 from hourglass.chain.tasks.port import LoggedTaskEvent, TaskMailbox
 from hourglass.chain.tasks.values import TaskCreated, TaskVerified, TaskView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.records.attempt import CertifiedResult, PhaseAttempt
-from hourglass.records.attempt_events import AttemptEvents, Inputs
+from hourglass.records.attempt_events import AttemptEvents, PhaseInputs
 from hourglass.records.event_log import EventLog
 from hourglass.workflow.events import LoggedEvent, PhaseTimedOut
 from hourglass.workflow.execution import PhaseStatus, status_at
@@ -54,17 +59,17 @@ async def read_attempt(log: EventLog, events: LoggedAttempt) -> PhaseAttempt:
     table = await chain.operator_table(started.operator_set, started.reference_timestamp)
     slot = phase_slot(chain.chain_id, chain.state_machine, started)
     certified = reported_at = None
-    if last is not None and events.completed is not None:
-        completed = events.completed
-        certified = CertifiedResult(completed.round, completed.result, await log.time_of(last.block))
+    if last is not None and events.completion_event is not None:
+        completed = events.completion_event
+        certified = CertifiedResult(completed.round, completed.result, await log.block_timestamp(last.block))
     elif last is not None and isinstance(last.event, PhaseTimedOut):
-        reported_at = await log.time_of(last.block)
+        reported_at = await log.block_timestamp(last.block)
     return PhaseAttempt(
         slot,
         phase,
         table,
         events.inputs(phase),
-        await log.time_of(events.first.block),
+        await log.block_timestamp(events.first.block),
         started.deadline,
         status_at(events.execution.phase(started.phase_index), log.now),
         log.now,
@@ -74,7 +79,7 @@ async def read_attempt(log: EventLog, events: LoggedAttempt) -> PhaseAttempt:
     )
 
 
-class Archive(Chain, Protocol):
+class CalldataSource(Chain, Protocol):
     """A chain client that can fetch the calldata of past transactions."""
 
     async def calldata_of(self, tx_hash: TxHash) -> bytes | None:
@@ -83,10 +88,10 @@ class Archive(Chain, Protocol):
 
 
 async def read_certificate(
-    chain: Archive, attempt: PhaseAttempt, events: LoggedAttempt
+    chain: CalldataSource, attempt: PhaseAttempt, events: LoggedAttempt
 ) -> AnyCertificate | None:
     """Extract the attempt's certificate from calldata. Return None if there is no result or no certificate is found."""
-    completed, last = events.completed, events.last
+    completed, last = events.completion_event, events.last
     data = None if completed is None or last is None else await chain.calldata_of(last.tx_hash)
     if completed is None or data is None:
         return None
@@ -126,12 +131,12 @@ async def read_phase_attempts(
 
 async def task_attempt(chain: Chain, mailbox: TaskMailbox, task: TaskView) -> PhaseAttempt:
     """Represent a TaskMailbox task as a `PhaseAttempt`. Raises ChainError."""
-    view = view_of(task)
+    view = task_to_phase_view(task)
     return PhaseAttempt(
         task_slot(chain.chain_id, mailbox.address, task.task_hash),
-        definition_of(task),
+        task_to_phase_definition(task),
         await chain.operator_table(task.operator_set, task.reference_timestamp),
-        Inputs(view.inputs_hash, task.payload),
+        PhaseInputs(view.inputs_hash, task.payload),
         view.started_at,
         task.deadline,
         view.status,
@@ -162,7 +167,7 @@ class EndedAttemptReader:
         return await self._read_concurrently(
             (events.started.operator_set, partial(self._read_phase, events))
             for events in self.log.attempts()
-            if (events.completed is not None or events.is_timed_out(self.log.now))
+            if (events.completion_event is not None or events.is_timed_out(self.log.now))
             and events.started.deadline >= self.since
             and (workflow_ids is None or events.execution.workflow_id in workflow_ids)
         )
@@ -173,16 +178,16 @@ class EndedAttemptReader:
         An attempt does not count if it completed before `since`. Neither does an attempt without a result whose phase
         condition may never have been met.
         """
-        completed, last = events.completed, events.last
+        completed, last = events.completion_event, events.last
         if completed is None or last is None:
             attempt = await read_attempt(self.log, events)
             return None if attempt.plan.gated and not attempt.is_condition_met else attempt
-        if await self.log.time_of(last.block) < self.since:
+        if await self.log.block_timestamp(last.block) < self.since:
             return None
         attempt = await read_attempt(self.log, events)
-        return _with_signers(attempt, await read_certificate(self.chain, attempt, events))
+        return _add_signers(attempt, await read_certificate(self.chain, attempt, events))
 
-    async def tasks(self, mailbox: EvmTaskMailbox) -> list[PhaseAttempt]:
+    async def read_task_attempts(self, mailbox: EvmTaskMailbox) -> list[PhaseAttempt]:
         """Return the TaskMailbox tasks that were verified or have expired. Raises ChainError."""
         head, first = await mailbox.head(), await mailbox.start_block()
         events: list[LoggedTaskEvent] = []
@@ -212,13 +217,13 @@ class EndedAttemptReader:
         answer: tuple[BlockNumber, TaskVerified] | None,
         now: ChainTime,
     ) -> PhaseAttempt:
-        started_at = await self.log.time_of(block)
+        started_at = await self.log.block_timestamp(block)
         expired = PhaseAttempt(
             task_slot(self.chain.chain_id, mailbox.address, task.task_hash),
             # The events do not include the threshold, and scores do not depend on it.
-            task_phase(task.operator_set, task.deadline - started_at),
+            build_task_phase_definition(task.operator_set, task.deadline - started_at),
             await self.chain.operator_table(task.operator_set, task.reference_timestamp),
-            Inputs(as_phase_started(task).inputs_hash, task.payload),
+            PhaseInputs(as_phase_started(task).inputs_hash, task.payload),
             started_at,
             task.deadline,
             PhaseStatus.TIMED_OUT,
@@ -227,12 +232,12 @@ class EndedAttemptReader:
         if answer is None:
             return expired
         mined, event = answer
-        certified = CertifiedResult(Round(0), event.result, await self.log.time_of(mined))
+        certified = CertifiedResult(Round(0), event.result, await self.log.block_timestamp(mined))
         signed_hash = expired.message_hash(Round(0), event.result)
         certificate = decode_verified_certificate(
             event.certificate, signed_hash, expired.table, default_backend()
         )
-        return _with_signers(replace(expired, status=PhaseStatus.COMPLETED, certified=certified), certificate)
+        return _add_signers(replace(expired, status=PhaseStatus.COMPLETED, certified=certified), certificate)
 
     async def _read_concurrently(
         self, reads: Iterable[tuple[OperatorSetId, Callable[[], Awaitable[PhaseAttempt | None]]]]
@@ -257,7 +262,7 @@ class EndedAttemptReader:
         return [found for task in tasks if (found := task.result()) is not None]
 
 
-def _with_signers(attempt: PhaseAttempt, certificate: AnyCertificate | None) -> PhaseAttempt:
+def _add_signers(attempt: PhaseAttempt, certificate: AnyCertificate | None) -> PhaseAttempt:
     assert attempt.certified is not None, "the attempt has a result"
     signers = None if certificate is None else signers_of(certificate, attempt.table)
     return replace(attempt, certified=replace(attempt.certified, signers=signers))

@@ -5,14 +5,14 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.execution_events import events_of_execution
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted, WorkflowRegistered
-from hourglass.workflow.execution import ExecutionState, IllegalTransitionError, apply
+from hourglass.workflow.execution import ExecutionState, IllegalTransitionError, apply_event
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, WorkflowId
 
 if TYPE_CHECKING:
@@ -24,11 +24,11 @@ finality.
 """
 
 
-def _no_progress(done: int, total: int) -> None:
+def _ignore_progress(done: int, total: int) -> None:
     """The default progress callback, which does nothing."""
 
 
-async def _unknown_count(_block: BlockNumber) -> None:
+async def _unknown_execution_count(_block: BlockNumber) -> None:
     """The default execution counter, which returns None for an unknown count."""
 
 
@@ -40,9 +40,9 @@ class EventLog:
     events: list[LoggedEvent] = field(default_factory=list)
     now: ChainTime = ChainTime(0)
     """Timestamp of the head block at the latest read."""
-    on_progress: Callable[[int, int], None] = _no_progress
+    on_progress: Callable[[int, int], None] = _ignore_progress
     """Progress callback, called with the number of blocks read and the total."""
-    count: Callable[[BlockNumber], Awaitable[int | None]] = _unknown_count
+    count: Callable[[BlockNumber], Awaitable[int | None]] = _unknown_execution_count
     """Returns the number of executions started up to and including a block, or None if unknown."""
     is_complete: bool = False
     """True if `read_latest` found every execution."""
@@ -58,14 +58,14 @@ class EventLog:
         """
         head = await self.chain.head()
         await self._read_forward(self.chain.events, await self.chain.start_block(), head)
-        return self._check(head)
+        return self._validate_events(head)
 
     async def read_since(self, first: BlockNumber) -> BlockNumber:
         """Read the full history of every execution that has an event at or after block `first`."""
         head = await self.chain.head()
         await self._read_forward(self.chain.events, first, head)
         await self.backfill()
-        return self._check(head)
+        return self._validate_events(head)
 
     async def read_execution(self, execution_id: ExecutionId) -> BlockNumber:
         """Read one execution's events, using only a few requests regardless of the execution's age."""
@@ -74,8 +74,8 @@ class EventLog:
             self.events = list(await events_of_execution(self.chain, execution_id))
             self._last_block_read, self.now = head.number, head.timestamp
         else:
-            await self._read_forward(partial(self.chain.events_about, execution_id), head.number, head)
-        return self._check(head)
+            await self._read_forward(partial(self.chain.execution_events, execution_id), head.number, head)
+        return self._validate_events(head)
 
     async def read_latest(
         self, is_enough: Callable[["EventLog"], Awaitable[bool]], since: BlockNumber = BlockNumber(0)
@@ -89,10 +89,12 @@ class EventLog:
         if self._last_block_read is not None:
             await self._read_forward(self.chain.events, head.number, head)
             self.events = self._events_excluding(self._missing_start_events())
-            return self._check(head)
+            return self._validate_events(head)
         self.now, found, deployed = head.timestamp, list[LoggedEvent](), await self.chain.start_block()
         first, count, started = max(since, deployed), await self.count(head.number), 0
-        read = read_in_ranges(self.chain.events, first, head.number, newest_first=True, size=wide_ranges())
+        read = read_in_ranges(
+            self.chain.events, first, head.number, newest_first=True, size=sparse_search_range_size()
+        )
         async for start, events in read:
             self.earliest_block_read, found = start, [*events, *found]
             self.events = found
@@ -109,7 +111,7 @@ class EventLog:
                 await self.backfill()
         self.on_progress(1, 1)
         self._last_block_read = head.number
-        return self._check(head)
+        return self._validate_events(head)
 
     async def _read_forward(
         self,
@@ -121,7 +123,7 @@ class EventLog:
         if self._last_block_read is not None:
             first = BlockNumber(max(0, min(self._last_block_read, head.number) - REORG_DEPTH))
         self.rewind_to(first)
-        async for start, events in read_in_ranges(read, first, head.number, size=wide_ranges()):
+        async for start, events in read_in_ranges(read, first, head.number, size=sparse_search_range_size()):
             self.events += events
             self.on_progress(start - first, head.number + 1 - first)
         self.on_progress(1, 1)
@@ -153,7 +155,7 @@ class EventLog:
                 key=lambda logged: (logged.block, logged.log_index),
             )
 
-    def _check(self, head: Block) -> BlockNumber:
+    def _validate_events(self, head: Block) -> BlockNumber:
         """Validate the event sequence and return the head block number. Raises ChainError if the events are
         inconsistent.
         """
@@ -203,7 +205,7 @@ class EventLog:
         self.events = [logged for logged in self.events if logged.block < first_removed]
         self._times = {block: time for block, time in self._times.items() if block < first_removed}
 
-    async def time_of(self, block: BlockNumber) -> ChainTime:
+    async def block_timestamp(self, block: BlockNumber) -> ChainTime:
         """Return a block's timestamp. Raises ConfigError(UNKNOWN_NAME) if a reorg has removed the block."""
         if block not in self._times:
             found = await self.chain.block(block)
@@ -221,7 +223,7 @@ class EventLog:
         found: dict[ExecutionId, ExecutionState] = {}
         for event in (logged.event for logged in self.events):
             if not isinstance(event, WorkflowRegistered):
-                found[event.execution_id] = apply(found.get(event.execution_id), event)
+                found[event.execution_id] = apply_event(found.get(event.execution_id), event)
         return found
 
     def for_executions(self, execution_ids: Collection[ExecutionId]) -> "EventLog":
@@ -245,7 +247,7 @@ class EventLog:
         assert found is not None, "a workflow with an execution is registered"
         return found
 
-    def executions_of(self, workflow_id: WorkflowId) -> list[ExecutionId]:
+    def workflow_executions(self, workflow_id: WorkflowId) -> list[ExecutionId]:
         """The executions of one version of a workflow, oldest first."""
         return [
             logged.event.execution_id

@@ -35,12 +35,12 @@ class ListedExecution:
     events: Sequence[LoggedEvent]
 
     @property
-    def changed_in(self) -> BlockNumber:
+    def last_changed_block(self) -> BlockNumber:
         """The block of the execution's latest event."""
         return self.events[-1].block
 
     @property
-    def key(self) -> bytes:
+    def events_hash(self) -> bytes:
         """A short hash of the execution's events, which changes whenever the execution changes."""
         return cursor_key([logged.event for logged in self.events])
 
@@ -52,7 +52,7 @@ class ListedExecution:
             "0x" + max(completions, key=lambda event: event.phase_index).result.hex() if completions else ""
         )
 
-    def row(self, started_at: ChainTime) -> dict[str, Any]:
+    def to_row(self, started_at: ChainTime) -> dict[str, Any]:
         """Return the execution's row for table and JSON output. `started_at` is the timestamp of its first event."""
         execution = self.execution
         return {
@@ -80,29 +80,32 @@ async def list_executions(log: EventLog, execution_filter: ExecutionFilter) -> l
         for state in log.executions().values()
     ]
     if execution_filter.since is not None:
-        executions = executions[await _first_since(log, executions, execution_filter.since) :]
+        executions = executions[await _first_index_since(log, executions, execution_filter.since) :]
     return [
         entry
         for entry in reversed(executions)
         if execution_filter.workflow in (None, entry.workflow.workflow_id, entry.workflow.definition.name)
         and execution_filter.status in (None, entry.execution.status)
-        and (execution_filter.operator is None or await _was_assigned(log, entry, execution_filter.operator))
+        and (
+            execution_filter.operator is None
+            or await _was_operator_assigned(log, entry, execution_filter.operator)
+        )
     ]
 
 
-async def _first_since(log: EventLog, executions: Sequence[ListedExecution], since: ChainTime) -> int:
+async def _first_index_since(log: EventLog, executions: Sequence[ListedExecution], since: ChainTime) -> int:
     """Binary-search the ordered executions for the index of the first that started at or after `since`."""
     first, end = 0, len(executions)
     while first < end:
         middle = (first + end) // 2
-        if await log.time_of(executions[middle].events[0].block) < since:
+        if await log.block_timestamp(executions[middle].events[0].block) < since:
             first = middle + 1
         else:
             end = middle
     return first
 
 
-async def _was_assigned(log: EventLog, entry: ListedExecution, operator: Address) -> bool:
+async def _was_operator_assigned(log: EventLog, entry: ListedExecution, operator: Address) -> bool:
     for started in (logged.event for logged in entry.events):
         if isinstance(started, PhaseStarted):
             table = await log.chain.operator_table(started.operator_set, started.reference_timestamp)
@@ -122,15 +125,17 @@ def next_page(
     shown, remaining = list(found[:limit]), list[ListedExecution]()
     if position is not None:
         changed = [
-            entry for entry in found if entry.changed_in >= position.block and entry.key not in position.keys
+            entry
+            for entry in found
+            if entry.last_changed_block >= position.block and entry.events_hash not in position.keys
         ]
-        changed.sort(key=lambda entry: entry.changed_in)
+        changed.sort(key=lambda entry: entry.last_changed_block)
         shown, remaining = changed[:limit], changed[limit:]
-    first = min((log.first_unsettled_block, *(entry.changed_in for entry in remaining)))
+    first = min((log.first_unsettled_block, *(entry.last_changed_block for entry in remaining)))
     remaining_ids = {entry.execution.execution_id for entry in remaining}
     consumed = (
         entry
         for entry in found
-        if entry.changed_in >= first and entry.execution.execution_id not in remaining_ids
+        if entry.last_changed_block >= first and entry.execution.execution_id not in remaining_ids
     )
-    return shown, ReadPosition(first, keys=frozenset(entry.key for entry in consumed))
+    return shown, ReadPosition(first, keys=frozenset(entry.events_hash for entry in consumed))

@@ -3,21 +3,21 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from hourglass.chain.contract_errors import reason_not_started
+from hourglass.chain.contract_errors import reason_for_failed_start
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.chain import read_phase_attempts
 from hourglass.records.event_log import EventLog
 from hourglass.records.sources import Sources
-from hourglass.records.status_answers import by_phase, describe_progress
+from hourglass.records.status_answers import best_snapshot_per_phase, describe_progress
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText, inline_summary
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.events import PhaseFailed, PhaseSkipped, WorkflowEvent, WorkflowFailed
 from hourglass.workflow.execution import OPEN, ExecutionState, ExecutionStatus, PhaseStatus, status_at
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
-from hourglass.workflow.trigger_description import describe
+from hourglass.workflow.trigger_description import describe_condition
 from hourglass.workflow.trigger_encoding import decode
 
 
@@ -77,7 +77,7 @@ async def explain_execution(
 
 async def explain_attempt(sources: Sources, attempt: PhaseAttempt, is_latest: bool = True) -> Explanation:
     """Explain the state or outcome of a phase attempt or a TaskMailbox task."""
-    verdict = await sources.verdict(attempt, is_latest)
+    verdict = await sources.build_verdict(attempt, is_latest)
     return Explanation(VerdictText(verdict, sources.names).full_text(), verdict.cause, verdict)
 
 
@@ -93,16 +93,20 @@ async def _explain_phase(
         attempts = await read_phase_attempts(log, execution.execution_id, index)
         if attempts:  # A skipped phase may have no attempts.
             explanation = await explain_attempt(sources, attempts[-1])
-            earlier_verdicts = [await sources.verdict(attempt, is_latest=False) for attempt in attempts[:-1]]
+            earlier_verdicts = [
+                await sources.build_verdict(attempt, is_latest=False) for attempt in attempts[:-1]
+            ]
             return replace(
                 explanation,
                 sentence=explanation.sentence + _describe_earlier_causes(earlier_verdicts, explanation.cause),
             )
-    not_started = _why_not_started([logged.event for logged in log.events], definition, execution, index)
+    not_started = _explain_unstarted_phase(
+        [logged.event for logged in log.events], definition, execution, index
+    )
     if isinstance(not_started, Explanation):
         return not_started
     sentence, waits_for = not_started
-    snapshot = by_phase(await sources.snapshots(execution.execution_id)).get(index)
+    snapshot = best_snapshot_per_phase(await sources.fetch_snapshots(execution.execution_id)).get(index)
     if snapshot is not None and (progress_text := describe_progress(snapshot)):
         return Explanation(f"Phase {index} ({definition.phases[index].name}) is {progress_text}.", None)
     explanation = await _explain_phase(log, sources, definition, execution, waits_for)
@@ -136,7 +140,7 @@ def _most_relevant_phase(execution: ExecutionState, events: Sequence[WorkflowEve
     return next(event.phase_index for event in reversed(events) if hasattr(event, "phase_index"))
 
 
-def _why_not_started(
+def _explain_unstarted_phase(
     events: Sequence[WorkflowEvent],
     definition: WorkflowDefinition,
     execution: ExecutionState,
@@ -148,11 +152,11 @@ def _why_not_started(
     for event in reversed(events):
         match event:
             case PhaseSkipped(phase_index=skipped) if skipped == index:
-                return _explain_ruled_out(f"{name} was skipped", phase)
+                return _explain_ruled_out_phase(f"{name} was skipped", phase)
             case PhaseFailed(phase_index=failed) if failed == index:
-                cause = reason_not_started(event.error)
+                cause = reason_for_failed_start(event.error)
                 if cause is Reason.CONDITION_RULED_OUT:
-                    return _explain_ruled_out(f"{name} failed", phase)
+                    return _explain_ruled_out_phase(f"{name} failed", phase)
                 return Explanation(f"{name} could not start: {cause.summary}", cause)
             case _:
                 pass
@@ -168,8 +172,8 @@ def _why_not_started(
     return f"{name} has not started: it waits for phase {waits_for}{itself}.", waits_for
 
 
-def _explain_ruled_out(subject: str, phase: PhaseDefinition) -> Explanation:
-    condition = describe(decode(phase.trigger_condition, phase.dependencies))
+def _explain_ruled_out_phase(subject: str, phase: PhaseDefinition) -> Explanation:
+    condition = describe_condition(decode(phase.trigger_condition, phase.dependencies))
     sentence = (
         f"{subject}: the results of its dependencies rule out that {condition[:1].lower()}{condition[1:]}."
     )

@@ -9,7 +9,13 @@ from pathlib import Path
 
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason, is_more_informative, reason_by_code
-from hourglass.records.answers import BUS_FAILURE_CODES, Answers, Problem, Source, answers_from_problems
+from hourglass.records.answers import (
+    BUS_FAILURE_CODES,
+    OperatorResponses,
+    Problem,
+    Source,
+    responses_from_problems,
+)
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
@@ -130,7 +136,9 @@ def parse_line(text: str, node: str) -> LogLine | None:
     )
 
 
-def answers_in_logs(lines: Sequence[LogLine], attempt: PhaseAttempt, names: Mapping[str, str]) -> Answers:
+def find_responses_in_logs(
+    lines: Sequence[LogLine], attempt: PhaseAttempt, names: Mapping[str, str]
+) -> OperatorResponses:
     """Find in each operator's own log why it has not responded since the attempt started.
 
     Log lines do not always include the attempt number, so the result is valid only for a phase's latest attempt. They
@@ -147,7 +155,7 @@ def answers_in_logs(lines: Sequence[LogLine], attempt: PhaseAttempt, names: Mapp
                 line.reason, Source.LOG, line.detail or line.error, line.at
             )
     if attempt.schedule is not None:
-        return answers_from_problems(problems)
+        return responses_from_problems(problems)
     phase_key = (attempt.slot.execution_id, attempt.slot.phase_index)
     for line in operator_lines:
         if (line.execution_id, line.phase) != phase_key or not line.reason or line.at < attempt.started_at:
@@ -157,4 +165,4 @@ def answers_in_logs(lines: Sequence[LogLine], attempt: PhaseAttempt, names: Mapp
             reason_by_code(line.reason), problems[operator].reason
         ):
             problems[operator] = Problem(line.reason, Source.LOG, at=line.at)
-    return answers_from_problems(problems)
+    return responses_from_problems(problems)

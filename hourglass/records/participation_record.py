@@ -73,7 +73,7 @@ def keep_earliest(messages: Iterable[tuple[Message, int]]) -> dict[Message, int]
     return found
 
 
-def slot_of(message: Message) -> ObservationSlot:
+def message_slot(message: Message) -> ObservationSlot:
     """Return the slot of the phase attempt that a message belongs to, with the tick set to 0."""
     slot = message.slot
     return (slot if isinstance(slot, ObservationSlot) else slot.observation_slot).at_tick(Tick(0))
@@ -96,7 +96,7 @@ def group_by_attempt(record: Record) -> dict[ObservationSlot, dict[Message, int]
     """Group a record's messages by phase attempt."""
     found: dict[ObservationSlot, dict[Message, int]] = {}
     for message, at in record.items():
-        found.setdefault(slot_of(message), {})[message] = at
+        found.setdefault(message_slot(message), {})[message] = at
     return found
 
 

@@ -6,7 +6,12 @@ from typing import Any
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.chain.tasks.values import TaskStatus, TaskView
 from hourglass.reasons import reason_by_code
-from hourglass.records.status_answers import Snapshot, by_phase, describe_progress, tally_snapshot
+from hourglass.records.status_answers import (
+    Snapshot,
+    best_snapshot_per_phase,
+    describe_progress,
+    tally_snapshot,
+)
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.execution import OPEN, ExecutionState, PhaseStatus, status_at
@@ -25,7 +30,7 @@ def phase_rows(
     names: Mapping[str, str] | None = None,
 ) -> list[dict[str, Any]]:
     """Return one row per phase, including the full result. `events` must be the events of this execution."""
-    snapshot_by_phase = by_phase(snapshots)
+    snapshot_by_phase = best_snapshot_per_phase(snapshots)
     events_by_phase: dict[int, list[LoggedEvent]] = {}
     for logged in events:
         if (index := getattr(logged.event, "phase_index", None)) is not None:
@@ -93,7 +98,9 @@ def task_row(task: TaskView, snapshots: Iterable[Snapshot], names: Mapping[str, 
         "signed by": [],
         "not counted": "",
         "transactions": [],
-    } | _aggregator_columns(by_phase(snapshots).get(0), names, task.status is TaskStatus.CREATED)
+    } | _aggregator_columns(
+        best_snapshot_per_phase(snapshots).get(0), names, task.status is TaskStatus.CREATED
+    )
 
 
 def _aggregator_columns(
@@ -113,7 +120,7 @@ def _aggregator_columns(
         "signed bps": stake * FULL_BASIS_POINTS // total,
         "signed by": [labels[operator] for operator in signers],
         "not counted": "\n".join(
-            f"{labels[operator]}: {_with_summary(problem.code)}"
+            f"{labels[operator]}: {_format_reason_with_summary(problem.code)}"
             for operator, problem in tally.answers.problems.items()
         ),
     }
@@ -129,6 +136,6 @@ def _format_ticks(ticks: Mapping[str, Any] | None) -> str:
     return f"{certified} of {ticks['scheduled']}{lost}"
 
 
-def _with_summary(code: str) -> str:
+def _format_reason_with_summary(code: str) -> str:
     reason = reason_by_code(code)
     return f"{code} ({reason.summary})" if reason else code

@@ -9,8 +9,8 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import AnyStr
 
-from hourglass.workflow.series import certified_value, decode_series
-from hourglass.workflow.streams import decode_latest
+from hourglass.workflow.series import decode_certified_value, decode_series
+from hourglass.workflow.streams import decode_stream_result
 from hourglass.workflow.value_codecs import BYTES_LIST, INT, INTS, TEXT, TEXTS
 
 MAX_CHARACTERS = 2_000
@@ -43,17 +43,17 @@ class DecodedResult:
     """True if this tick's value ends the series."""
 
     @property
-    def whole(self) -> str:
+    def full_text(self) -> str:
         """The full text, without truncation."""
         return self.value + (", and stop" if self.stops else "")
 
     @property
     def text(self) -> str:
         """The text, truncated to fit a console page."""
-        return truncate(self.whole, MAX_CHARACTERS)
+        return truncate(self.full_text, MAX_CHARACTERS)
 
     @property
-    def brief(self) -> str:
+    def short_text(self) -> str:
         """A short form for use in a sentence. Values other than numbers and text are shown in hexadecimal."""
         if self.number is not None:
             value = str(self.number)
@@ -71,21 +71,23 @@ def decode_for_display(data: bytes, *, of_tick: bool = False) -> DecodedResult:
     """
     if of_tick:
         with suppress(ValueError):
-            tick = certified_value(data)
+            tick = decode_certified_value(data)
             return replace(decode_for_display(tick.value), stops=tick.stop)
     with suppress(ValueError):
-        latest = decode_latest(data)
-        value = "no value" if latest.value is None else f"the latest {_decode_single(latest.value).text}"
+        latest = decode_stream_result(data)
+        value = (
+            "no value" if latest.value is None else f"the latest {_decode_single_value(latest.value).text}"
+        )
         return DecodedResult(data, LATEST, f"{latest.count} of {latest.ticks} ticks: {value}")
     try:
         series = decode_series(data)
     except ValueError:
-        return _decode_single(data)
+        return _decode_single_value(data)
     values = ", ".join(f"{tick}: {_format_item(value)}" for tick, value in series)
     return DecodedResult(data, SERIES, f"{series.count} of {series.ticks} ticks: {values}")
 
 
-def _decode_single(data: bytes) -> DecodedResult:
+def _decode_single_value(data: bytes) -> DecodedResult:
     """Decode a value that is not a series."""
     with suppress(ValueError):
         text = TEXT.decode(data)
@@ -96,21 +98,23 @@ def _decode_single(data: bytes) -> DecodedResult:
         if abs(number) < MAX_NUMBER:
             return DecodedResult(data, "number", f"{number:,}", number)
     with suppress(ValueError):
-        return _list_result(data, "list of text", map(repr, TEXTS.decode(data)))
+        return _decode_list_result(data, "list of text", map(repr, TEXTS.decode(data)))
     with suppress(ValueError):
-        return _list_result(data, "list of numbers", map(str, INTS.decode(data)))
+        return _decode_list_result(data, "list of numbers", map(str, INTS.decode(data)))
     with suppress(ValueError):
-        return _list_result(data, "list of bytes", ("0x" + item.hex() for item in BYTES_LIST.decode(data)))
+        return _decode_list_result(
+            data, "list of bytes", ("0x" + item.hex() for item in BYTES_LIST.decode(data))
+        )
     return DecodedResult(data, "bytes", "0x" + data.hex() if data else "nothing")
 
 
 def _format_item(data: bytes) -> str:
     """Format one value of a series. Numbers get no thousands separators, because commas separate the values."""
-    reading = _decode_single(data)
+    reading = _decode_single_value(data)
     return reading.text if reading.number is None else str(reading.number)
 
 
-def _list_result(data: bytes, form: str, items: Iterable[str]) -> DecodedResult:
+def _decode_list_result(data: bytes, form: str, items: Iterable[str]) -> DecodedResult:
     return DecodedResult(data, form, f"[{', '.join(items)}]")
 
 

@@ -90,27 +90,27 @@ class Score:
     ticks_certified: int
 
     @property
-    def asked(self) -> int:
+    def assigned_count(self) -> int:
         """Total number of attempts assigned to the operator."""
         return sum(self.standings.values())
 
     @property
-    def counted(self) -> int:
+    def scored_count(self) -> int:
         """Number of attempts that affect the score."""
         return sum(number for standing, number in self.standings.items() if standing.counts)
 
     @property
     def share_bps(self) -> int | None:
         """The on-time share of the counted attempts in basis points, rounded down. None if no attempt counts."""
-        return _share(self.standings[ParticipationOutcome.IN_TIME], self.counted)
+        return _share_in_bps(self.standings[ParticipationOutcome.IN_TIME], self.scored_count)
 
     @property
     def stake_share_bps(self) -> int | None:
         """The on-time share in basis points, with each attempt weighted by the operator's stake in it."""
-        return _share(self.stake_in_time, self.stake_counted)
+        return _share_in_bps(self.stake_in_time, self.stake_counted)
 
     @property
-    def is_measured(self) -> bool:
+    def has_exact_latencies(self) -> bool:
         """True if every latency was measured from bus messages. False if any latency is only an upper bound."""
         return all(latency.is_measured for latency in self.latencies)
 
@@ -126,8 +126,8 @@ class Score:
         ]
         in_time, total = self.stake_in_time, self.stake_counted
         if total == 0:
-            in_time, total = self.standings[ParticipationOutcome.IN_TIME], self.counted
-        return tier_of(self.counted, in_time, total, percentile(relative_latencies_bps, P95))
+            in_time, total = self.standings[ParticipationOutcome.IN_TIME], self.scored_count
+        return tier_of(self.scored_count, in_time, total, percentile(relative_latencies_bps, P95))
 
 
 def compute_scores(participations: Iterable[Participation]) -> list[Score]:
@@ -135,10 +135,12 @@ def compute_scores(participations: Iterable[Participation]) -> list[Score]:
     grouped: dict[tuple[OperatorSetId, Address], list[Participation]] = defaultdict(list)
     for participation in participations:
         grouped[participation.operator_set, participation.operator].append(participation)
-    return [_score(*key, grouped[key]) for key in sorted(grouped)]
+    return [_compute_score(*key, grouped[key]) for key in sorted(grouped)]
 
 
-def _score(operator_set: OperatorSetId, operator: Address, participations: Sequence[Participation]) -> Score:
+def _compute_score(
+    operator_set: OperatorSetId, operator: Address, participations: Sequence[Participation]
+) -> Score:
     standings = Counter(entry.standing for entry in participations)
     reasons = Counter(entry.reason for entry in participations if entry.reason)
     return Score(
@@ -161,5 +163,5 @@ def percentile(values: Sequence[int], percent: int) -> int | None:
     return sorted(values)[max(0, -(-len(values) * percent // 100) - 1)]
 
 
-def _share(part: int, whole: int) -> int | None:
+def _share_in_bps(part: int, whole: int) -> int | None:
     return part * FULL_BASIS_POINTS // whole if whole else None

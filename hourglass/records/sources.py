@@ -13,22 +13,22 @@ from hourglass.monitoring.status_client import fetch_phases, fetch_readiness, fe
 from hourglass.reasons import Reason
 from hourglass.records.answers import (
     NOTHING_KNOWN,
-    Answer,
-    Answers,
+    OperatorResponse,
+    OperatorResponses,
     Problem,
     Source,
-    answers_from_problems,
-    merge_answers,
+    merge_responses,
+    responses_from_problems,
 )
 from hourglass.records.attempt import PhaseAttempt
-from hourglass.records.node_logs import LogLine, answers_in_logs
-from hourglass.records.status_answers import answers_of, ticks_of
-from hourglass.records.verdict import Verdict, explain, with_ticks
+from hourglass.records.node_logs import LogLine, find_responses_in_logs
+from hourglass.records.status_answers import known_ticks, merge_attempt_responses
+from hourglass.records.verdict import Verdict, add_tick_verdicts, explain
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, ExecutionId
 
 if TYPE_CHECKING:
-    from hourglass.records.bus import AgentPositions
+    from hourglass.records.bus import AgentStreamPositions
     from hourglass.records.bus_answers import BusMessages
 
 MAX_AGGREGATOR_LAG_S = 120
@@ -37,7 +37,7 @@ confirmations.
 """
 
 
-def _ignore(error: BusError) -> None:
+def _ignore_bus_error(error: BusError) -> None:
     """The default bus error callback, which does nothing."""
 
 
@@ -56,25 +56,25 @@ class Sources:
     logs: Sequence[LogLine] = ()
     bn254_end: ChainTime | None = None
     """The last timestamp at which the contract accepts BN254 signatures, or None if there is no cutoff."""
-    on_bus_failure: Callable[[BusError], None] = _ignore
+    on_bus_failure: Callable[[BusError], None] = _ignore_bus_error
 
-    async def snapshots(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
+    async def fetch_snapshots(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
         """Fetch all aggregators' snapshots of the execution's phase attempts."""
         queries = [asyncio.to_thread(fetch_phases, url, execution_id, self.token) for url in self.aggregators]
         return [phase for phases in await asyncio.gather(*queries) for phase in phases or ()]
 
-    async def verdict(self, attempt: PhaseAttempt, is_latest: bool = True) -> Verdict:
+    async def build_verdict(self, attempt: PhaseAttempt, is_latest: bool = True) -> Verdict:
         """Explain an attempt's state or outcome using all sources.
 
         Logs are used only if `is_latest` marks this as the phase's latest attempt, because log lines may omit the
         attempt number.
         """
-        snapshots = await self.snapshots(attempt.slot.execution_id)
-        parts = [answers_of(snapshots, attempt)]
+        snapshots = await self.fetch_snapshots(attempt.slot.execution_id)
+        parts = [merge_attempt_responses(snapshots, attempt)]
         if is_latest:
-            parts.append(answers_in_logs(self.logs, attempt, self.names))
+            parts.append(find_responses_in_logs(self.logs, attempt, self.names))
         on_bus = await self._read_bus(attempt)
-        parts.append(await self._answers_from_bus(attempt, parts[0], on_bus))
+        parts.append(await self._responses_from_bus(attempt, parts[0], on_bus))
         if attempt.is_open:
             parts.append(await self._fetch_aggregator_problems(attempt))
         if self._is_past_bn254_cutoff(attempt):
@@ -82,22 +82,22 @@ class Sources:
             if not any(
                 reported.code == problem.code for part in parts for reported in part.aggregator_problems
             ):
-                parts.append(Answers(aggregator_problems=(problem,), is_complete=False))
-        verdict = explain(attempt, merge_answers(parts))
+                parts.append(OperatorResponses(aggregator_problems=(problem,), is_complete=False))
+        verdict = explain(attempt, merge_responses(parts))
         if attempt.schedule is None or attempt.waiting:
             return verdict
         ticks = []
-        for tick in ticks_of(attempt, snapshots):
-            from_aggregators = answers_of(snapshots, tick)
+        for tick in known_ticks(attempt, snapshots):
+            from_aggregators = merge_attempt_responses(snapshots, tick)
             ticks.append(
                 explain(
                     tick,
-                    merge_answers(
-                        (from_aggregators, await self._answers_from_bus(tick, from_aggregators, on_bus))
+                    merge_responses(
+                        (from_aggregators, await self._responses_from_bus(tick, from_aggregators, on_bus))
                     ),
                 )
             )
-        return with_ticks(verdict, ticks)
+        return add_tick_verdicts(verdict, ticks)
 
     def _is_past_bn254_cutoff(self, attempt: PhaseAttempt) -> bool:
         """Return True if the BN254 cutoff passed before the attempt had a result."""
@@ -106,34 +106,34 @@ class Sources:
         is_over = self.bn254_end < min(attempt.as_of, attempt.deadline)
         return attempt.table.curve is CurveType.BN254 and is_over
 
-    async def _fetch_aggregator_problems(self, attempt: PhaseAttempt) -> Answers:
+    async def _fetch_aggregator_problems(self, attempt: PhaseAttempt) -> OperatorResponses:
         """Fetch the problems that currently block the aggregators, such as failing readiness checks."""
         queries = [asyncio.to_thread(_fetch_problems, url, self.token, attempt) for url in self.aggregators]
         problems = [problem for reported in await asyncio.gather(*queries) for problem in reported]
-        return Answers(aggregator_problems=tuple(problems), is_complete=False)
+        return OperatorResponses(aggregator_problems=tuple(problems), is_complete=False)
 
     # ── The bus ───────────────────────────────────────────────────────────────────────────────────────
 
-    async def _read_bus(self, attempt: PhaseAttempt) -> "tuple[BusMessages, AgentPositions] | None":
+    async def _read_bus(self, attempt: PhaseAttempt) -> "tuple[BusMessages, AgentStreamPositions] | None":
         """Read the attempt's messages from the bus. Return None if the bus cannot be read."""
         if self.bus is None:
             return None
         # Imported lazily, because programs that use `hourglass.client` without the bus may have their own `messages`
         # module.
-        from hourglass.records.bus import AgentPositions, read_attempt_messages
+        from hourglass.records.bus import AgentStreamPositions, read_attempt_messages
 
         try:
-            return await read_attempt_messages(self.bus, attempt), AgentPositions(self.bus)
+            return await read_attempt_messages(self.bus, attempt), AgentStreamPositions(self.bus)
         except BusError as error:
             self._handle_bus_error(error)
             return None
 
-    async def _answers_from_bus(
+    async def _responses_from_bus(
         self,
         attempt: PhaseAttempt,
-        from_aggregators: Answers,
-        on_bus: "tuple[BusMessages, AgentPositions] | None",
-    ) -> Answers:
+        from_aggregators: OperatorResponses,
+        on_bus: "tuple[BusMessages, AgentStreamPositions] | None",
+    ) -> OperatorResponses:
         """Return the responses and problems that the bus shows for an attempt or tick, including why operators were
         silent.
         """
@@ -141,31 +141,33 @@ class Sources:
             return NOTHING_KNOWN
         all_messages, positions = on_bus
         messages, is_tick = all_messages.for_attempt(attempt), bool(attempt.slot.tick)
-        asked_at = messages.asked_at
+        asked_at = messages.first_request_time
         if asked_at is None:
             # While ticks are running there is no request for the whole phase, so a request for any tick counts.
             was_requested = from_aggregators.by_operator or (from_aggregators.is_complete and not is_tick)
-            was_requested = was_requested or (all_messages.asked_at is not None and not is_tick)
+            was_requested = was_requested or (all_messages.first_request_time is not None and not is_tick)
             if was_requested or not messages.is_complete:
                 return NOTHING_KNOWN
             problem = Problem(Reason.NOT_ASKED.code, Source.BUS, "the bus has no request for it")
-            return Answers(aggregator_problems=(problem,), is_complete=False)
-        from_bus = messages.answers(secrets.token_bytes)
+            return OperatorResponses(aggregator_problems=(problem,), is_complete=False)
+        from_bus = messages.operator_responses(secrets.token_bytes)
         if not messages.is_complete or self.bus is None:
             return from_bus
         answered = {
             operator
-            for operator, answer in merge_answers((from_aggregators, from_bus)).by_operator.items()
-            if answer != Answer()
+            for operator, answer in merge_responses((from_aggregators, from_bus)).by_operator.items()
+            if answer != OperatorResponse()
         }
         silent = [member.address for member in attempt.table.operators if member.address not in answered]
         try:
-            problems = {operator: await positions.explain_silence(operator, asked_at) for operator in silent}
+            problems = {
+                operator: await positions.explain_missing_response(operator, asked_at) for operator in silent
+            }
         except BusError as error:
             # Bus configurations from earlier releases let observers read messages, but not consumer positions.
             self._handle_bus_error(error)
             return from_bus
-        return merge_answers((from_bus, answers_from_problems(problems)))
+        return merge_responses((from_bus, responses_from_problems(problems)))
 
     def _handle_bus_error(self, error: BusError) -> None:
         """Report a bus failure and stop using the bus. Permission errors are common, and are ignored."""

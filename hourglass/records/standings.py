@@ -12,7 +12,7 @@ from enum import Enum
 
 from hourglass.certificate.certification import Entropy
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.records.answers import EXPIRED_REQUEST_CODES, Answer, Problem, SignedResult, Source
+from hourglass.records.answers import EXPIRED_REQUEST_CODES, OperatorResponse, Problem, SignedResult, Source
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.bus_answers import (
     SECOND_MS,
@@ -144,7 +144,7 @@ class Participation:
 
 
 @dataclass(frozen=True, slots=True)
-class JudgedAttempt:
+class ClassifiedAttempt:
     """The participation outcomes of one attempt, with the messages that support them."""
 
     participations: tuple[Participation, ...]
@@ -153,7 +153,9 @@ class JudgedAttempt:
     """The relevant messages, which are sufficient to classify the attempt again."""
 
 
-def judge_all(attempts: Iterable[PhaseAttempt], messages: Record, entropy: Entropy) -> list[JudgedAttempt]:
+def classify_attempts(
+    attempts: Iterable[PhaseAttempt], messages: Record, entropy: Entropy
+) -> list[ClassifiedAttempt]:
     """Classify the operators' participation in each attempt. The attempts must be in the order in which they ended.
 
     The order matters for speculative attempts. An operator's silence in such an attempt counts against it only after
@@ -164,7 +166,7 @@ def judge_all(attempts: Iterable[PhaseAttempt], messages: Record, entropy: Entro
     judged = []
     for attempt in attempts:
         capable = speculative_signers[attempt.table.operator_set, attempt.phase]
-        judged.append(judge(attempt, messages_by_attempt.get(attempt.slot, {}), entropy, capable))
+        judged.append(classify_attempt(attempt, messages_by_attempt.get(attempt.slot, {}), entropy, capable))
         if attempt.is_certified_speculatively:
             capable |= {
                 part.operator for part in judged[-1].participations if part.standing in SIGNED_OUTCOMES
@@ -172,9 +174,9 @@ def judge_all(attempts: Iterable[PhaseAttempt], messages: Record, entropy: Entro
     return judged
 
 
-def judge(
+def classify_attempt(
     attempt: PhaseAttempt, messages: Record, entropy: Entropy, able: Collection[Address] = ()
-) -> JudgedAttempt:
+) -> ClassifiedAttempt:
     """Classify each table member's participation by comparing the bus messages with the chain.
 
     Args:
@@ -205,11 +207,11 @@ def judge(
         if attestation.slot.tick:
             signers.setdefault(attestation.slot.tick, set()).add(attestation.operator)
     answers = {
-        operator: Answer(
+        operator: OperatorResponse(
             observed[operator].observation.value if operator in observed else None,
             messages[observed[operator]] / SECOND_MS if operator in observed else None,
             signed.get(operator, ()),
-            _problem(refusals[operator], messages) if operator in refusals else None,
+            _build_problem(refusals[operator], messages) if operator in refusals else None,
         )
         for operator in {**signed, **observed, **refusals}
     }
@@ -229,7 +231,7 @@ def judge(
         *([] if request is None else [request]),
     ]
     members = [member.address for member in attempt.table.operators]
-    return JudgedAttempt(
+    return ClassifiedAttempt(
         tuple(map(judging.participation, members)),
         {message: messages[message] for message in relevant_messages},
     )
@@ -275,7 +277,7 @@ def _last_refusals(attempt: PhaseAttempt, messages: Record) -> dict[Address, Ref
     }
 
 
-def _problem(refusal: Refusal, messages: Record) -> Problem:
+def _build_problem(refusal: Refusal, messages: Record) -> Problem:
     return Problem(refusal.reason_code, Source.BUS, at=messages[refusal] / SECOND_MS)
 
 
@@ -288,7 +290,7 @@ def _first_request(attempt: PhaseAttempt, messages: Record) -> Message | None:
     certified = attempt.certified
     if certified is None:
         return None
-    if attempt.plan.rounds:
+    if attempt.plan.has_rounds:
         proposals = (message for message in messages if isinstance(message, Proposal | SeriesProposal))
         candidates: list[Message] = [
             message for message in proposals if message.slot.round == certified.round
@@ -305,7 +307,7 @@ class _ParticipationClassifier:
     attempt: PhaseAttempt
     certified: Digest | None
     """The digest of the certified result, or None if there is no result."""
-    answers: Mapping[Address, Answer]
+    answers: Mapping[Address, OperatorResponse]
     responders: Sequence[Address]
     """The operators that observed or signed anything."""
     asked_at: float | None
@@ -316,13 +318,13 @@ class _ParticipationClassifier:
 
     def participation(self, operator: Address) -> Participation:
         """Classify one table member's participation."""
-        answer = self.answers.get(operator, Answer())
+        answer = self.answers.get(operator, OperatorResponse())
         standing = self._classify(operator, answer)
         return Participation(
             self.attempt.slot,
             self.attempt.table.operator_set,
             operator,
-            self.attempt.stake([operator]),
+            self.attempt.combined_stake([operator]),
             standing,
             answer.problem.code
             if standing is ParticipationOutcome.REFUSED and answer.problem is not None
@@ -332,19 +334,22 @@ class _ParticipationClassifier:
             len(self.tick_signers),
         )
 
-    def _classify(self, operator: Address, answer: Answer) -> ParticipationOutcome:
+    def _classify(self, operator: Address, answer: OperatorResponse) -> ParticipationOutcome:
         certified, signed = self.attempt.certified, answer.signed
         if certified is None:
             if answer.is_conflicting:
                 return ParticipationOutcome.WRONG
-            times = [*map(_signed_at, signed), *([] if answer.observed_at is None else [answer.observed_at])]
+            times = [
+                *map(_signing_time, signed),
+                *([] if answer.observed_at is None else [answer.observed_at]),
+            ]
             if times:
                 return (
                     ParticipationOutcome.UNDECIDED
                     if _is_no_later_than(min(times), self.attempt.deadline)
                     else ParticipationOutcome.LATE
                 )
-            return self._classify_missing(answer)
+            return self._classify_non_responder(answer)
         if any(result.digest != self.certified for result in signed):
             return ParticipationOutcome.WRONG
         if certified.signers is not None and operator in certified.signers:
@@ -352,14 +357,14 @@ class _ParticipationClassifier:
         if signed:
             return (
                 ParticipationOutcome.IN_TIME
-                if _is_no_later_than(min(map(_signed_at, signed)), certified.at)
+                if _is_no_later_than(min(map(_signing_time, signed)), certified.at)
                 else ParticipationOutcome.LATE
             )
         if self.attempt.is_certified_speculatively and operator not in self.speculative_signers:
             return ParticipationOutcome.AHEAD
-        return self._classify_missing(answer)
+        return self._classify_non_responder(answer)
 
-    def _classify_missing(self, answer: Answer) -> ParticipationOutcome:
+    def _classify_non_responder(self, answer: OperatorResponse) -> ParticipationOutcome:
         """Classify an operator that has no valid response.
 
         The outcome is UNKNOWN unless there is proof that operators received a request. The request itself is not proof,
@@ -382,7 +387,7 @@ class _ParticipationClassifier:
             return ParticipationOutcome.LATE if is_late else ParticipationOutcome.REFUSED
         return ParticipationOutcome.SILENT if self.responders else ParticipationOutcome.ABSENT
 
-    def _latency(self, standing: ParticipationOutcome, answer: Answer) -> Latency | None:
+    def _latency(self, standing: ParticipationOutcome, answer: OperatorResponse) -> Latency | None:
         """Return the time from the request to the signature, or an upper bound if the bus does not show both."""
         attempt, certified = self.attempt, self.attempt.certified
         if (
@@ -392,7 +397,7 @@ class _ParticipationClassifier:
         ):
             return None
         timeout_ms = (attempt.deadline - attempt.started_at) * SECOND_MS
-        answered_at = min(map(_signed_at, answer.signed), default=None)
+        answered_at = min(map(_signing_time, answer.signed), default=None)
         if self.asked_at is not None and answered_at is not None and answered_at >= self.asked_at:
             # Measure from the attempt's start at the earliest, so that a premature request does not inflate the
             # latency. A response from before the start means that the chain's clock is ahead of the bus's clock.
@@ -404,7 +409,7 @@ class _ParticipationClassifier:
         return Latency((certified.at + 1 - attempt.started_at) * SECOND_MS, timeout_ms, False)
 
 
-def _signed_at(result: SignedResult) -> float:
+def _signing_time(result: SignedResult) -> float:
     assert result.at is not None, "every bus message has a timestamp"
     return result.at
 

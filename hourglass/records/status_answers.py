@@ -1,4 +1,4 @@
-"""Parses aggregators' status API snapshots (`GET /executions/{id}`) into `Answers`."""
+"""Parses aggregators' status API snapshots (`GET /executions/{id}`) into `OperatorResponses`."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -7,12 +7,12 @@ from typing import Any
 from hourglass.reasons import Reason
 from hourglass.records.answers import (
     NOTHING_KNOWN,
-    Answer,
-    Answers,
+    OperatorResponse,
+    OperatorResponses,
     Problem,
     SignedResult,
     Source,
-    merge_answers,
+    merge_responses,
 )
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.workflow.execution import PhaseStatus
@@ -25,7 +25,7 @@ FIRST_SIGNATURE, LAST_SIGNATURE = "first attestation", "last attestation"
 """Names of the steps in a snapshot's `journey` field that mark the first and the last signature."""
 
 
-def snapshots_of(snapshots: Iterable[Snapshot], attempt: PhaseAttempt) -> list[Snapshot]:
+def snapshots_for_attempt(snapshots: Iterable[Snapshot], attempt: PhaseAttempt) -> list[Snapshot]:
     """Return the snapshots that describe this attempt."""
     slot = attempt.slot
     key = ("0x" + slot.execution_id.hex(), slot.phase_index, slot.attempt)
@@ -36,7 +36,7 @@ def snapshots_of(snapshots: Iterable[Snapshot], attempt: PhaseAttempt) -> list[S
     ]
 
 
-def by_phase(snapshots: Iterable[Snapshot]) -> dict[int, Snapshot]:
+def best_snapshot_per_phase(snapshots: Iterable[Snapshot]) -> dict[int, Snapshot]:
     """Return the most informative snapshot of each phase.
 
     The latest attempt is preferred, and then a snapshot with a certified result. Among equal snapshots, the last one
@@ -58,15 +58,16 @@ def describe_progress(snapshot: Snapshot) -> str:
     return "worked ahead of its start" if is_speculative else ""
 
 
-def answers_of(snapshots: Iterable[Snapshot], attempt: PhaseAttempt) -> Answers:
+def merge_attempt_responses(snapshots: Iterable[Snapshot], attempt: PhaseAttempt) -> OperatorResponses:
     """Merge all aggregators' responses for the attempt, or for the tick that it represents."""
-    parse = _parse_tick_answers if attempt.slot.tick else _parse_phase_answers
-    return merge_answers(
-        _without_silence(parse(snapshot, attempt)) for snapshot in snapshots_of(snapshots, attempt)
+    parse = _parse_tick_responses if attempt.slot.tick else _parse_phase_responses
+    return merge_responses(
+        _drop_no_answer_entries(parse(snapshot, attempt))
+        for snapshot in snapshots_for_attempt(snapshots, attempt)
     )
 
 
-def _without_silence(answers: Answers) -> Answers:
+def _drop_no_answer_entries(answers: OperatorResponses) -> OperatorResponses:
     """Drop the NO_ANSWER entries, because another source may have a response that this aggregator missed."""
     cleaned = {
         operator: replace(answer, problem=None)
@@ -75,20 +76,23 @@ def _without_silence(answers: Answers) -> Answers:
         for operator, answer in answers.by_operator.items()
     }
     return replace(
-        answers, by_operator={operator: answer for operator, answer in cleaned.items() if answer != Answer()}
+        answers,
+        by_operator={
+            operator: answer for operator, answer in cleaned.items() if answer != OperatorResponse()
+        },
     )
 
 
-def parse_answers(snapshot: Snapshot) -> Answers:
+def parse_responses(snapshot: Snapshot) -> OperatorResponses:
     """Parse one aggregator's responses for its current slot: the phase, or the tick named in `snapshot`.
 
     The result includes every table member, even those that have not responded.
     """
     results = {entry["digest"]: _parse_signed_result(entry) for entry in snapshot["digests"]}
     journey = snapshot.get("journey") or {}
-    return Answers(
+    return OperatorResponses(
         {
-            Address.parse(entry["operator"]): Answer(
+            Address.parse(entry["operator"]): OperatorResponse(
                 decode_hex(entry["observed"]) if entry["observed"] else None,
                 signed=tuple(results[digest] for digest in entry["signed"]),
                 problem=Problem(entry["reason"], Source.AGGREGATOR, entry.get("detail", ""), entry.get("at"))
@@ -113,13 +117,13 @@ def _parse_signed_result(digest: Mapping[str, Any]) -> SignedResult:
     )
 
 
-def _parse_phase_answers(snapshot: Snapshot, _: PhaseAttempt) -> Answers:
+def _parse_phase_responses(snapshot: Snapshot, _: PhaseAttempt) -> OperatorResponses:
     """Parse the responses for a whole phase. While ticks are running, signers of the latest tick count as observers."""
-    answers = parse_answers(snapshot)
+    answers = parse_responses(snapshot)
     if not snapshot.get("tick"):
         return answers
     observers = {
-        operator: Answer(b"" if answer.signed else None, problem=answer.problem)
+        operator: OperatorResponse(b"" if answer.signed else None, problem=answer.problem)
         for operator, answer in answers.by_operator.items()
     }
     return replace(answers, by_operator=observers)
@@ -129,10 +133,10 @@ def _parse_phase_answers(snapshot: Snapshot, _: PhaseAttempt) -> Answers:
 
 
 @dataclass(frozen=True, slots=True)
-class CountedAnswers:
+class WeightedResponses:
     """One aggregator's responses for a slot, with the operators' stake."""
 
-    answers: Answers
+    answers: OperatorResponses
     weights: Mapping[Address, tuple[int, ...]]
     """Each member's stake, with one value per stake weight type."""
     totals: tuple[int, ...]
@@ -152,23 +156,25 @@ class CountedAnswers:
             )
         )
 
-    def share(self, operators: Iterable[Address]) -> float:
+    def stake_share(self, operators: Iterable[Address]) -> float:
         """Return the operators' share of the total stake, from 0 to 1."""
-        return self.min_share(self.stake(operators))
+        return self.min_stake_share(self.stake(operators))
 
-    def min_share(self, stake: tuple[int, ...]) -> float:
+    def min_stake_share(self, stake: tuple[int, ...]) -> float:
         """Return the smallest share (0 to 1) across the stake weight types, which is the one that limits the quorum."""
         pairs = zip(stake, self.totals, strict=True)
         return min((weight / total for weight, total in pairs if total), default=0.0)
 
 
-def tally_snapshot(snapshot: Snapshot) -> CountedAnswers:
+def tally_snapshot(snapshot: Snapshot) -> WeightedResponses:
     """Parse a snapshot into responses and stake weights."""
     weights = {
-        Address.parse(entry["operator"]): _integers(entry["weights"]) for entry in snapshot["operators"]
+        Address.parse(entry["operator"]): _parse_integers(entry["weights"]) for entry in snapshot["operators"]
     }
-    answers, decided = parse_answers(snapshot), snapshot["decided"]
-    tally = CountedAnswers(answers, weights, _integers(snapshot["total_weights"]), {}, decided is not None)
+    answers, decided = parse_responses(snapshot), snapshot["decided"]
+    tally = WeightedResponses(
+        answers, weights, _parse_integers(snapshot["total_weights"]), {}, decided is not None
+    )
     signers: dict[SignedResult, list[Address]] = {
         _parse_signed_result(entry): [] for entry in snapshot["digests"]
     }
@@ -177,7 +183,7 @@ def tally_snapshot(snapshot: Snapshot) -> CountedAnswers:
             signers[signed_result].append(operator)
 
     def order(result: SignedResult) -> tuple[bool, float]:
-        return "0x" + result.digest.hex() == decided, tally.share(signers[result])
+        return "0x" + result.digest.hex() == decided, tally.stake_share(signers[result])
 
     return replace(
         tally,
@@ -188,14 +194,14 @@ def tally_snapshot(snapshot: Snapshot) -> CountedAnswers:
     )
 
 
-def _integers(numbers: Iterable[str]) -> tuple[int, ...]:
+def _parse_integers(numbers: Iterable[str]) -> tuple[int, ...]:
     return tuple(map(int, numbers))
 
 
 # ── Ticks ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def ticks_of(attempt: PhaseAttempt, snapshots: Iterable[Snapshot]) -> list[PhaseAttempt]:
+def known_ticks(attempt: PhaseAttempt, snapshots: Iterable[Snapshot]) -> list[PhaseAttempt]:
     """Return every tick whose state is known, from the on-chain result or else from the aggregators."""
     schedule, series = attempt.schedule, attempt.series
     assert schedule is not None, "the phase has ticks"
@@ -204,7 +210,9 @@ def ticks_of(attempt: PhaseAttempt, snapshots: Iterable[Snapshot]) -> list[Phase
         ticks = map(Tick, range(1, series.ticks + 1))
         return [attempt.at_tick(tick, ended[tick in series.values]) for tick in ticks]
     reports = [
-        report for snapshot in snapshots_of(snapshots, attempt) for report in snapshot["ticks"]["known"]
+        report
+        for snapshot in snapshots_for_attempt(snapshots, attempt)
+        for report in snapshot["ticks"]["known"]
     ]
     statuses = {report["tick"]: PhaseStatus.TIMED_OUT for report in reports}
     statuses |= {report["tick"]: PhaseStatus.COMPLETED for report in reports if not report["missed"]}
@@ -212,16 +220,16 @@ def ticks_of(attempt: PhaseAttempt, snapshots: Iterable[Snapshot]) -> list[Phase
     latest = max([schedule.tick_at(attempt.as_of), *statuses])
     last = min((report["tick"] for report in reports if report.get("stop")), default=latest)
     for tick in range(max(1, last - MAX_TICKS), last + 1):
-        if attempt.is_open and attempt.as_of < schedule.closes(tick):
+        if attempt.is_open and attempt.as_of < schedule.close_time(tick):
             statuses.setdefault(tick, PhaseStatus.ACTIVE)
     return [attempt.at_tick(Tick(tick), statuses[tick]) for tick in sorted(statuses) if tick <= last]
 
 
-def _parse_tick_answers(snapshot: Snapshot, tick: PhaseAttempt) -> Answers:
+def _parse_tick_responses(snapshot: Snapshot, tick: PhaseAttempt) -> OperatorResponses:
     number = tick.slot.tick
     report = next((entry for entry in snapshot["ticks"]["known"] if entry["tick"] == number), None)
     if report is None:
-        return parse_answers(snapshot) if snapshot["tick"] == number else NOTHING_KNOWN
+        return parse_responses(snapshot) if snapshot["tick"] == number else NOTHING_KNOWN
     if report.get("answers") is None:  # The aggregator did not process this tick.
         return NOTHING_KNOWN
     observers = parse_addresses(report["answers"]["observers"])
@@ -244,13 +252,13 @@ def _parse_tick_answers(snapshot: Snapshot, tick: PhaseAttempt) -> Answers:
         late = [operator for operator, code in reasons.items() if code == Reason.LATE.code]
         signers[value] = [*signers.get(value, ()), *parse_addresses(report["signers"]), *late]
         reasons = {operator: code for operator, code in reasons.items() if operator not in late}
-    details = _refusals(snapshot, number)
+    details = _parse_refusals(snapshot, number)
     answered = dict.fromkeys(
         [*observers, *(operator for operators in signers.values() for operator in operators), *reasons]
     )
-    return Answers(
+    return OperatorResponses(
         {
-            operator: Answer(
+            operator: OperatorResponse(
                 b"" if operator in observers else None,
                 signed=tuple(
                     signed_result for signed_result, operators in signers.items() if operator in operators
@@ -276,7 +284,7 @@ def _signed_result(tick: PhaseAttempt, round: int, result: bytes) -> SignedResul
     return SignedResult(tick.digest(Round(round), result), Round(round), result)
 
 
-def _refusals(snapshot: Snapshot, tick: Tick) -> dict[tuple[Address, str], Problem]:
+def _parse_refusals(snapshot: Snapshot, tick: Tick) -> dict[tuple[Address, str], Problem]:
     """Return the details of the tick's refusals, keyed by operator and reason code."""
     return {
         (Address.parse(entry["operator"]), entry["about"]): Problem(

@@ -16,10 +16,10 @@ from hourglass.certificate.slots import tick_of
 from hourglass.reasons import reason_by_code
 from hourglass.records.answers import Source
 from hourglass.records.node_logs import LogLine
-from hourglass.records.participation_record import is_speculative, slot_of
+from hourglass.records.participation_record import is_speculative, message_slot
 from hourglass.records.read_position import ReadPosition, cursor_key
 from hourglass.records.result_text import decode_for_display, format_hex
-from hourglass.records.status_answers import Snapshot, parse_answers
+from hourglass.records.status_answers import Snapshot, parse_responses
 from hourglass.workflow.events import (
     LoggedEvent,
     PhaseCompleted,
@@ -30,7 +30,7 @@ from hourglass.workflow.events import (
     WorkflowRegistered,
 )
 from hourglass.workflow.identifiers import SETTLED_DEPTH, Address, BlockNumber, ExecutionId, PhaseIndex
-from hourglass.workflow.speculation import SPECULATIVE_LABEL, round_name
+from hourglass.workflow.speculation import SPECULATIVE_LABEL, format_round
 from messages.types import (
     Attestation,
     Observation,
@@ -93,7 +93,7 @@ class TimelineEntry:
         text = moment.isoformat(timespec="seconds" if self.source is Source.CHAIN else "milliseconds")
         return text.replace("+00:00", "Z")
 
-    def line(self) -> str:
+    def format_line(self) -> str:
         """Format the entry as text. Execution-level entries show the full ID, and phase entries show a prefix."""
         execution = "" if self.execution_id is None else "0x" + self.execution_id.hex()
         location = [execution] if self.phase is None else [execution[:10], f"phase {self.phase}"]
@@ -104,7 +104,7 @@ class TimelineEntry:
         text = f"\n{'':36}".join(text.splitlines())
         return f"{self.time:25}{self.source.value:11}{' '.join(location)}  {text}"
 
-    def row(self) -> dict[str, Any]:
+    def to_row(self) -> dict[str, Any]:
         """Return the entry as a JSON-compatible dict."""
         return {
             "time": self.time,
@@ -124,7 +124,7 @@ class TimelineEntry:
 # ── Entries ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-def entry_of_event(logged: LoggedEvent, timestamp: int, names: Mapping[str, str]) -> TimelineEntry:
+def event_to_entry(logged: LoggedEvent, timestamp: int, names: Mapping[str, str]) -> TimelineEntry:
     """Convert a contract event to a timeline entry, using the event's own name and field names."""
     event: Any = logged.event
     account = ""
@@ -139,7 +139,7 @@ def entry_of_event(logged: LoggedEvent, timestamp: int, names: Mapping[str, str]
         elif value is not False and value != b"":
             is_round = event_field.name == "round"
             details.append(
-                round_name(value)
+                format_round(value)
                 if is_round
                 else f"{event_field.name.replace('_', ' ')} {_display_value(value)}"
             )
@@ -175,14 +175,14 @@ def _display_value(value: Any) -> str:
     return "yes" if value is True else str(value)
 
 
-def entries_of_snapshots(
+def snapshots_to_entries(
     execution_id: ExecutionId, snapshots: Iterable[Snapshot], names: Mapping[str, str]
 ) -> list[TimelineEntry]:
     """Convert aggregator snapshots to timeline entries for each operator's responses in each attempt."""
     entries = []
     for phase in snapshots:
         attempt_key = (execution_id, PhaseIndex(phase["phase"]), phase["attempt"])
-        for operator, answer in parse_answers(phase).by_operator.items():
+        for operator, answer in parse_responses(phase).by_operator.items():
             items = [
                 (
                     "Attested",
@@ -213,16 +213,16 @@ def entries_of_snapshots(
     return entries
 
 
-def entry_of_line(line: LogLine) -> TimelineEntry:
+def log_line_to_entry(line: LogLine) -> TimelineEntry:
     """Convert a node's log line to a timeline entry."""
     detail = ": ".join(part for part in (line.reason, line.detail) if part)
     attempt_key = (line.execution_id, line.phase, line.attempt)
     return TimelineEntry(line.at, Source.LOG, *attempt_key, line.event, line.node, detail, reason=line.reason)
 
 
-def entry_of_message(message: Message, at: float, names: Mapping[str, str]) -> TimelineEntry:
+def message_to_entry(message: Message, at: float, names: Mapping[str, str]) -> TimelineEntry:
     """Convert a bus message to a timeline entry."""
-    slot, tick = slot_of(message), tick_of(message.slot)
+    slot, tick = message_slot(message), tick_of(message.slot)
     speculative = is_speculative(message)
     timing = SPECULATIVE_LABEL if speculative else ""
     sender: Address | None = None
@@ -231,22 +231,22 @@ def entry_of_message(message: Message, at: float, names: Mapping[str, str]) -> T
         case PhaseRequest():
             sender, kind, detail = message.aggregator, "Asked", ""
         case Proposal():
-            sender, kind, timing = message.aggregator, "Proposed", timing or round_name(message.slot.round)
+            sender, kind, timing = message.aggregator, "Proposed", timing or format_round(message.slot.round)
             detail = f"of {len(message.observations)} observations"
         case SeriesProposal():
-            sender, kind, timing = message.aggregator, "Proposed", timing or round_name(message.slot.round)
+            sender, kind, timing = message.aggregator, "Proposed", timing or format_round(message.slot.round)
             detail = f"a series of {message.ticks} ticks"
         case TickCertificate():
             kind, detail = "TickCertified", f"tick {message.certified.tick}"
         case Observation():
             sender, kind, observed = message.operator, "Observed", message.observation.value
             detail, data = (
-                decode_for_display(observed, of_tick=bool(tick)).brief,
+                decode_for_display(observed, of_tick=bool(tick)).short_text,
                 (("value", "0x" + observed.hex()),),
             )
         case Attestation():
             sender, kind = message.operator, "Attested"
-            detail = decode_for_display(message.result, of_tick=bool(tick)).brief
+            detail = decode_for_display(message.result, of_tick=bool(tick)).short_text
             data = (("result", "0x" + message.result.hex()),)
         case Refusal():
             reason = reason_by_code(message.reason_code)
@@ -296,7 +296,9 @@ def merge_timeline(
     for entry in answers:
         undated.setdefault(entry.attempt_key, []).append(entry)
     for event in events:
-        while queue and not _precedes_attempt_start(queue[-1], unstarted) and _is_before(queue[-1], event):
+        while (
+            queue and not _precedes_attempt_start(queue[-1], unstarted) and _precedes_event(queue[-1], event)
+        ):
             timeline.append(queue.pop())
         if event.what in END_EVENTS:
             timeline += undated.pop(event.attempt_key, ())
@@ -311,7 +313,7 @@ def _precedes_attempt_start(entry: TimelineEntry, unstarted: Container[AttemptKe
     return (entry.execution_id, entry.phase, 1 if entry.attempt is None else entry.attempt) in unstarted
 
 
-def _is_before(entry: TimelineEntry, event: TimelineEntry) -> bool:
+def _precedes_event(entry: TimelineEntry, event: TimelineEntry) -> bool:
     """Return True if the entry happened before the chain event.
 
     Block timestamps are whole seconds. If the event ends the entry's phase, an entry from the same second counts as
@@ -372,13 +374,13 @@ class _PositionedEntry:
 
 def unread_entries(timeline: Sequence[TimelineEntry], position: ReadPosition) -> list[TimelineEntry]:
     """Return the entries that the cursor has not read yet, in timeline order."""
-    placed = _position_entries(timeline)
+    placed = _assign_entry_positions(timeline)
     return [item.entry for item in placed if not item.is_before(position) and item.key not in position.keys]
 
 
 def entries_since(timeline: Sequence[TimelineEntry], moment: float) -> list[TimelineEntry]:
     """Return the entries at or after `moment`, plus all aggregator reports on open attempts."""
-    return [item.entry for item in _position_entries(timeline) if item.at is None or item.at >= moment]
+    return [item.entry for item in _assign_entry_positions(timeline) if item.at is None or item.at >= moment]
 
 
 def end_position(
@@ -391,11 +393,11 @@ def end_position(
     settled = ReadPosition(
         max(0, head - depth), max(0, int(max(off_chain_times, default=0.0) - CLOCK_SKEW_S))
     )
-    keys = frozenset(item.key for item in _position_entries(timeline) if not item.is_before(settled))
+    keys = frozenset(item.key for item in _assign_entry_positions(timeline) if not item.is_before(settled))
     return replace(settled, keys=keys)
 
 
-def _position_entries(timeline: Sequence[TimelineEntry]) -> list[_PositionedEntry]:
+def _assign_entry_positions(timeline: Sequence[TimelineEntry]) -> list[_PositionedEntry]:
     ends = {
         candidate.attempt_key: candidate
         for candidate in timeline

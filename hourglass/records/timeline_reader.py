@@ -12,11 +12,11 @@ from hourglass.records.timeline import (
     NOT_COUNTED,
     TimelineEntry,
     deduplicate,
-    entries_of_snapshots,
-    entry_of_event,
-    entry_of_line,
-    entry_of_message,
+    event_to_entry,
+    log_line_to_entry,
     merge_timeline,
+    message_to_entry,
+    snapshots_to_entries,
 )
 from hourglass.workflow.identifiers import ExecutionId
 
@@ -31,7 +31,7 @@ async def read_timeline(
     """
     names = sources.names
     events = [
-        entry_of_event(logged_event, await log.time_of(logged_event.block), names)
+        event_to_entry(logged_event, await log.block_timestamp(logged_event.block), names)
         for logged_event in log.for_executions(executions).events
     ]
     bus_entries = (
@@ -47,7 +47,7 @@ async def read_timeline(
         for report in await _read_aggregator_entries(sources, executions)
         if not bus_entries or (report.what == NOT_COUNTED and (report.attempt_key, report.who) not in refused)
     ]
-    logged = [entry_of_line(line) for line in sources.logs if line.execution_id is not None]
+    logged = [log_line_to_entry(line) for line in sources.logs if line.execution_id is not None]
     return merge_timeline(events, answers, deduplicate([*bus_entries, *logged]))
 
 
@@ -56,7 +56,7 @@ async def _read_bus_entries(sources: Sources, execution_id: ExecutionId) -> list
         return []
     try:
         messages = read_execution_messages(sources.bus, execution_id)
-        return [entry_of_message(message, at, sources.names) async for message, at in messages]
+        return [message_to_entry(message, at, sources.names) async for message, at in messages]
     except BusError:
         return []
 
@@ -73,5 +73,5 @@ async def _read_aggregator_entries(
         # Stop querying an unreachable aggregator, because there may be thousands of executions.
         urls = [url for url, phases in answers.items() if phases is not None]
         for phases in filter(None, answers.values()):
-            entries.update(dict.fromkeys(entries_of_snapshots(execution_id, phases, sources.names)))
+            entries.update(dict.fromkeys(snapshots_to_entries(execution_id, phases, sources.names)))
     return list(entries)

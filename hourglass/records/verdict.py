@@ -12,8 +12,8 @@ from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.answers import (
     BUS_FAILURE_CODES,
     EXPIRED_REQUEST_CODES,
-    Answer,
-    Answers,
+    OperatorResponse,
+    OperatorResponses,
     Problem,
     SignedResult,
     Source,
@@ -21,7 +21,7 @@ from hourglass.records.answers import (
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, StakeWeight
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, round_name
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, format_round
 
 ENDPOINT_LAG_CODES = frozenset({Reason.UNKNOWN_EXECUTION.code, Reason.TASK_UNKNOWN.code})
 """Refusal codes that mean the operator's RPC endpoint does not show the execution or task yet."""
@@ -56,7 +56,7 @@ ADVICE_AFTER_END = {
 
 
 @dataclass(frozen=True, slots=True)
-class Miss:
+class UncountedOperator:
     """An operator whose stake did not count towards the quorum, with the reason."""
 
     operator: Address
@@ -68,7 +68,7 @@ class Verdict:
     """The explanation of one attempt. Stake figures use the stake weight type that was furthest from the threshold."""
 
     attempt: PhaseAttempt
-    answers: Answers
+    answers: OperatorResponses
     cause: Reason | None
     """The reason why the attempt has no result, or None if nothing has prevented one so far."""
     code: str
@@ -77,7 +77,7 @@ class Verdict:
     """The signed result with the most stake, or None if no operator has signed."""
     signed: tuple[Address, ...]
     """The signers of the leading result. If no operator has signed, the operators that observed."""
-    misses: tuple[Miss, ...]
+    misses: tuple[UncountedOperator, ...]
     """The operators with a known problem, by descending stake."""
     aggregator_problems: tuple[Problem, ...]
     column: int
@@ -101,18 +101,20 @@ class Verdict:
         return is_aggregator_problem and self.attempt.status is not PhaseStatus.COMPLETED
 
     @property
-    def misses_by_code(self) -> dict[str, list[Miss]]:
+    def misses_by_code(self) -> dict[str, list[UncountedOperator]]:
         """The misses grouped by reason code, in their original order."""
-        groups: dict[str, list[Miss]] = {}
+        groups: dict[str, list[UncountedOperator]] = {}
         for miss in self.misses:
             groups.setdefault(miss.problem.code, []).append(miss)
         return groups
 
 
-def explain(attempt: PhaseAttempt, answers: Answers) -> Verdict:
+def explain(attempt: PhaseAttempt, answers: OperatorResponses) -> Verdict:
     """Derive the verdict on an attempt from the operators' responses."""
     signers, problems = answers.signers, answers.problems
-    leading = max(signers, key=lambda result: (attempt.stake(signers[result]), result.result), default=None)
+    leading = max(
+        signers, key=lambda result: (attempt.combined_stake(signers[result]), result.result), default=None
+    )
     if leading is None:
         counted_operators = answers.observers - problems.keys()
     else:
@@ -122,13 +124,13 @@ def explain(attempt: PhaseAttempt, answers: Answers) -> Verdict:
             if problem.code == Reason.INVALID_SIGNATURE.code
         }
         counted_operators = signers[leading] - forgers
-    signed = attempt.members(counted_operators)
+    signed = attempt.filter_members(counted_operators)
     asked_late = _late_request_problem(attempt, answers)
     # If the trigger was not activated or no request was sent before the deadline, silence does not count as a miss.
     misses = (
         ()
         if attempt.waiting or asked_late is not None
-        else _find_misses(attempt, answers, leading, counted_operators)
+        else _find_uncounted_operators(attempt, answers, leading, counted_operators)
     )
     reported = tuple(
         problem for problem in answers.aggregator_problems if problem.code not in NON_BLOCKING_CODES
@@ -138,7 +140,7 @@ def explain(attempt: PhaseAttempt, answers: Answers) -> Verdict:
     else:
         code, reported = asked_late.code, (*reported, asked_late)
     column = _limiting_weight_type(attempt, signed)
-    total, stake = attempt.table.total_weights[column], attempt.stake(signed, column)
+    total, stake = attempt.table.total_weights[column], attempt.combined_stake(signed, column)
     return Verdict(
         attempt,
         answers,
@@ -155,7 +157,7 @@ def explain(attempt: PhaseAttempt, answers: Answers) -> Verdict:
     )
 
 
-def _late_request_problem(attempt: PhaseAttempt, answers: Answers) -> Problem | None:
+def _late_request_problem(attempt: PhaseAttempt, answers: OperatorResponses) -> Problem | None:
     """Return a NOT_ASKED problem if the first request came after the deadline. It overrides all other causes."""
     asked_at = answers.asked_at
     if asked_at is None or attempt.status is PhaseStatus.COMPLETED or attempt.is_condition_unmet:
@@ -167,44 +169,44 @@ def _late_request_problem(attempt: PhaseAttempt, answers: Answers) -> Problem | 
     return Problem(Reason.NOT_ASKED.code, Source.AGGREGATOR, detail, asked_at)
 
 
-def _find_misses(
+def _find_uncounted_operators(
     attempt: PhaseAttempt,
-    answers: Answers,
+    answers: OperatorResponses,
     leading: SignedResult | None,
     counted_operators: Collection[Address],
-) -> tuple[Miss, ...]:
+) -> tuple[UncountedOperator, ...]:
     members = [member.address for member in attempt.table.operators]
     found = [
-        Miss(operator, problem)
+        UncountedOperator(operator, problem)
         for operator in members
         if (problem := _operator_problem(attempt, answers, leading, operator, operator in counted_operators))
         is not None
     ]
     # Anyone can respond. For non-members, report only that they are not in the table.
     found += [
-        Miss(operator, reported)
+        UncountedOperator(operator, reported)
         for operator, reported in answers.problems.items()
         if attempt.table.index_of(operator) is None and reported.code == Reason.NOT_A_MEMBER.code
     ]
-    return tuple(sorted(found, key=lambda miss: -attempt.stake([miss.operator])))
+    return tuple(sorted(found, key=lambda miss: -attempt.combined_stake([miss.operator])))
 
 
 def _operator_problem(
     attempt: PhaseAttempt,
-    answers: Answers,
+    answers: OperatorResponses,
     leading: SignedResult | None,
     operator: Address,
     has_counted: bool,
 ) -> Problem | None:
     """Return why this member's stake did not count, or None if it counted or nothing is known."""
-    answer = answers.by_operator.get(operator, Answer())
+    answer = answers.by_operator.get(operator, OperatorResponse())
     reported, signed = answer.problem, answer.signed
     if answer.is_conflicting:
         results = tuple(sorted(result.result for result in signed))
         return Problem(Reason.CONFLICTING.code, Source.SIGNATURE, results=results)
     if has_counted or (reported is not None and reported.code == Reason.CONFLICTING.code):
         return reported if reported is not None and reported.code in EXCESS_SIGNATURE_CODES else None
-    if attempt.status is PhaseStatus.COMPLETED and _signed_same_result_in_other_mode(signed, leading):
+    if attempt.status is PhaseStatus.COMPLETED and _signed_with_speculation_mismatch(signed, leading):
         return None
     other = signed[0] if signed else None
     is_rival = other is not None and leading is not None and other.round == leading.round
@@ -212,7 +214,7 @@ def _operator_problem(
         return Problem(Reason.DISAGREED.code, Source.SIGNATURE, results=(other.result,))
     if reported is None:
         if other is not None:
-            detail = f"It signed only in {round_name(other.round)}."
+            detail = f"It signed only in {format_round(other.round)}."
             return Problem(Reason.NO_ANSWER.code, Source.SIGNATURE, detail)
         return Problem(Reason.NO_ANSWER.code, Source.AGGREGATOR) if answers.is_complete else None
     if reported.code in ENDPOINT_LAG_CODES:
@@ -231,7 +233,7 @@ def _operator_problem(
     return reported
 
 
-def _signed_same_result_in_other_mode(signed: Sequence[SignedResult], leading: SignedResult | None) -> bool:
+def _signed_with_speculation_mismatch(signed: Sequence[SignedResult], leading: SignedResult | None) -> bool:
     """Return True if the operator signed the leading result in the other mode: speculatively instead of normally, or
     vice versa.
     """
@@ -244,10 +246,10 @@ def _signed_same_result_in_other_mode(signed: Sequence[SignedResult], leading: S
 
 def _determine_cause(
     attempt: PhaseAttempt,
-    answers: Answers,
+    answers: OperatorResponses,
     leading: SignedResult | None,
     signed: Sequence[Address],
-    misses: Sequence[Miss],
+    misses: Sequence[UncountedOperator],
     reported: Sequence[Problem],
 ) -> str:
     """Return the reason code of the attempt's cause, or an empty string if there is none."""
@@ -285,7 +287,7 @@ def _determine_cause(
     stake: Counter[str] = Counter()
     for miss in misses:
         if miss.operator not in signed:
-            stake[miss.problem.code] += attempt.stake([miss.operator])
+            stake[miss.problem.code] += attempt.combined_stake([miss.operator])
     return stake.most_common(1)[0][0] if stake else ""
 
 
@@ -300,7 +302,7 @@ def _limiting_weight_type(attempt: PhaseAttempt, signed: Sequence[Address]) -> i
     return max(range(len(totals)), key=lacking)
 
 
-def with_ticks(verdict: Verdict, ticks: Sequence[Verdict]) -> Verdict:
+def add_tick_verdicts(verdict: Verdict, ticks: Sequence[Verdict]) -> Verdict:
     """Return the attempt's verdict with the verdicts of its ticks added.
 
     The ticks normally determine the attempt's cause. The attempt keeps its own cause once operators have moved on to

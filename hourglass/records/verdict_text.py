@@ -8,7 +8,7 @@ from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.answers import Problem, Source
 from hourglass.records.result_text import LATEST, SERIES, decode_for_display
-from hourglass.records.verdict import Miss, Verdict
+from hourglass.records.verdict import UncountedOperator, Verdict
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address
 
@@ -59,17 +59,17 @@ class VerdictText:
 
     def full_text(self) -> str:
         """Return the full explanation: the summary sentence, plus sentences about ticks for a CONTINUOUS phase."""
-        return " ".join([self.sentence(), *self._describe_ticks()])
+        return " ".join([self.summary_sentence(), *self._describe_ticks()])
 
-    def sentence(self) -> str:
+    def summary_sentence(self) -> str:
         """Return the summary sentence, which states what happened and why."""
-        return f"{self._subject()} {self._predicate()}."
+        return f"{self._sentence_subject()} {self._sentence_predicate()}."
 
-    def name(self, operator: Address) -> str:
+    def operator_name(self, operator: Address) -> str:
         """Return the operator's name from the network file, or its address if it has none."""
         return self.names.get(str(operator), str(operator))
 
-    def _subject(self) -> str:
+    def _sentence_subject(self) -> str:
         attempt = self.verdict.attempt
         slot = attempt.slot
         if attempt.is_task:
@@ -79,7 +79,7 @@ class VerdictText:
         again = f", attempt {slot.attempt}," if slot.attempt > 1 else ""
         return f"Phase {slot.phase_index} ({attempt.phase.name}){again}"
 
-    def _predicate(self) -> str:
+    def _sentence_predicate(self) -> str:
         verdict, attempt = self.verdict, self.verdict.attempt
         left = f"{format_duration(attempt.deadline - attempt.as_of)} left"
         is_skipped = attempt.status is PhaseStatus.SKIPPED
@@ -95,7 +95,10 @@ class VerdictText:
         if attempt.status is PhaseStatus.COMPLETED:
             if not verdict.signed:
                 return "completed; no available source knows which operators signed it"
-            return f"completed with {self._share()} of the stake, of {self._needed()} needed{self._reason_clause()}"
+            return (
+                f"completed with {self._format_signed_share()} of the stake, of "
+                f"{self._format_threshold()} needed{self._reason_clause()}"
+            )
         if attempt.schedule is not None and attempt.is_open and verdict.leading is None:
             return f"is open and running tick by tick, with {left}{self._reason_clause()}"
         over = "was skipped, although its condition holds," if is_skipped else "timed out"
@@ -108,15 +111,24 @@ class VerdictText:
         if attempt.has_quorum(verdict.signed):
             did = "observed" if verdict.leading is None else "signed"
             state = f"is open, with {left}" if attempt.is_open else over
-            return f"{state}, although {self._share()} of the stake {did}{self._aggregator_reason_clause()}"
+            return (
+                f"{state}, although {self._format_signed_share()} of the stake "
+                f"{did}{self._aggregator_reason_clause()}"
+            )
         if attempt.is_open:
-            return f"is open, at {self._share()} of the {self._needed()} it needs, with {left}{self._reason_clause()}"
-        return f"{over} at {self._share()} of the {self._needed()} it needed{self._reason_clause()}"
+            return (
+                f"is open, at {self._format_signed_share()} of the {self._format_threshold()} it needs, "
+                f"with {left}{self._reason_clause()}"
+            )
+        return (
+            f"{over} at {self._format_signed_share()} of the {self._format_threshold()} it "
+            f"needed{self._reason_clause()}"
+        )
 
-    def _share(self) -> str:
-        return percent(self.verdict.stake_signed, self.verdict.stake_total)
+    def _format_signed_share(self) -> str:
+        return format_percent(self.verdict.stake_signed, self.verdict.stake_total)
 
-    def _needed(self) -> str:
+    def _format_threshold(self) -> str:
         return f"{self.verdict.attempt.threshold * 100 / FULL_BASIS_POINTS:.2f} %"
 
     def _aggregator_reason_clause(self) -> str:
@@ -139,36 +151,38 @@ class VerdictText:
         clauses = [self._describe_group(group) for group in list(groups.values())[:MAX_REASONS]]
         rest = [miss.operator for group in list(groups.values())[MAX_REASONS:] for miss in group]
         if rest:
-            clauses.append(f"{len(rest)} more ({self._stake(rest)}) for other reasons")
+            clauses.append(f"{len(rest)} more ({self._format_stake_share(rest)}) for other reasons")
         return f": {', '.join(clauses)}" if clauses else ""
 
-    def _describe_group(self, group: Sequence[Miss]) -> str:
+    def _describe_group(self, group: Sequence[UncountedOperator]) -> str:
         """Describe a group of operators that have the same problem."""
         operators, problem = [miss.operator for miss in group], group[0].problem
-        labels = [self.name(operator) for operator in operators[:MAX_NAMES]]
+        labels = [self.operator_name(operator) for operator in operators[:MAX_NAMES]]
         if len(operators) > MAX_NAMES:
             labels.append(f"{len(operators) - MAX_NAMES} more")
         label_list = labels[0] if len(labels) == 1 else f"{', '.join(labels[:-1])} and {labels[-1]}"
-        subject = f"{label_list} ({self._stake(operators)})"
+        subject = f"{label_list} ({self._format_stake_share(operators)})"
         phrases = {**ENDED_PHRASES, **OPEN_PHRASES} if self.verdict.attempt.is_open else ENDED_PHRASES
         verb_phrase = phrases.get(problem.code, ("did not sign", "did not sign"))[len(group) > 1]
         if problem.results and problem.code != Reason.CONFLICTING.code:
-            values = self._values([result for miss in group for result in miss.problem.results])
+            values = self._format_values([result for miss in group for result in miss.problem.results])
             leading = self.verdict.leading
-            others = self._value(b"" if leading is None else leading.result)
+            others = self._format_value(b"" if leading is None else leading.result)
             return f"{subject} {verb_phrase} ({values}, the others {others})"
         reason_suffix = "" if problem.code in ENDED_PHRASES else f": {inline_summary(problem.code)}"
         return (
             f"{subject} {verb_phrase}{reason_suffix}{self._format_detail(problem) if len(group) == 1 else ''}"
         )
 
-    def _stake(self, operators: Sequence[Address]) -> str:
-        return percent(self.verdict.attempt.stake(operators, self.verdict.column), self.verdict.stake_total)
+    def _format_stake_share(self, operators: Sequence[Address]) -> str:
+        return format_percent(
+            self.verdict.attempt.combined_stake(operators, self.verdict.column), self.verdict.stake_total
+        )
 
     def _format_detail(self, problem: Problem | None) -> str:
         if problem is None:
             return ""
-        detail = self._values(problem.results) if problem.results else problem.detail.rstrip(".")
+        detail = self._format_values(problem.results) if problem.results else problem.detail.rstrip(".")
         parts = [
             part
             for part in (detail if len(detail) <= MAX_DETAIL else "", format_time_of_day(problem.at))
@@ -176,19 +190,19 @@ class VerdictText:
         ]
         return f" ({', '.join(parts)})" if parts else ""
 
-    def _values(self, results: Sequence[bytes]) -> str:
+    def _format_values(self, results: Sequence[bytes]) -> str:
         """Format the distinct values, listing at most `MAX_NAMES`."""
-        different = list(dict.fromkeys(map(self._value, results)))
+        different = list(dict.fromkeys(map(self._format_value, results)))
         more = [f"{len(different) - MAX_NAMES} more"] if len(different) > MAX_NAMES else []
         return " and ".join([*different[:MAX_NAMES], *more])
 
-    def _value(self, result: bytes) -> str:
+    def _format_value(self, result: bytes) -> str:
         attempt = self.verdict.attempt
         # If the deadline passed during a tick, the attempt's verdict contains the values signed for that tick.
         is_of_tick = bool(attempt.slot.tick) or (
             attempt.plan.ticks and decode_for_display(result).form not in (SERIES, LATEST)
         )
-        return decode_for_display(result, of_tick=is_of_tick).brief
+        return decode_for_display(result, of_tick=is_of_tick).short_text
 
     # ── Ticks ─────────────────────────────────────────────────────────────────────────────────────────
 
@@ -209,7 +223,7 @@ class VerdictText:
                 by_problem.setdefault((tick.attempt.status, tick.code, misses), []).append(tick)
         groups = list(by_problem.values())
         for group in groups[:MAX_TICK_SENTENCES]:
-            sentences.append(VerdictText(group[-1], self.names).sentence())
+            sentences.append(VerdictText(group[-1], self.names).summary_sentence())
             if len(group) > 1:
                 sentences.append(f"The same is true of {format_tick_numbers(group[:-1])}.")
         rest = [tick for group in groups[MAX_TICK_SENTENCES:] for tick in group]
@@ -225,10 +239,10 @@ class VerdictText:
         proofs = [self.detail_row(operator_miss) for operator_miss in verdict.misses]
         for problem in verdict.aggregator_problems:
             reporter = "the contract" if problem.source is Source.CHAIN else "an aggregator"
-            proofs.append({"who": reporter, "stake": ""} | self._row(problem))
+            proofs.append({"who": reporter, "stake": ""} | self._build_detail_row(problem))
         if not verdict.attempt.plan.ticks or verdict.attempt.slot.tick:
             return proofs
-        missed: dict[tuple[Address, str], list[tuple[Verdict, Miss]]] = {}
+        missed: dict[tuple[Address, str], list[tuple[Verdict, UncountedOperator]]] = {}
         for tick in verdict.ticks:
             for miss in tick.misses:
                 missed.setdefault((miss.operator, miss.problem.code), []).append((tick, miss))
@@ -238,15 +252,16 @@ class VerdictText:
             for group in missed.values()
         ]
 
-    def detail_row(self, miss: Miss) -> dict[str, str]:
+    def detail_row(self, miss: UncountedOperator) -> dict[str, str]:
         """Return the detail row for one operator."""
-        return {"who": self.name(miss.operator), "stake": self._stake([miss.operator])} | self._row(
-            miss.problem
-        )
+        return {
+            "who": self.operator_name(miss.operator),
+            "stake": self._format_stake_share([miss.operator]),
+        } | self._build_detail_row(miss.problem)
 
-    def _row(self, problem: Problem) -> dict[str, str]:
+    def _build_detail_row(self, problem: Problem) -> dict[str, str]:
         source = SOURCE_LABELS.get(problem.source, problem.source.value)
-        detail = f"it signed {self._values(problem.results)}" if problem.results else problem.detail
+        detail = f"it signed {self._format_values(problem.results)}" if problem.results else problem.detail
         return {
             "reason": problem.code,
             "says": source,
@@ -276,7 +291,7 @@ def inline_summary(code: str) -> str:
     return text[0].lower() + text[1:]
 
 
-def percent(part: int, whole: int) -> str:
+def format_percent(part: int, whole: int) -> str:
     """Format a share of stake as a percentage."""
     return f"{part * 100 / whole:.1f} %" if whole else "none"
 

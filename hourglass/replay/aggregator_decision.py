@@ -28,7 +28,7 @@ from aggregator.attempt.events import (
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from hourglass.bls.curve import Backend
-from hourglass.certificate.certification import BadSignatures, Entropy, certify_or_blame
+from hourglass.certificate.certification import BadSignatures, Entropy, certify_or_find_bad_signers
 from hourglass.certificate.slots import Slot
 from hourglass.replay.attempts import RecordedAttempt
 from hourglass.workflow.aggregator_order import round_timeout_s
@@ -123,10 +123,10 @@ class _SessionReplay:
     def _receive(self, event: Event, now: float) -> None:
         effects = deque(self.session.receive(event, now))
         while effects:
-            for outcome in self._perform(effects.popleft(), now):
+            for outcome in self._perform_effect(effects.popleft(), now):
                 effects.extend(self.session.receive(outcome, now))
 
-    def _perform(self, effect: Effect, now: float) -> tuple[Event, ...]:
+    def _perform_effect(self, effect: Effect, now: float) -> tuple[Event, ...]:
         """Perform an effect as `aggregator.session_driver` would, but without sending messages or transactions."""
         match effect:
             case PublishRequest(PhaseRequest() as request):
@@ -147,7 +147,7 @@ class _SessionReplay:
 
     def _certify(self, effect: Certify) -> Event:
         table = self.attempt.terms.table
-        certified = certify_or_blame(
+        certified = certify_or_find_bad_signers(
             table, effect.message_hash, effect.signatures, self.backend, self.entropy
         )
         if isinstance(certified, BadSignatures):
@@ -178,9 +178,9 @@ def _is_response_to(response: AgentResponse, request: PhaseRequest) -> bool:
 
 def _earliest_chain_time(message: Message, terms: AttemptContext) -> ChainTime:
     """Return the earliest chain time at which an honest aggregator would send this message."""
-    slot, began, length_s = message.slot, terms.started_at, terms.length_s
+    slot, began, length_s = message.slot, terms.started_at, terms.duration_s
     if slot.tick and terms.plan.ticks:
         schedule = tick_schedule_of(terms.phase.metadata, terms.started_at, terms.started.deadline)
-        began, length_s = schedule.due(slot.tick), schedule.interval_s
+        began, length_s = schedule.due_time(slot.tick), schedule.interval_s
     rounds = slot.round if isinstance(slot, Slot) and not terms.is_speculative else 0
     return ChainTime(began + rounds * round_timeout_s(length_s))

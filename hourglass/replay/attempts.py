@@ -8,7 +8,7 @@ from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.slots import ObservationSlot, Slot, phase_slot
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.records.attempt_events import AttemptEvents, reconstruct_attempts
-from hourglass.records.participation_record import slot_of
+from hourglass.records.participation_record import message_slot
 from hourglass.replay.recording import RecordedEvent, RecordedMessage, Recording
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import (
@@ -53,9 +53,9 @@ class RecordedAttempt:
         return None if self.events.last is None else self.events.last.at
 
     @property
-    def completed(self) -> PhaseCompleted | None:
+    def completion_event(self) -> PhaseCompleted | None:
         """The attempt's `PhaseCompleted` event, or None if the contract accepted no result."""
-        return self.events.completed
+        return self.events.completion_event
 
     @property
     def certificate(self) -> bytes:
@@ -63,7 +63,7 @@ class RecordedAttempt:
         return b"" if self.events.last is None else self.events.last.certificate
 
 
-def attempts_of(recording: Recording) -> tuple[RecordedAttempt, ...]:
+def recorded_attempts(recording: Recording) -> tuple[RecordedAttempt, ...]:
     """Return the recording's attempts in start order. Raises `ValueError` if the events are inconsistent."""
     _check_events(recording)
     tables = {
@@ -72,7 +72,7 @@ def attempts_of(recording: Recording) -> tuple[RecordedAttempt, ...]:
     }
     messages: dict[ObservationSlot, list[RecordedMessage]] = defaultdict(list)
     for recorded in sorted(recording.messages, key=lambda recorded: recorded.at_ms):
-        messages[slot_of(recorded.message)].append(recorded)
+        messages[message_slot(recorded.message)].append(recorded)
     found = []
     for events in reconstruct_attempts(recording.events):
         started = events.started
@@ -83,7 +83,7 @@ def attempts_of(recording: Recording) -> tuple[RecordedAttempt, ...]:
                 f"the recording lacks the operator table of {started.operator_set} at {started.reference_timestamp}"
             )
         slot = phase_slot(recording.chain_id, recording.state_machine, started)
-        inputs, completed = events.inputs(phase), events.completed
+        inputs, completed = events.inputs(phase), events.completion_event
         is_speculative = completed is not None and completed.round >= FIRST_SPECULATIVE_ROUND
         terms = AttemptContext(
             _choose_aggregator(completed, recording.aggregators),
@@ -111,7 +111,7 @@ def check_recording(recording: Recording) -> None:
     """Raise `ValueError` unless the recording can be replayed and covers exactly one execution."""
     if not recording.events or not isinstance(recording.events[0].event, WorkflowExecutionStarted):
         raise ValueError("the recording's first event does not start an execution")
-    attempts_of(recording)
+    recorded_attempts(recording)
     if any(recorded.message.slot.execution_id != recording.execution_id for recorded in recording.messages):
         raise ValueError("the recording contains a message about another execution")
 
@@ -154,7 +154,7 @@ class DecidedSlot:
 
 def decided_slots(attempt: RecordedAttempt) -> tuple[DecidedSlot, ...]:
     """Return the attempt's recorded certified ticks, then the phase's own result. Empty if there is no result."""
-    completed, terms = attempt.completed, attempt.terms
+    completed, terms = attempt.completion_event, attempt.terms
     if completed is None:
         return ()
     phase_result = DecidedSlot(terms.slot.in_round(completed.round), completed.result)

@@ -34,17 +34,17 @@ class ReplayedAttempt:
     findings: tuple[ReplayFinding, ...]
 
 
-def exact(subject: str, detail: str) -> ReplayFinding:
+def match_finding(subject: str, detail: str) -> ReplayFinding:
     """Create a finding for a recomputed value that matches the recording."""
     return ReplayFinding(subject, ReplayVerdict.EXACT, detail)
 
 
-def differs(subject: str, detail: str) -> ReplayFinding:
+def mismatch_finding(subject: str, detail: str) -> ReplayFinding:
     """Create a finding for a recomputed value that differs from the recording."""
     return ReplayFinding(subject, ReplayVerdict.DIFFERS, detail)
 
 
-def gap(subject: str, detail: str) -> ReplayFinding:
+def missing_data_finding(subject: str, detail: str) -> ReplayFinding:
     """Create a finding for a check that the recording has too little data for."""
     return ReplayFinding(subject, ReplayVerdict.GAP, detail)
 
@@ -52,4 +52,4 @@ def gap(subject: str, detail: str) -> ReplayFinding:
 def format_result(value: bytes) -> str:
     """Format a result of unknown type for display: numbers and text as they are, and anything else as hex."""
     reading = decode_for_display(value)
-    return reading.brief if reading.form in ("number", "text") else format_hex(value)
+    return reading.short_text if reading.form in ("number", "text") else format_hex(value)

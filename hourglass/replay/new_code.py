@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from hourglass.errors import ChainError, HandlerError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.records.result_text import common_prefix_length, decode_for_display, truncate
-from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, attempts_of, decided_slots
+from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, decided_slots, recorded_attempts
 from hourglass.replay.findings import ReplayVerdict, format_result
 from hourglass.replay.operator_results import ReplayTools, recompute_result, verified_ticks
 from hourglass.replay.recording import RecordedMessage, Recording
@@ -21,8 +21,8 @@ from hourglass.workflow.chain_reads import ChainReadError
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Attempt, PhaseIndex, Tick
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import certified_value
-from hourglass.workflow.trigger_conditions import DecidedByCode
+from hourglass.workflow.series import decode_certified_value
+from hourglass.workflow.trigger_conditions import DynamicCondition
 from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.trigger_rules import chain_events
 from messages.types import Proposal
@@ -50,7 +50,7 @@ class RerunResult:
 async def rerun(recording: Recording, workflow: Workflow, tools: ReplayTools) -> tuple[RerunResult, ...]:
     """Recompute every result of the execution with new code. `tools.handlers` must be the handlers of `workflow`."""
     results: list[RerunResult] = []
-    for attempt in attempts_of(recording):
+    for attempt in recorded_attempts(recording):
         if attempt.terms.plan.ticks:
             results += await _rerun_ticks(attempt, workflow, tools)
         else:
@@ -63,8 +63,8 @@ async def _rerun_ticks(attempt: RecordedAttempt, workflow: Workflow, tools: Repl
     ticks = [decided for decided in decided_slots(attempt) if decided.slot.tick] or verified_ticks(
         attempt, tools
     )
-    if not ticks and attempt.completed is not None:
-        slot, recorded = attempt.terms.slot, decode_for_display(attempt.completed.result).text
+    if not ticks and attempt.completion_event is not None:
+        slot, recorded = attempt.terms.slot, decode_for_display(attempt.completion_event.result).text
         return [
             RerunResult(
                 slot.phase_index,
@@ -141,14 +141,14 @@ def _awaits_event(phase: PhaseDefinition) -> bool:
     if not PLANS[phase.phase_type].gated:
         return False
     condition = decode(phase.trigger_condition, phase.dependencies)
-    return isinstance(condition, DecidedByCode) or bool(chain_events(condition))
+    return isinstance(condition, DynamicCondition) or bool(chain_events(condition))
 
 
 def _format_typed_result(value: bytes, phase: Phase[object], tick: Tick) -> str:
     """Format a value using the phase's declared type, falling back to generic formatting if it cannot be decoded."""
     ending, kind = "", phase.result_type
     if tick:
-        observed = certified_value(value)
+        observed = decode_certified_value(value)
         value, kind, ending = (
             observed.value,
             phase.value_type,

@@ -14,20 +14,20 @@ from agent.condition import ConditionMet
 from agent.duty import Duty, Response
 from agent.handlers import Handlers, Invocation
 from agent.releases.port import ReleaseId
-from agent.series_checks import scope_of
-from agent.signer.port import SignedBefore
+from agent.series_checks import build_tick_scope
+from agent.signer.port import SigningHistory
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
-from agent.verification.pipeline import Message, Origin
+from agent.verification.pipeline import ExecutionOrigin, Message
 from hourglass.bls.curve import Backend
 from hourglass.bls.signatures import COEFFICIENT_BYTES
 from hourglass.certificate.certification import Entropy
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.certificate.slots import ObservationSlot, Slot
-from hourglass.certificate.ticks import CertifiedTick, TickScope, are_signed, has_quorum
+from hourglass.certificate.ticks import CertifiedTick, TickScope, has_quorum, verify_tick_signatures
 from hourglass.chain.port import PhaseView
 from hourglass.errors import RefusedError
 from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, certified_ticks
-from hourglass.replay.past_chain import PastChain, resolve_hashed_payload
+from hourglass.replay.past_chain import HistoricalChain, resolve_hashed_payload
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
@@ -39,7 +39,14 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.series import tick_schedule_of
-from messages.types import Attestation, Observation, PhaseRequest, Proposal, SeriesProposal, digest_of
+from messages.types import (
+    Attestation,
+    Observation,
+    PhaseRequest,
+    Proposal,
+    SeriesProposal,
+    proposal_signing_digest,
+)
 
 SECOND_MS = 1_000
 ANY_BLOCK = BlockNumber(0)
@@ -54,7 +61,7 @@ class ReplayTools:
     handlers: Handlers
     backend: Backend
     entropy: Entropy
-    past_chain: PastChain | None = None
+    past_chain: HistoricalChain | None = None
     """Access to historical chain state, for handlers that read the chain. None for an offline replay."""
 
 
@@ -70,7 +77,7 @@ async def recompute_result(
     if the inputs are available only on chain.
     """
     if not attempt.terms.plan.observes:
-        return await _run_duty(attempt.terms.request(attempt.terms.slot), attempt, tools, 0.0)
+        return await _run_duty(attempt.terms.build_request(attempt.terms.slot), attempt, tools, 0.0)
     refusal: RefusedError | None = None
     other: bytes | None = None
     for recorded_message in attempt.messages:
@@ -99,14 +106,14 @@ def verified_ticks(attempt: RecordedAttempt, tools: ReplayTools) -> list[Decided
     an open phase has no result yet.
     """
     terms = attempt.terms
-    scope = scope_of(terms.slot, _reconstruct_chain_state(attempt, tools.workflow, terms.started_at))
+    scope = build_tick_scope(terms.slot, _reconstruct_chain_state(attempt, tools.workflow, terms.started_at))
     verified: dict[Tick, DecidedSlot] = {}
     for tick in certified_ticks(attempt):
         if (
             tick.tick
             and tick.tick not in verified
             and has_quorum(tick, scope)
-            and are_signed([tick], scope, tools.backend, tools.entropy(COEFFICIENT_BYTES))
+            and verify_tick_signatures([tick], scope, tools.backend, tools.entropy(COEFFICIENT_BYTES))
         ):
             verified[tick.tick] = DecidedSlot(terms.slot.at_tick(tick.tick).in_round(tick.round), tick.value)
     return [verified[number] for number in sorted(verified)]
@@ -115,7 +122,7 @@ def verified_ticks(attempt: RecordedAttempt, tools: ReplayTools) -> list[Decided
 def was_proposed(slot: Slot, attempt: RecordedAttempt) -> bool:
     """Return True if the slot has a validly signed proposal, whether or not its sender was the leader."""
     return any(
-        recover_signer(digest_of(recorded_message.message), recorded_message.message.signature)
+        recover_signer(proposal_signing_digest(recorded_message.message), recorded_message.message.signature)
         == recorded_message.message.aggregator
         for recorded_message in attempt.messages
         if isinstance(recorded_message.message, Proposal | SeriesProposal)
@@ -129,7 +136,7 @@ async def _run_duty(
     terms = attempt.terms
     slot = message.slot.observation_slot if isinstance(message.slot, Slot) else message.slot
     identity = Identity(terms.table.operators[0].address, slot.chain_id, slot.state_machine)
-    decided_at = _decided_at(attempt, slot.tick)
+    decided_at = _plausible_signing_time(attempt, slot.tick)
     evidence = replace(_reconstruct_chain_state(attempt, tools.workflow, decided_at), open_for_s=known_s)
     if isinstance(message, PhaseRequest):
         evidence = replace(evidence, payload=await resolve_hashed_payload(message.payload, tools.past_chain))
@@ -151,9 +158,9 @@ class ReplayIO:
     result: bytes | None = None
     """The result for which the duty requested a signature."""
 
-    async def recall(self, slot: ObservationSlot) -> SignedBefore:
+    async def read_signed_history(self, slot: ObservationSlot) -> SigningHistory:
         """Report that nothing was signed before, because a replay has no journal."""
-        return SignedBefore(None, ())
+        return SigningHistory(None, ())
 
     @property
     def signing(self) -> Self:
@@ -164,7 +171,7 @@ class ReplayIO:
         """Return the chain state as of the time the slot was decided."""
         return self.evidence
 
-    async def check_cause(self, origin: Origin) -> None:
+    async def check_cause(self, origin: ExecutionOrigin) -> None:
         """Skip the check of what started the execution.
 
         Operators made that check in the original run, and a recording lacks the events that are needed to repeat it.
@@ -181,7 +188,7 @@ class ReplayIO:
     ) -> None:
         """Do nothing, because a replay does not execute speculatively."""
 
-    def speculation_base(self, slot: ObservationSlot) -> None:
+    def get_speculation_base(self, slot: ObservationSlot) -> None:
         """Return None, because a replay has no speculative results to depend on."""
 
     async def evaluate_condition(self, request: PhaseRequest, evidence: ChainSnapshot) -> ConditionMet:
@@ -206,7 +213,7 @@ class ReplayIO:
     async def verify_tick_signatures(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
         """Return True if the signatures of the tick certificates are valid."""
         entropy = self.tools.entropy(COEFFICIENT_BYTES * len(ticks))
-        return are_signed(ticks, scope, self.tools.backend, entropy)
+        return verify_tick_signatures(ticks, scope, self.tools.backend, entropy)
 
     async def observe(self, unsigned: UnsignedObservation) -> Observation | Rejection:
         """Raise `AssertionError`, because a replay takes observations from the recording and never creates them."""
@@ -215,7 +222,7 @@ class ReplayIO:
     async def attest(self, unsigned: UnsignedAttestation) -> Attestation:
         """Capture the result, and return an attestation with an empty signature."""
         self.result = unsigned.result
-        return unsigned.signed(self.me.operator, b"")
+        return unsigned.with_signature(self.me.operator, b"")
 
     def record_stream_count(self, series: ObservationSlot, count: int) -> None:
         """Do nothing, because a replay takes observations from the recording."""
@@ -228,7 +235,7 @@ class ReplayIO:
         raise RefusedError(objection.reason, objection.detail)
 
 
-def _decided_at(attempt: RecordedAttempt, tick: Tick) -> ChainTime:
+def _plausible_signing_time(attempt: RecordedAttempt, tick: Tick) -> ChainTime:
     """Return a chain time at which an operator could have signed the result.
 
     For a tick, this is the last second of its signing window. For a phase without observations, it is the start of the
@@ -237,7 +244,7 @@ def _decided_at(attempt: RecordedAttempt, tick: Tick) -> ChainTime:
     terms = attempt.terms
     if tick:
         schedule = tick_schedule_of(terms.phase.metadata, terms.started_at, terms.started.deadline)
-        return ChainTime(schedule.closes(tick) - 1)
+        return ChainTime(schedule.close_time(tick) - 1)
     if not terms.plan.observes:
         # Give the handler the full time until the deadline, as in the original run.
         return terms.started_at

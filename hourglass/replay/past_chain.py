@@ -20,7 +20,7 @@ from hourglass.workflow.starting_event import decode_event_payload, encode_full_
 
 
 @dataclass(frozen=True, slots=True)
-class PastChain:
+class HistoricalChain:
     """Access to the historical state of the chain on which an execution was recorded."""
 
     chain: Chain
@@ -36,7 +36,10 @@ class PastChain:
         A recording has only timestamps, so block numbers are looked up. Raises `ChainError` or `HandlerError`.
         """
         evidence, phase = code.snapshot, code.snapshot.phase
-        began, ended = await self._block_at(evidence.view.started_at), await self._block_at(ended_at)
+        began, ended = (
+            await self._find_block_at_time(evidence.view.started_at),
+            await self._find_block_at_time(ended_at),
+        )
         view = replace(evidence.view, started_block=began.block, block=ended.block, as_of=ended.time)
         past_evidence, met = replace(evidence, view=view), ConditionMet()
         if PLANS[phase.phase_type].gated and phase.options.trigger_mode is TriggerMode.OPERATORS:
@@ -47,7 +50,7 @@ class PastChain:
         point = await read_point_of(code.request.slot, past_evidence, self.chain, met.held_since, 0)
         return replace(code, read_point=point, awaited=met.awaited)
 
-    async def _block_at(self, timestamp: ChainTime) -> ReadBlock:
+    async def _find_block_at_time(self, timestamp: ChainTime) -> ReadBlock:
         """Return the first block at or after the timestamp, or the head block if there is none."""
         number, head = await self.chain.start_block(), await self.chain.head()
         first = await self.chain.block(BlockNumber(number))
@@ -57,7 +60,7 @@ class PastChain:
         return await first_block_at_or_after(timestamp, early, late, self.chain) or late
 
 
-async def resolve_hashed_payload(payload: bytes, past: PastChain | None) -> bytes | None:
+async def resolve_hashed_payload(payload: bytes, past: HistoricalChain | None) -> bytes | None:
     """Rebuild a payload that contains only the hash of its event's data. Return None for any other payload.
 
     Raises `ChainError` if the event's data cannot be read from the chain.

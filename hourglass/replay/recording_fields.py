@@ -46,15 +46,15 @@ from messages.fields import (
     OPERATOR_SET,
     UINT32_FIELD,
     WORD,
-    Shape,
+    FieldCodec,
     bounded_bytes,
     fixed_bytes,
-    integer,
-    list_of,
-    malformed,
-    optional,
-    row,
-    text,
+    integer_codec,
+    list_codec,
+    malformed_error,
+    optional_codec,
+    record_codec,
+    text_codec,
 )
 
 MAX_TRIGGERS = 16
@@ -66,40 +66,40 @@ MAX_CERTIFICATE_BYTES = 1_048_576
 """Maximum certificate size: enough for a thousand non-signer witnesses of a thousand bytes each."""
 
 
-def _boolean(value: object) -> bool:
+def _unpack_bool(value: object) -> bool:
     if type(value) is not bool:
-        raise malformed("Expected true or false.")
+        raise malformed_error("Expected true or false.")
     return value
 
 
-def _enum_shape(kind: Callable[[int], Any], maximum: int) -> Shape:
-    shape = integer(maximum)
-    return Shape(int, lambda value: kind(shape.unpack(value)), shape.schema)
+def _enum_shape(kind: Callable[[int], Any], maximum: int) -> FieldCodec:
+    shape = integer_codec(maximum)
+    return FieldCodec(int, lambda value: kind(shape.unpack(value)), shape.schema)
 
 
-def dataclass_shape(kind: type[Any], *shapes: Shape) -> Shape:
+def dataclass_shape(kind: type[Any], *shapes: FieldCodec) -> FieldCodec:
     """Build a shape that encodes a dataclass as the list of its fields, omitting fields with `compare=False`."""
     names = [field.name for field in fields(kind) if field.compare]
     named = dict(zip(names, shapes, strict=True))
-    return row(kind, lambda value: tuple(getattr(value, name) for name in names), **named)
+    return record_codec(kind, lambda value: tuple(getattr(value, name) for name in names), **named)
 
 
-BOOLEAN = Shape(_boolean, _boolean, {"type": "boolean"})
-TIME = integer(MSGPACK_UINT)
-UINT256 = Shape(
+BOOLEAN = FieldCodec(_unpack_bool, _unpack_bool, {"type": "boolean"})
+TIME = integer_codec(MSGPACK_UINT)
+UINT256 = FieldCodec(
     lambda value: value.to_bytes(WORD_BYTES, "big"),
     lambda value: int.from_bytes(WORD.unpack(value), "big"),
     WORD.schema,
 )
 """Encodes a uint256 as 32 bytes, because it is too large for a msgpack integer."""
 INDEX = UINT32_FIELD
-WEIGHTS = list_of(UINT256, MAX_WEIGHT_TYPES)
+WEIGHTS = list_codec(UINT256, MAX_WEIGHT_TYPES)
 
 # ── The definition ────────────────────────────────────────────────────────────────────────────────────
 
 OPTIONS = dataclass_shape(
     PhaseOptions,
-    optional(ADDRESS),
+    optional_codec(ADDRESS),
     UINT32_FIELD,
     _enum_shape(FailurePolicy, max(FailurePolicy)),
     INDEX,
@@ -108,10 +108,10 @@ OPTIONS = dataclass_shape(
 )
 PHASE = dataclass_shape(
     PhaseDefinition,
-    text(MAX_NAME_BYTES),
+    text_codec(MAX_NAME_BYTES),
     _enum_shape(PhaseType, max(PhaseType)),
     UINT32_FIELD,
-    list_of(INDEX, MAX_PHASES),
+    list_codec(INDEX, MAX_PHASES),
     bounded_bytes(MAX_CONDITION_BYTES),
     UINT32_FIELD,
     bounded_bytes(MAX_METADATA_BYTES),
@@ -120,17 +120,24 @@ PHASE = dataclass_shape(
     OPTIONS,
 )
 DEFINITION = dataclass_shape(
-    WorkflowDefinition, text(MAX_NAME_BYTES), list_of(PHASE, MAX_PHASES), UINT32_FIELD
+    WorkflowDefinition, text_codec(MAX_NAME_BYTES), list_codec(PHASE, MAX_PHASES), UINT32_FIELD
 )
 WORKFLOW = dataclass_shape(
-    RegisteredWorkflow, WORD, ADDRESS, UINT32_FIELD, WORD, ADDRESS, list_of(ADDRESS, MAX_TRIGGERS), DEFINITION
+    RegisteredWorkflow,
+    WORD,
+    ADDRESS,
+    UINT32_FIELD,
+    WORD,
+    ADDRESS,
+    list_codec(ADDRESS, MAX_TRIGGERS),
+    DEFINITION,
 )
 
 # ── Operator tables ───────────────────────────────────────────────────────────────────────────────────
 
 _G1, _G2 = fixed_bytes(G1_BYTES), fixed_bytes(G2_BYTES)
-G1 = Shape(G1Point.to_bytes, lambda value: G1Point.from_bytes(_G1.unpack(value)), _G1.schema)
-G2 = Shape(
+G1 = FieldCodec(G1Point.to_bytes, lambda value: G1Point.from_bytes(_G1.unpack(value)), _G1.schema)
+G2 = FieldCodec(
     G2Point.to_bytes, lambda value: G2Point.from_bytes(_G2.unpack(value), default_backend()), _G2.schema
 )
 BN254_TABLE = dataclass_shape(
@@ -138,18 +145,18 @@ BN254_TABLE = dataclass_shape(
     OPERATOR_SET,
     UINT32_FIELD,
     TIME,
-    list_of(dataclass_shape(Operator, ADDRESS, G1, G2, WEIGHTS), MAX_OPERATORS),
+    list_codec(dataclass_shape(Operator, ADDRESS, G1, G2, WEIGHTS), MAX_OPERATORS),
 )
 ECDSA_TABLE = dataclass_shape(
     EcdsaOperatorTable,
     OPERATOR_SET,
     UINT32_FIELD,
     TIME,
-    list_of(dataclass_shape(EcdsaOperator, ADDRESS, ADDRESS, WEIGHTS), MAX_OPERATORS),
+    list_codec(dataclass_shape(EcdsaOperator, ADDRESS, ADDRESS, WEIGHTS), MAX_OPERATORS),
     WORD,
 )
 ECDSA_TABLE_FIELDS = len(fields(EcdsaOperatorTable))
-TABLE = Shape(
+TABLE = FieldCodec(
     lambda table: (BN254_TABLE if isinstance(table, OperatorTable) else ECDSA_TABLE).pack(table),
     lambda value: (
         ECDSA_TABLE if isinstance(value, list) and len(value) == ECDSA_TABLE_FIELDS else BN254_TABLE
@@ -162,7 +169,7 @@ TABLE = Shape(
 
 _PHASE_FIELDS = (WORD, INDEX)
 _ATTEMPT_FIELDS = (WORD, INDEX, UINT32_FIELD)
-EVENTS: Mapping[type[Any], Shape] = {
+EVENTS: Mapping[type[Any], FieldCodec] = {
     kind: dataclass_shape(kind, *shapes)
     for kind, shapes in {
         WorkflowExecutionStarted: (WORD, WORD, ADDRESS, bounded_bytes(MAX_PAYLOAD_BYTES)),
@@ -176,7 +183,7 @@ EVENTS: Mapping[type[Any], Shape] = {
             UINT256,
             ADDRESS,
         ),
-        PhaseFailed: (*_ATTEMPT_FIELDS, text(MAX_ERROR_CHARACTERS)),
+        PhaseFailed: (*_ATTEMPT_FIELDS, text_codec(MAX_ERROR_CHARACTERS)),
         PhaseTimedOut: (*_ATTEMPT_FIELDS, TIME),
         PhaseSkipped: _ATTEMPT_FIELDS,
         PhaseFellBack: (*_PHASE_FIELDS, INDEX),
@@ -195,10 +202,10 @@ def _read_event(value: object) -> ExecutionEvent:
             event: ExecutionEvent = EVENT_NAMES[name].unpack(packed_fields)
             return event
         case _:
-            raise malformed("Expected an event's name and its fields.")
+            raise malformed_error("Expected an event's name and its fields.")
 
 
-EVENT = Shape(
+EVENT = FieldCodec(
     lambda event: [type(event).__name__, EVENTS[type(event)].pack(event)],
     _read_event,
     {"type": "array", "minItems": 2, "maxItems": 2},

@@ -29,7 +29,7 @@ from hourglass.workflow.definition import MAX_PHASES
 from hourglass.workflow.identifiers import WORD_BYTES
 from hourglass.workflow.validation import MAX_ATTEMPTS, validate
 from messages import wire
-from messages.fields import ADDRESS, MSGPACK_UINT, Shape, bounded_bytes, integer, list_of
+from messages.fields import ADDRESS, MSGPACK_UINT, FieldCodec, bounded_bytes, integer_codec, list_codec
 from messages.wire import unpack
 
 VERSION = 1
@@ -47,20 +47,20 @@ MAX_EVENTS = 4 * MAX_PHASES * MAX_ATTEMPTS
 The limit allows four events per attempt: its start, its trigger, its end and a follow-up such as a fallback.
 """
 
-MESSAGE_AT = integer(2**32 * 1_000 - 1)
+MESSAGE_AT = integer_codec(2**32 * 1_000 - 1)
 """A message time in milliseconds, limited to the largest block timestamp so that floats represent it accurately."""
 _BYTES = bounded_bytes(wire.MAX_MESSAGE_BYTES)
-MESSAGE = Shape(wire.encode, lambda value: wire.decode(_BYTES.unpack(value)), _BYTES.schema)
+MESSAGE = FieldCodec(wire.encode, lambda value: wire.decode(_BYTES.unpack(value)), _BYTES.schema)
 RECORDING = dataclass_shape(
     Recording,
-    integer(MSGPACK_UINT),
+    integer_codec(MSGPACK_UINT),
     ADDRESS,
     TIME,
     WORKFLOW,
-    list_of(ADDRESS, MAX_AGGREGATORS),
-    list_of(dataclass_shape(RecordedEvent, TIME, EVENT, bounded_bytes(MAX_CERTIFICATE_BYTES)), MAX_EVENTS),
-    list_of(TABLE, MAX_PHASES * MAX_ATTEMPTS),
-    list_of(dataclass_shape(RecordedMessage, MESSAGE_AT, MESSAGE), MAX_MESSAGES),
+    list_codec(ADDRESS, MAX_AGGREGATORS),
+    list_codec(dataclass_shape(RecordedEvent, TIME, EVENT, bounded_bytes(MAX_CERTIFICATE_BYTES)), MAX_EVENTS),
+    list_codec(TABLE, MAX_PHASES * MAX_ATTEMPTS),
+    list_codec(dataclass_shape(RecordedMessage, MESSAGE_AT, MESSAGE), MAX_MESSAGES),
 )
 
 

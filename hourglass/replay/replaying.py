@@ -21,35 +21,35 @@ from hourglass.certificate.certification import (
     AnyCertificate,
     Entropy,
     Signature,
-    certify_or_blame,
+    certify_or_find_bad_signers,
     decode_certificate,
     find_invalid_signatures,
     read_signature,
     signers_of,
-    verify_any,
+    verify_certificate_for_curve,
 )
 from hourglass.certificate.digests import definition_hash, inputs_hash, message_hash, workflow_id
-from hourglass.certificate.ecdsa import is_authentic
+from hourglass.certificate.ecdsa import is_observation_authentic
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS, quorum_reached
 from hourglass.errors import HandlerError, PointError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.replay.aggregator_decision import ReplayedDecision, replay_decision
-from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, attempts_of, decided_slots
+from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, decided_slots, recorded_attempts
 from hourglass.replay.findings import (
     ReplayedAttempt,
     ReplayFinding,
     ReplayVerdict,
-    differs,
-    exact,
     format_result,
-    gap,
+    match_finding,
+    mismatch_finding,
+    missing_data_finding,
 )
 from hourglass.replay.operator_results import ReplayTools, recompute_result, was_proposed
 from hourglass.replay.recording import Recording
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, Digest
 from hourglass.workflow.release import phase_with_release
-from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, round_name
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, format_round
 from messages.types import Attestation, Observation
 
 REDUCE_TIMEOUT_S = 10.0
@@ -83,8 +83,8 @@ def replay_definition(recording: Recording) -> ReplayFinding:
     )
     started = recording.events[0].event
     if (computed_hash, computed_id) == (workflow.definition_hash, getattr(started, "workflow_id", None)):
-        return exact("definition", "matches the definition hash on chain")
-    return differs(
+        return match_finding("definition", "matches the definition hash on chain")
+    return mismatch_finding(
         "definition",
         f"hashes to 0x{computed_hash.hex()}, but the contract has 0x{workflow.definition_hash.hex()}; as version "
         f"{workflow.version} its workflow ID is 0x{computed_id.hex()}",
@@ -103,22 +103,24 @@ async def replay(recording: Recording, backend: Backend, entropy: Entropy) -> tu
     """Replay every phase attempt in start order, and return the findings for each."""
     handlers = Handlers(_RecordedReducers(), REDUCE_TIMEOUT_S)
     tools = ReplayTools(recording.workflow, handlers, backend, entropy)
-    return tuple([await _replay_attempt(attempt, tools) for attempt in attempts_of(recording)])
+    return tuple([await _replay_attempt(attempt, tools) for attempt in recorded_attempts(recording)])
 
 
 async def _replay_attempt(attempt: RecordedAttempt, tools: ReplayTools) -> ReplayedAttempt:
     findings = [_check_inputs(attempt)]
     if attempt.terms.started.waiting:
-        closed = exact("gate", "the phase was waiting for its trigger, so no request was sent to operators")
+        closed = match_finding(
+            "gate", "the phase was waiting for its trigger, so no request was sent to operators"
+        )
         return ReplayedAttempt(attempt, (*findings, closed))
     signatures = _check_signatures(attempt, tools)
     if attempt.messages:
         findings += [_summarize_signatures(signatures), *await _check_values(attempt, tools)]
         findings.append(_check_decision(attempt, replay_decision(attempt, tools.backend, tools.entropy)))
     else:
-        findings.append(gap("bus", NO_MESSAGES))
-    if attempt.completed is not None:
-        findings.append(_check_certificate(attempt, attempt.completed, signatures, tools))
+        findings.append(missing_data_finding("bus", NO_MESSAGES))
+    if attempt.completion_event is not None:
+        findings.append(_check_certificate(attempt, attempt.completion_event, signatures, tools))
     return ReplayedAttempt(attempt, tuple(findings))
 
 
@@ -126,8 +128,8 @@ def _check_inputs(attempt: RecordedAttempt) -> ReplayFinding:
     terms = attempt.terms
     computed = inputs_hash(terms.payload, terms.dependency_results, terms.trigger_data)
     if computed == terms.inputs_hash:
-        return exact("inputs", "match the hash that the contract pinned")
-    return differs(
+        return match_finding("inputs", "match the hash that the contract pinned")
+    return mismatch_finding(
         "inputs", f"hash to 0x{computed.hex()}, but the contract pinned 0x{terms.inputs_hash.hex()}"
     )
 
@@ -155,7 +157,7 @@ def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _Verified
         match recorded.message:
             case Observation() as message if table.index_of(message.operator) is not None:
                 found.observations += 1
-                if not is_authentic(
+                if not is_observation_authentic(
                     message.observation, message.slot, message.operator_set, message.inputs_hash
                 ):
                     found.invalid.append(message.operator)
@@ -187,9 +189,9 @@ def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _Verified
 def _summarize_signatures(found: _VerifiedSignatures) -> ReplayFinding:
     count = f"{found.observations} observations, {found.attestations} attestations"
     if not found.invalid:
-        return exact("signatures", f"{count}: all signatures are valid")
+        return match_finding("signatures", f"{count}: all signatures are valid")
     operators = ", ".join(sorted({str(operator) for operator in found.invalid}))
-    return gap(
+    return missing_data_finding(
         "signatures",
         f"{count}; {len(found.invalid)} have invalid signatures and are ignored. They name: {operators}",
     )
@@ -206,7 +208,9 @@ async def _check_values(attempt: RecordedAttempt, tools: ReplayTools) -> list[Re
     ticks = [finding for finding in found[:-1] if finding.verdict is ReplayVerdict.EXACT]
     others = [finding for finding in found if finding not in ticks]
     return (
-        [exact("ticks", f"{len(ticks)} ticks reduce to their certified values"), *others] if ticks else found
+        [match_finding("ticks", f"{len(ticks)} ticks reduce to their certified values"), *others]
+        if ticks
+        else found
     )
 
 
@@ -216,45 +220,49 @@ async def _check_value(decided: DecidedSlot, attempt: RecordedAttempt, tools: Re
         value = await recompute_result(decided.slot, attempt, tools, decided.result)
     except HandlerError as error:
         if error.reason is Reason.REDUCER_UNKNOWN:
-            return gap(subject, "the phase uses a custom reducer: pass --handlers to run it")
-        return differs(subject, f"{error.reason.summary} {error.detail}")
+            return missing_data_finding(subject, "the phase uses a custom reducer: pass --handlers to run it")
+        return mismatch_finding(subject, f"{error.reason.summary} {error.detail}")
     except RefusedError as error:
         if error.reason in GAP_EXPLANATIONS and was_proposed(decided.slot, attempt):
-            return gap(subject, GAP_EXPLANATIONS[error.reason])
-        return differs(subject, f"operators refuse the proposal: {error.reason.summary} {error.detail}")
+            return missing_data_finding(subject, GAP_EXPLANATIONS[error.reason])
+        return mismatch_finding(
+            subject, f"operators refuse the proposal: {error.reason.summary} {error.detail}"
+        )
     if value is None:
-        return gap(subject, f"the proposal of {round_name(decided.slot.round)} is not in the recording")
+        return missing_data_finding(
+            subject, f"the proposal of {format_round(decided.slot.round)} is not in the recording"
+        )
     summary = f"the proposal reduces to {format_result(value)}"
     if value == decided.result:
-        return exact(subject, summary)
-    return differs(subject, f"{summary}, but a quorum signed {format_result(decided.result)}")
+        return match_finding(subject, summary)
+    return mismatch_finding(subject, f"{summary}, but a quorum signed {format_result(decided.result)}")
 
 
 # ── The aggregator's decision ─────────────────────────────────────────────────────────────────────────
 
 
 def _check_decision(attempt: RecordedAttempt, decided: ReplayedDecision | None) -> ReplayFinding:
-    subject, completed = "decision", attempt.completed
+    subject, completed = "decision", attempt.completion_event
     if decided is None:
         if completed is None:
-            return exact(subject, "no result reached a quorum, as in the original run")
-        return gap(
+            return match_finding(subject, "no result reached a quorum, as in the original run")
+        return missing_data_finding(
             subject, "the recorded responses do not reach a quorum, so some responses were not recorded"
         )
     total, threshold = attempt.terms.table.total_weights[0], attempt.terms.phase.consensus_threshold
     summary = (
-        f"{format_result(decided.result)} in {round_name(decided.round)}, signed by {decided.stake} of "
+        f"{format_result(decided.result)} in {format_round(decided.round)}, signed by {decided.stake} of "
         f"{total} stake where "
         f"{f'{threshold * 100 / FULL_BASIS_POINTS:g} %' if threshold else 'any'} are needed, after "
         f"{decided.after_s:.2f} s"
     )
     if completed is None:
-        return gap(
+        return missing_data_finding(
             subject, f"{summary}; the result was not submitted on chain, and the recording does not show why"
         )
     if decided.result == completed.result:
-        return exact(subject, summary)
-    return differs(subject, f"{summary}; the contract accepted {format_result(completed.result)}")
+        return match_finding(subject, summary)
+    return mismatch_finding(subject, f"{summary}; the contract accepted {format_result(completed.result)}")
 
 
 # ── The certificate ───────────────────────────────────────────────────────────────────────────────────
@@ -265,16 +273,20 @@ def _check_certificate(
 ) -> ReplayFinding:
     subject, table = "certificate", attempt.terms.table
     if not attempt.certificate:
-        return gap(subject, "the certificate was not found in the transaction that submitted the result")
+        return missing_data_finding(
+            subject, "the certificate was not found in the transaction that submitted the result"
+        )
     slot = attempt.terms.slot.in_round(completed.round)
     signed_hash = message_hash(slot, table.operator_set, attempt.terms.inputs_hash, completed.result)
     try:
         certificate = decode_certificate(table, attempt.certificate)
-        signed = verify_any(certificate, table, tools.backend, _cached_non_signers(certificate))
+        signed = verify_certificate_for_curve(
+            certificate, table, tools.backend, _cached_non_signers(certificate)
+        )
     except (RefusedError, ValueError) as error:
-        return differs(subject, f"the verifier would reject the certificate: {error}")
+        return mismatch_finding(subject, f"the verifier would reject the certificate: {error}")
     if certificate.message_hash != signed_hash:
-        return differs(
+        return mismatch_finding(
             subject,
             f"the certificate signs 0x{certificate.message_hash.hex()}, but the result's message hash is "
             f"0x{signed_hash.hex()}",
@@ -282,9 +294,11 @@ def _check_certificate(
     if (signed[0], table.total_weights[0]) != (completed.signed_weight, completed.total_weight):
         counted = f"{signed[0]} of {table.total_weights[0]}"
         on_chain = f"{completed.signed_weight} of {completed.total_weight}"
-        return differs(subject, f"the certificate has {counted} stake, but the contract counted {on_chain}")
+        return mismatch_finding(
+            subject, f"the certificate has {counted} stake, but the contract counted {on_chain}"
+        )
     if not quorum_reached(signed, table.total_weights, attempt.terms.phase.consensus_threshold):
-        return differs(subject, f"the certificate's stake of {signed[0]} is below the threshold")
+        return mismatch_finding(subject, f"the certificate's stake of {signed[0]} is below the threshold")
     return _rebuild_certificate(attempt, certificate, signatures, tools)
 
 
@@ -304,21 +318,21 @@ def _rebuild_certificate(
     known = signatures.valid.get(table.digest(certificate.message_hash), {})
     missing = signers - known.keys()
     if missing:
-        return gap(
+        return missing_data_finding(
             subject,
             f"the certificate is valid, but the attestations of {len(missing)} of its {len(signers)} signers are "
             "not in the recording",
         )
     signer_signatures = {signer: known[signer] for signer in signers}
-    rebuilt = certify_or_blame(
+    rebuilt = certify_or_find_bad_signers(
         table, certificate.message_hash, signer_signatures, tools.backend, tools.entropy
     )
     if isinstance(rebuilt, Certificate):
-        rebuilt = rebuilt.without_proofs_of(_cached_non_signers(certificate))
+        rebuilt = rebuilt.without_stored_proofs(_cached_non_signers(certificate))
     if rebuilt == certificate:
-        return exact(
+        return match_finding(
             subject, f"rebuilt from {len(signers)} signatures, and identical to the on-chain certificate"
         )
-    return differs(
+    return mismatch_finding(
         subject, "the certificate rebuilt from the recorded signatures differs from the on-chain certificate"
     )

@@ -21,10 +21,16 @@ from hourglass.certificate.certification import (
     Signature,
     UnverifiedSignatures,
     certify_batch,
-    certify_or_blame,
+    certify_or_find_bad_signers,
 )
 from hourglass.certificate.operator_table import OperatorTable
-from hourglass.certificate.ticks import CertifiedTick, ScopedTick, TickScope, are_all_signed, are_signed
+from hourglass.certificate.ticks import (
+    CertifiedTick,
+    ScopedTick,
+    TickScope,
+    verify_tick_signatures,
+    verify_ticks_across_scopes,
+)
 from hourglass.workflow.identifiers import Address, MessageHash
 
 MAX_BATCH_SIZE = 32
@@ -79,7 +85,7 @@ class _Queue(Generic[T, R]):
 
 
 def _verify_ticks(ticks: Sequence[ScopedTick], backend: Backend, entropy: bytes) -> Sequence[bool] | None:
-    return [True] * len(ticks) if are_all_signed(ticks, backend, entropy) else None
+    return [True] * len(ticks) if verify_ticks_across_scopes(ticks, backend, entropy) else None
 
 
 @dataclass(slots=True)
@@ -96,18 +102,20 @@ class BatchVerifier:
         signatures: Mapping[Address, Signature],
         backend: Backend,
     ) -> AnyCertificate | BadSignatures:
-        """Run `certify_or_blame`, batching the BN254 verification with other concurrent calls."""
+        """Run `certify_or_find_bad_signers`, batching the BN254 verification with other concurrent calls."""
         if isinstance(table, OperatorTable):
             certificate = await self._results.verify((table, message_hash, signatures), backend)
             if certificate is not None:
                 return certificate
         return await asyncio.to_thread(
-            certify_or_blame, table, message_hash, signatures, backend, secrets.token_bytes
+            certify_or_find_bad_signers, table, message_hash, signatures, backend, secrets.token_bytes
         )
 
-    async def are_signed(self, ticks: Sequence[CertifiedTick], scope: TickScope, backend: Backend) -> bool:
+    async def verify_tick_signatures(
+        self, ticks: Sequence[CertifiedTick], scope: TickScope, backend: Backend
+    ) -> bool:
         """Verify the ticks' signatures. A single tick is batched with ticks of other phases."""
         if len(ticks) == 1 and await self._ticks.verify((ticks[0], scope), backend):
             return True
         entropy = secrets.token_bytes(COEFFICIENT_BYTES * len(ticks))
-        return await asyncio.to_thread(are_signed, ticks, scope, backend, entropy)
+        return await asyncio.to_thread(verify_tick_signatures, ticks, scope, backend, entropy)

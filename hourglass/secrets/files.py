@@ -17,7 +17,7 @@ from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KNOWN, Secret
 from hourglass.secrets.settings import (
-    names_secret_file,
+    is_secret_file_variable,
     secrets_in_credential,
     secrets_in_environment,
     secrets_in_header,
@@ -48,28 +48,28 @@ def read_plaintext_secret(path: Path) -> str:
     Raises ConfigError(KEY_UNUSABLE) like `read_key_file`.
     """
     text = decode_secret_text(path, read_key_file(path))
-    KNOWN.remember(str(path), secrets_in_credential(text))
+    KNOWN.register(str(path), secrets_in_credential(text))
     return text
 
 
-def remember_key(path: Path, key: bytes) -> None:
+def register_secret_key(path: Path, key: bytes) -> None:
     """Add a private key from this file to the known secrets."""
-    KNOWN.remember(f"the key in {path}", [Secret(key)])
+    KNOWN.register(f"the key in {path}", [Secret(key)])
 
 
-def remember_file(path: Path) -> None:
+def register_secret_file(path: Path) -> None:
     """Register the contents of a secret file that other code reads. Read errors are left for that code to report."""
     with suppress(ConfigError, OSError):
         if path.is_file():  # reading a pipe would use up its content
             read_plaintext_secret(path)
 
 
-def remember_environment(setting: str, environment: Mapping[str, str]) -> None:
+def register_environment_secrets(setting: str, environment: Mapping[str, str]) -> None:
     """Register the secrets in the handlers' or performer's environment variables, and in the files that they name."""
     for name, secrets in secrets_in_environment(environment).items():
-        KNOWN.remember(f"{setting}.{name}", secrets)
-        if names_secret_file(name, environment[name]):
-            remember_file(Path(os.path.expanduser(environment[name])))
+        KNOWN.register(f"{setting}.{name}", secrets)
+        if is_secret_file_variable(name, environment[name]):
+            register_secret_file(Path(os.path.expanduser(environment[name])))
 
 
 def decode_secret_text(path: Path, data: bytes) -> str:
@@ -86,7 +86,7 @@ def read_password(file: Path | None, variable: str | None) -> str:
     Raises ConfigError(KEY_UNUSABLE) if the source is unreadable or empty, since an empty source usually means that the
     secret was not provisioned.
     """
-    found = _read(file, variable)
+    found = _read_secret(file, variable)
     if not found and (file or variable):
         raise ConfigError(
             Reason.KEY_UNUSABLE,
@@ -95,11 +95,11 @@ def read_password(file: Path | None, variable: str | None) -> str:
     return found
 
 
-def _read(file: Path | None, variable: str | None) -> str:
+def _read_secret(file: Path | None, variable: str | None) -> str:
     """Read a secret from a variable or a file, stripping whitespace and byte order marks in both cases."""
     if variable is not None:
         text = _pop_environment_variable(variable).strip("\ufeff").strip()
-        KNOWN.remember(variable, secrets_in_credential(text))
+        KNOWN.register(variable, secrets_in_credential(text))
         return text
     return "" if file is None else read_plaintext_secret(file)
 
@@ -109,7 +109,7 @@ def read_headers(file: Path | None, variable: str | None) -> dict[str, str]:
 
     Returns no headers if neither is given. Raises ConfigError(KEY_UNUSABLE), which names only the file or variable.
     """
-    lines = [line for line in _read(file, variable).splitlines() if line.strip()]
+    lines = [line for line in _read_secret(file, variable).splitlines() if line.strip()]
     headers = {name.strip(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
     if not all(
         HEADER_NAME.fullmatch(name) and HEADER_VALUE.fullmatch(value) for name, value in headers.items()
@@ -118,7 +118,7 @@ def read_headers(file: Path | None, variable: str | None) -> dict[str, str]:
         raise ConfigError(Reason.KEY_UNUSABLE, detail)
     if headers:
         secrets = [secret for name, value in headers.items() for secret in secrets_in_header(name, value)]
-        KNOWN.remember(str(variable or file), secrets)
+        KNOWN.register(str(variable or file), secrets)
     return headers
 
 
@@ -140,7 +140,7 @@ def write_secret(path: Path, text: str) -> Path:
     return path
 
 
-def client_tls(ca: Path | None, certificate: Path | None, key: Path | None) -> ssl.SSLContext:
+def build_client_tls_context(ca: Path | None, certificate: Path | None, key: Path | None) -> ssl.SSLContext:
     """Build a client TLS context that trusts `ca` (default: the system trust store), with an optional client
     certificate.
 

@@ -49,7 +49,7 @@ class Secret:
 
 
 @dataclass(frozen=True, repr=False)  # without slots, for the cached pattern
-class _Form:
+class _SecretEncoding:
     """One encoding of a secret."""
 
     source: str
@@ -71,22 +71,22 @@ class _Form:
     @cached_property
     def pattern(self) -> re.Pattern[str]:
         if self.is_wrapped:
-            return re.compile(LINE_BREAK.join(map(_escapable, self.text)))
+            return re.compile(LINE_BREAK.join(map(_escape_tolerant_pattern, self.text)))
         if self.anchor == self.text:
             return re.compile(re.escape(self.text))
-        return re.compile("".join(map(_escapable, PIECE.findall(self.text))))
+        return re.compile("".join(map(_escape_tolerant_pattern, PIECE.findall(self.text))))
 
 
 class KnownSecrets:
     """Secrets by their source, which is a file or a setting. Safe to use from several threads."""
 
     def __init__(self) -> None:
-        self._forms: tuple[_Form, ...] = ()
+        self._forms: tuple[_SecretEncoding, ...] = ()
         self._lock = threading.Lock()
 
-    def remember(self, source: str, secrets: Iterable[Secret]) -> None:
+    def register(self, source: str, secrets: Iterable[Secret]) -> None:
         """Replace the secrets registered for `source`. The source's name may appear in published messages."""
-        forms = [form for secret in dict.fromkeys(secrets) for form in _forms_of(source, secret)]
+        forms = [form for secret in dict.fromkeys(secrets) for form in _secret_encodings(source, secret)]
         with self._lock:
             self._forms = (*(form for form in self._forms if form.source != source), *forms)
 
@@ -95,7 +95,7 @@ class KnownSecrets:
         with self._lock:
             self._forms = ()
 
-    def spans(self, text: str) -> list[tuple[int, int]]:
+    def find_secret_spans(self, text: str) -> list[tuple[int, int]]:
         """Return the start and end of each secret in the text, in order, with overlapping ones merged."""
         found = [
             match.span()
@@ -122,21 +122,21 @@ class KnownSecrets:
                     spans = (match.span() for match in form.pattern.finditer(text, start, end))
                     yield [span for span in spans if span[0] < start + WINDOW]
 
-    def source_in(self, result: bytes, inputs: Iterable[bytes] = ()) -> str | None:
+    def find_leaked_secret_source(self, result: bytes, inputs: Iterable[bytes] = ()) -> str | None:
         """Return the source of a secret that the result contains, or None.
 
         Secrets that also occur in the public `inputs` are ignored. Otherwise an attacker could put guesses in the
         payload of a handler that echoes it, and learn which guess is rejected. A key that several operators share could
         also be used to stop the phase.
         """
-        leaked = self._secrets_in(result)
+        leaked = self._find_secrets(result)
         if leaked:
             for data in inputs:
-                for secret in self._secrets_in(data):
+                for secret in self._find_secrets(data):
                     leaked.pop(secret, None)
         return next(iter(leaked.values()), None)
 
-    def _secrets_in(self, data: bytes) -> dict[Secret, str]:
+    def _find_secrets(self, data: bytes) -> dict[Secret, str]:
         text = data.decode("latin-1")
         return {
             form.secret: form.source
@@ -152,7 +152,7 @@ KNOWN = KnownSecrets()
 """The process-wide secret registry. Code that reads a secret registers it here, and all output is redacted with it."""
 
 
-def _forms_of(source: str, secret: Secret) -> Iterator[_Form]:
+def _secret_encodings(source: str, secret: Secret) -> Iterator[_SecretEncoding]:
     value = secret.value
     if not _is_distinctive(value):
         return
@@ -164,12 +164,12 @@ def _forms_of(source: str, secret: Secret) -> Iterator[_Form]:
         binary = bytes.fromhex(digits[1]) if digits else b""
     if _is_distinctive(binary.lstrip(b"\0")):
         texts |= {*_encodings(binary), repr(binary)[2:-1], str(int.from_bytes(binary, "big"))}
-        yield _Form(source, secret, binary.decode("latin-1"), binary.decode("latin-1"))
+        yield _SecretEncoding(source, secret, binary.decode("latin-1"), binary.decode("latin-1"))
     for text in sorted(texts):
-        yield _Form(source, secret, text, max(ALPHANUMERIC.findall(text), key=len, default=""))
+        yield _SecretEncoding(source, secret, text, max(ALPHANUMERIC.findall(text), key=len, default=""))
     if secret.may_wrap and isinstance(value, str):
         for text in sorted({*_encodings(value.encode("utf-8", "replace"))}):
-            yield _Form(source, secret, text, "", is_wrapped=True)
+            yield _SecretEncoding(source, secret, text, "", is_wrapped=True)
 
 
 def _is_distinctive(value: str | bytes) -> bool:
@@ -189,7 +189,7 @@ def _encodings(data: bytes) -> Iterator[str]:
         yield from (encoded, encoded.translate(URL_SAFE))
 
 
-def _escapable(piece: str) -> str:
+def _escape_tolerant_pattern(piece: str) -> str:
     """Return a pattern for a piece of text, plain or escaped. Libraries differ in which characters they escape."""
     if ALPHANUMERIC.fullmatch(piece):
         return piece

@@ -1,7 +1,8 @@
 """Removes secrets from everything that leaves a process: logs, refusals, API responses, traces and alerts.
 
 `redact` removes the values in `hourglass.secrets.known`. Text for other parties also passes through the patterns of
-`without_secrets`, because a handler may have secrets that the node does not know, such as a session token. The patterns
+`redact_for_publication`, because a handler may have secrets that the node does not know, such as a session token. The
+patterns
 err on the side of removing too much. Outside URLs, 0x-prefixed hexadecimal values are kept, since they are addresses
 and hashes.
 """
@@ -50,7 +51,7 @@ TOKEN = re.compile(r"(?<![\w-])(?!0x[0-9a-fA-F]+\b)(?=[\w-]*[A-Za-z])(?=(?:[\w-]
 class ConfinedText(str):
     """Text from confined code, from which the secrets that the code can know have been removed.
 
-    `without_secrets` does not search it for the node's other secrets, because a redaction would confirm a guess.
+    `redact_for_publication` does not search it for the node's other secrets, because a redaction would confirm a guess.
     """
 
     __slots__ = ()
@@ -58,7 +59,7 @@ class ConfinedText(str):
 
 def redact(text: str, known: KnownSecrets = KNOWN) -> str:
     """Replace each known secret in the text with an ellipsis."""
-    spans = known.spans(text)
+    spans = known.find_secret_spans(text)
     return _replace_spans(text, spans) if spans else text
 
 
@@ -69,13 +70,13 @@ def truncate(text: str, limit: int, known: KnownSecrets = KNOWN) -> str:
 
 def split_outside_secrets(text: str, at: int, known: KnownSecrets = KNOWN) -> tuple[str, str]:
     """Split the text at this index, or at the end of a secret that covers it."""
-    at = next((end for start, end in known.spans(text[: at + LOOKAHEAD]) if start < at < end), at)
+    at = next((end for start, end in known.find_secret_spans(text[: at + LOOKAHEAD]) if start < at < end), at)
     return text[:at], text[at:]
 
 
 def redact_json(document: str) -> str:
     """Redact the string values of a serialized JSON document. Its keys and numbers stay, so that it still parses."""
-    if not KNOWN.spans(document):
+    if not KNOWN.find_secret_spans(document):
         return document
     return JSON_STRING.sub(
         lambda string: string[0] if string[2] else json.dumps(redact(json.loads(string[1]))), document
@@ -88,7 +89,7 @@ def require_no_secret(result: bytes, inputs: Iterable[bytes] = (), known: KnownS
     Raises:
         HandlerError: SECRET_IN_RESULT, if the result contains a known secret that the inputs do not.
     """
-    source = known.source_in(result, inputs)
+    source = known.find_leaked_secret_source(result, inputs)
     if source is not None:
         raise HandlerError(Reason.SECRET_IN_RESULT, f"The secret comes from `{source}`.")
     return result
@@ -102,7 +103,7 @@ def _replace_spans(text: str, spans: list[tuple[int, int]]) -> str:
     return REDACTED.join([*kept, text[position:]])
 
 
-def without_secrets(text: str) -> str:
+def redact_for_publication(text: str) -> str:
     """Redact a text for other parties: known secrets, URLs' queries and credentials, and whatever looks like a key."""
     if not isinstance(text, ConfinedText):
         text = redact(text)

@@ -44,15 +44,15 @@ def secrets_in_credential(text: str) -> Iterator[Secret]:
     Examples of such parts are the token after `Bearer`, the lines of a PEM key, and the keys in a list.
     """
     yield Secret(text.strip())
-    yield from (Secret(part) for part in SEPARATORS.split(text) if _is_opaque(part))
-    yield from _assigned_secrets(text)
+    yield from (Secret(part) for part in SEPARATORS.split(text) if _looks_like_token(part))
+    yield from _secrets_in_assignments(text)
     if token := re.fullmatch(r"(?i:bearer|basic|token)\s+(\S+)", text.strip()):
         yield Secret(token[1])
 
 
 def secrets_in_header(name: str, value: str) -> Iterator[Secret]:
     """Yield the secrets in an HTTP header's value. A file of headers may also have `Accept: application/json`."""
-    if _is_named_secret(name, value) or name.lower().endswith(("token", "cookie")):
+    if _has_secret_like_name(name, value) or name.lower().endswith(("token", "cookie")):
         return secrets_in_credential(value)
     return _secrets_in_variable(name, value)
 
@@ -64,25 +64,25 @@ def secrets_in_urls(text: str) -> Iterator[Secret]:
         # Not `urlsplit`: passwords often contain a slash that is not percent-encoded.
         if user_info := re.match(r"([^/:@]*:(?!\d+/).*|[^/:@]+)@", rest):
             user, _, password = user_info[1].partition(":")
-            parts = (user_info[1], password) if password else (user,) if _is_opaque(user) else ()
+            parts = (user_info[1], password) if password else (user,) if _looks_like_token(user) else ()
             yield from (Secret(form) for part in parts for form in (part, unquote(part)))
             rest = rest[user_info.end() :]
         tail = re.sub(r"^[^/?#]*", "", rest)
         for form in (tail, unquote(tail)):
             path, _, query = form.partition("?")
-            yield from _opaque_parts(f"{path.replace('/', ' ')} {query}")
-            yield from _assigned_secrets(query)
+            yield from _token_like_parts(f"{path.replace('/', ' ')} {query}")
+            yield from _secrets_in_assignments(query)
 
 
 def secrets_in_command(arguments: tuple[str, ...]) -> Iterator[Secret]:
     """Yield the credentials in a command's URLs, and the values of options such as `--api-key`."""
     for option, argument in zip(("", *arguments), arguments, strict=False):
         yield from secrets_in_urls(argument)
-        yield from _assigned_secrets(argument)
+        yield from _secrets_in_assignments(argument)
         if (
             re.fullmatch(r"-[\w-]+", option)
             and not argument.startswith("-")
-            and _is_named_secret(option, argument)
+            and _has_secret_like_name(option, argument)
         ):
             yield from secrets_in_credential(argument)
 
@@ -100,7 +100,7 @@ def secrets_in_environment(environment: Mapping[str, str]) -> dict[str, list[Sec
     }
 
 
-def names_secret_file(name: str, value: str) -> bool:
+def is_secret_file_variable(name: str, value: str) -> bool:
     """Return True for a variable like `API_KEY_FILE=/run/secrets/source`."""
     stem = re.sub(r"_(?:FILE|PATH)$", "", name.upper())
     is_secret = SECRET_NAME.search(stem) is not None or stem.endswith("TOKEN")
@@ -109,23 +109,25 @@ def names_secret_file(name: str, value: str) -> bool:
 
 def _secrets_in_variable(name: str, value: str) -> Iterator[Secret]:
     yield from secrets_in_urls(value)
-    if _is_named_secret(name, value):
+    if _has_secret_like_name(name, value):
         yield from secrets_in_credential(value)
     elif not _is_path(value) and not name.upper().endswith(("_FILE", "_PATH", "_DIR")):
         rest = URL.sub(" ", value)
-        yield from _opaque_parts(rest)
-        yield from _assigned_secrets(rest)
+        yield from _token_like_parts(rest)
+        yield from _secrets_in_assignments(rest)
         if (
             len(value) >= MIN_HIDDEN
             and rest == value
             and not (ADDRESS.fullmatch(value) or NUMBER.fullmatch(value))
         ):
             # Punctuation may split a generated password into parts that are each too short.
-            is_password = not re.search(r"[\s,]", value) and not HASH.search(value) and _is_opaque(value)
+            is_password = (
+                not re.search(r"[\s,]", value) and not HASH.search(value) and _looks_like_token(value)
+            )
             yield Secret(value, blocks_results=is_password)
 
 
-def _is_named_secret(name: str, value: str) -> bool:
+def _has_secret_like_name(name: str, value: str) -> bool:
     is_reference = URL.match(value) or _is_path(value) or re.search(r"[_-](?:file|path|dir)$", name.lower())
     return SECRET_NAME.search(name) is not None and not is_reference and not ADDRESS.fullmatch(value)
 
@@ -139,34 +141,34 @@ def _is_path(value: str) -> bool:
     return PATH.fullmatch(value) is not None and re.match(r"[~.]|/[A-Za-z][a-z]*(?:/|$)", value) is not None
 
 
-def _assigned_secrets(text: str) -> Iterator[Secret]:
+def _secrets_in_assignments(text: str) -> Iterator[Secret]:
     for name, *quoted in ASSIGNMENT.findall(text):
         value = "".join(quoted)
         # In a query or in JSON a bare `key` often names a field: `key=timestamp`.
         is_field = name.lower() == "key" and WORD.fullmatch(value)
-        if _is_named_secret(name, value) and not is_field and value.lower() not in ("bearer", "basic"):
+        if _has_secret_like_name(name, value) and not is_field and value.lower() not in ("bearer", "basic"):
             yield Secret(value)
 
 
-def _opaque_parts(text: str) -> Iterator[Secret]:
+def _token_like_parts(text: str) -> Iterator[Secret]:
     for part in SEPARATORS.split(text):
-        if _is_opaque(part):
+        if _looks_like_token(part):
             # Unless its name marks it as secret, a 32-byte value is probably a feed ID or hash, which handlers may
             # return.
             yield Secret(part, blocks_results=not HASH.fullmatch(part))
-        elif len(part) > MAX_WORD and _is_mixed(part) and not ADDRESS.search(part):
+        elif len(part) > MAX_WORD and _has_letters_and_digits(part) and not ADDRESS.search(part):
             yield Secret(part, blocks_results=False)
 
 
-def _is_opaque(text: str) -> bool:
+def _looks_like_token(text: str) -> bool:
     """Return True unless the text is short, or made of words, numbers, addresses and names like `v3` or `erc20`."""
     pieces = [piece for piece in re.split(r"[^0-9A-Za-z]+", text) if not ADDRESS.fullmatch(piece)]
-    is_plain = sum(map(_is_mixed, pieces)) <= MAX_MIXED and all(
+    is_plain = sum(map(_has_letters_and_digits, pieces)) <= MAX_MIXED and all(
         SHORT_OR_NUMERIC.fullmatch(piece) or (len(piece) <= MAX_WORD and WORD.fullmatch(piece))
         for piece in pieces
     )
     return len(text) >= MIN_OPAQUE and not is_plain
 
 
-def _is_mixed(text: str) -> bool:
+def _has_letters_and_digits(text: str) -> bool:
     return any(map(str.isdigit, text)) and any(map(str.isalpha, text))

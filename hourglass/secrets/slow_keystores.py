@@ -22,7 +22,7 @@ def _print_warning(file: Path) -> None:
     sys.stderr.flush()
 
 
-def _log(file: Path) -> None:
+def _log_warning(file: Path) -> None:
     log.warning("opening a keystore takes long", file=str(file), cause=CAUSE, advice=ADVICE)
 
 
@@ -31,7 +31,7 @@ _warning_handler: list[Callable[[Path], None]] = [_print_warning]
 
 def log_slow_keystores() -> None:
     """Send the warning to the structured log instead of stderr. Nodes call this once at startup."""
-    _warning_handler[:] = [_log]
+    _warning_handler[:] = [_log_warning]
 
 
 @contextmanager

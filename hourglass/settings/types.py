@@ -12,9 +12,9 @@ from hourglass.workflow.identifiers import Address, ChecksumError
 SECONDS_SUFFIX = "_s"
 
 
-def _in_seconds(value: object) -> object:
+def _duration_to_seconds(value: object) -> object:
     if isinstance(value, dict):
-        return {name: _in_seconds(entry) for name, entry in value.items()}
+        return {name: _duration_to_seconds(entry) for name, entry in value.items()}
     if not isinstance(value, str):
         return value
     try:
@@ -52,7 +52,7 @@ class StrictModel(BaseModel):
     @field_validator("*", mode="before")
     @classmethod
     def _parse_durations(cls, value: object, info: ValidationInfo) -> object:
-        return _in_seconds(value) if (info.field_name or "").endswith(SECONDS_SUFFIX) else value
+        return _duration_to_seconds(value) if (info.field_name or "").endswith(SECONDS_SUFFIX) else value
 
 
 def expand_home(path: str) -> str:

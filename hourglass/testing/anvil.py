@@ -79,7 +79,7 @@ class Anvil(DevelopmentChain):
         """The process ID of anvil."""
         return self._process.handle.pid
 
-    async def down(self, state: Path) -> None:
+    async def save_and_stop(self, state: Path) -> None:
         """Mine a block, save the chain state to a file and stop anvil. `up` restarts anvil from that file."""
         # A transaction mined during the dump would appear in the state but in no block.
         await self.request("evm_setIntervalMining", 0)
@@ -88,7 +88,7 @@ class Anvil(DevelopmentChain):
         await asyncio.to_thread(lambda: state.write_bytes(gzip.decompress(dumped)))
         await self._process.stop()
 
-    async def up(self, state: Path) -> None:
+    async def restart_from_state(self, state: Path) -> None:
         """Restart anvil from a saved state file. The restored blocks can no longer be reorged.
 
         Raises ConfigError if anvil does not start.
@@ -125,7 +125,7 @@ class _Process:
         except BaseException:
             await stop_process(handle)
             raise
-        return cls(arguments, handle, address, accounts, asyncio.create_task(_drain(handle.stdout)))
+        return cls(arguments, handle, address, accounts, asyncio.create_task(_discard_output(handle.stdout)))
 
     async def stop(self) -> None:
         self.drain.cancel()
@@ -149,7 +149,7 @@ async def _wait_until_listening(output: asyncio.StreamReader) -> tuple[str, tupl
     raise ConfigError(Reason.INVALID_CONFIG, f"anvil did not start: {''.join(lines[-ERROR_TAIL_LINES:])}")
 
 
-async def _drain(output: asyncio.StreamReader) -> None:
+async def _discard_output(output: asyncio.StreamReader) -> None:
     """Discard anvil's output, since a full pipe would block the process."""
     while await output.read(2**16):
         pass

@@ -27,12 +27,12 @@ from hourglass.testing.deployment import (
     Deployment,
     OperatorRegistration,
     emit_log,
-    republish,
+    republish_operator_table,
 )
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.testing.fakes.chain.rules import MachineSettings
+from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.workflow.definition import PhaseDefinition, PhaseOptions, WorkflowDefinition
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
@@ -48,7 +48,7 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous
+from hourglass.workflow.series import encode_continuous_metadata
 from hourglass.workflow.trigger_encoding import encode
 from hourglass.workflow.triggers import always
 
@@ -136,7 +136,7 @@ class ChainUnderTest:
         assert isinstance(event, WorkflowExecutionStarted)
         return event.execution_id
 
-    async def submission(
+    async def build_result_submission(
         self,
         execution: ExecutionId,
         phase: PhaseIndex,
@@ -194,7 +194,7 @@ def operator_rows(
     )
 
 
-def registrations() -> list[OperatorRegistration]:
+def operator_registrations() -> list[OperatorRegistration]:
     """The registrations of every member of every set."""
     return [
         OperatorRegistration(member.operator, member.key, {operator_set: member.weights})
@@ -204,10 +204,10 @@ def registrations() -> list[OperatorRegistration]:
 
 
 @asynccontextmanager
-async def chain_in_memory(kind: type[Ledger] = Ledger) -> AsyncIterator[ChainUnderTest]:
+async def open_memory_chain(kind: type[Ledger] = Ledger) -> AsyncIterator[ChainUnderTest]:
     """Yield a `ChainUnderTest` backed by the in-memory fake."""
     admin = Account(address_of(b"\x11" * 32), b"\x11" * 32)
-    settings = MachineSettings(ChainId(31_337), Address(b"\xaa" * 20), LOCAL_AVS, admin.address)
+    settings = StateMachineSettings(ChainId(31_337), Address(b"\xaa" * 20), LOCAL_AVS, admin.address)
     ledger = kind(settings, (THIRD_PARTY.address,))
     for operator_set in MEMBERS:
         ledger.publish_table(operator_set, operator_rows(operator_set))
@@ -231,7 +231,7 @@ async def chain_in_memory(kind: type[Ledger] = Ledger) -> AsyncIterator[ChainUnd
 
     async def log(topics: Sequence[bytes], data: bytes) -> Address:
         emitter = Address(b"\xee" * 20)
-        ledger.log(emitter, topics, data)
+        ledger.emit_log(emitter, topics, data)
         return emitter
 
     chain = MemoryChain(ledger)
@@ -239,9 +239,7 @@ async def chain_in_memory(kind: type[Ledger] = Ledger) -> AsyncIterator[ChainUnd
 
 
 @asynccontextmanager
-async def chain_with_contracts(
-    anvil: DevelopmentChain, deployed: Deployment
-) -> AsyncIterator[ChainUnderTest]:
+async def open_anvil_chain(anvil: DevelopmentChain, deployed: Deployment) -> AsyncIterator[ChainUnderTest]:
     """Yield a `ChainUnderTest` backed by an anvil on which the contracts and operator tables are already deployed."""
     config = ChainConfig(
         rpc_url=anvil.rpc_url, chain_id=anvil.chain_id, state_machine=str(deployed.state_machine)
@@ -253,7 +251,7 @@ async def chain_with_contracts(
         weights_by_operator = {
             member.operator: row for member, row in zip(MEMBERS[operator_set], weights, strict=True)
         }
-        await republish(anvil, deployed, operator_set, weights_by_operator, staleness_s)
+        await republish_operator_table(anvil, deployed, operator_set, weights_by_operator, staleness_s)
 
     async with EvmChain.connect(config) as chain:
         yield ChainUnderTest(
@@ -269,7 +267,7 @@ async def chain_with_contracts(
         )
 
 
-def phase(
+def build_phase_definition(
     name: str,
     *after: int,
     kind: PhaseType = PhaseType.IMMEDIATE,
@@ -283,7 +281,11 @@ def phase(
 ) -> PhaseDefinition:
     """Build a phase definition that depends on the phases at the `after` indices, with valid defaults for its type."""
     gate = encode(always()) if kind is PhaseType.CONDITIONAL else b""
-    plan = encode_continuous(timeout_s // 2, 2, "median") if kind is PhaseType.CONTINUOUS else b"\x01\x02"
+    plan = (
+        encode_continuous_metadata(timeout_s // 2, 2, "median")
+        if kind is PhaseType.CONTINUOUS
+        else b"\x01\x02"
+    )
     return PhaseDefinition(
         name,
         kind,
@@ -298,7 +300,8 @@ def phase(
     )
 
 
-ONE_PHASE = WorkflowDefinition("one", (phase("only"),))
+ONE_PHASE = WorkflowDefinition("one", (build_phase_definition("only"),))
 TWO_PHASES = WorkflowDefinition(
-    "agree and update", (phase("agree", kind=PhaseType.COORDINATION), phase("update", 0))
+    "agree and update",
+    (build_phase_definition("agree", kind=PhaseType.COORDINATION), build_phase_definition("update", 0)),
 )

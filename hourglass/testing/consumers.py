@@ -43,7 +43,7 @@ class StubConsumer:
     so this record is used to call the function only once per result.
     """
 
-    def judge(self, certified: ReportedResult, _before: Sequence[ReportedResult]) -> None:
+    def handle_result(self, certified: ReportedResult, _before: Sequence[ReportedResult]) -> None:
         """Pass a new result to the function. Raises ConsumerReverted if the function raises."""
         result_key = certified.execution_id, certified.phase_index
         if result_key in self._processed:
@@ -95,6 +95,6 @@ def build_mock_consumers(
                 f"the mock function for {address} must be synchronous: write it as `def`, not `async def`"
             )
         consumers[address] = MemoryConsumer(
-            StubConsumer(act, workflow.phases, [] if errors is None else errors).judge
+            StubConsumer(act, workflow.phases, [] if errors is None else errors).handle_result
         )
     return consumers

@@ -15,7 +15,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from hourglass.workflow.abi_signatures import SELECTOR_BYTES, FunctionSignature, event, function, matches
+from hourglass.workflow.abi_signatures import (
+    SELECTOR_BYTES,
+    FunctionSignature,
+    parse_event_signature,
+    parse_function_signature,
+    topics_match,
+)
 from hourglass.workflow.chain_reads import ContractError, SeenEvent
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, to_address
 
@@ -52,7 +58,7 @@ class StubContract:
         parsed_function, value = self.functions[data[:SELECTOR_BYTES]]
         if callable(value):
             try:
-                value = value(*parsed_function.arguments(data))
+                value = value(*parsed_function.decode_arguments(data))
             except Exception as error:
                 raise ContractError(f"the call reverted: {error}") from error
         return parsed_function.encode_return_data(value)
@@ -75,7 +81,7 @@ def build_mock_contracts(specs: Mapping[Address | str, ContractSpec]) -> dict[Ad
                 )
             if signature == BALANCE_KEY:
                 contract.balance = value
-            elif (parsed_function := function(signature)).output_types is not None:
+            elif (parsed_function := parse_function_signature(signature)).output_types is not None:
                 contract.functions[parsed_function.selector] = parsed_function, value
                 if not callable(value):
                     contract.call(parsed_function.selector)
@@ -83,7 +89,7 @@ def build_mock_contracts(specs: Mapping[Address | str, ContractSpec]) -> dict[Ad
                 # A signature without return types is treated as an event, since handlers have no reason to read such a
                 # function.
                 contract.logs += [
-                    Log(*event(signature).log(arguments))
+                    Log(*parse_event_signature(signature).encode_log(arguments))
                     for arguments in _require_event_list(signature, value)
                 ]
     return contracts
@@ -115,7 +121,7 @@ class StubChain:
         """Return the account's mocked balance in wei, or 0 by default."""
         return self.contracts[account].balance if account in self.contracts else 0
 
-    async def blocks_within(self, _seconds: int) -> int:
+    async def count_recent_blocks(self, _seconds: int) -> int:
         """Return 1, because all mock events are in the current block."""
         return 1
 
@@ -127,5 +133,5 @@ class StubChain:
         return tuple(
             SeenEvent(emitter, log.topics, log.data, self.block, index, bytes(WORD_BYTES))
             for index, log in enumerate(logs)
-            if matches(log.topics, topics)
+            if topics_match(log.topics, topics)
         )

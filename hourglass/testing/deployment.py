@@ -10,7 +10,7 @@ from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.digests import key_registration_digest
 from hourglass.chain.calls import Account
 from hourglass.chain.codec import load_contract
-from hourglass.chain.transactions.encoding import create_address, signed_transaction
+from hourglass.chain.transactions.encoding import compute_create_address, signed_transaction
 from hourglass.chain.transactions.plan import Transaction, TransactionPlan
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices
 from hourglass.common.keccak import keccak
@@ -126,7 +126,7 @@ async def deploy_local(
     table = script.deploy("OperatorTable", str(admin.address))
     conditions, registry = script.deploy("TriggerConditions"), script.deploy("WorkflowRegistry")
     implementation = script.deploy("WorkflowStateMachine", str(registry), str(conditions))
-    initialize = load_contract("WorkflowStateMachine").call(
+    initialize = load_contract("WorkflowStateMachine").encode_call(
         "initialize",
         str(admin.address),
         str(table),
@@ -188,7 +188,7 @@ def _publish_tables(
         for operator_set_ref, weights in registration.weights.items():
             if operator_set_ref in registration.ecdsa_keys:
                 continue
-            _register(
+            _register_operator(
                 script,
                 table,
                 registration.address,
@@ -233,7 +233,7 @@ def _as_tuple(operator_set: OperatorSetId) -> tuple[str, int]:
     return str(operator_set.avs), operator_set.number
 
 
-def _register(
+def _register_operator(
     script: "DeploymentScript",
     table: Address,
     operator: Address,
@@ -259,7 +259,7 @@ def _register(
     )
 
 
-async def republish(
+async def republish_operator_table(
     chain: DevelopmentChain,
     deployment: Deployment,
     operator_set: OperatorSetId,
@@ -299,7 +299,7 @@ async def replace_key(
     )
     table = deployment.operator_table
     script.call(TABLE, table, SETUP_GAS, "deregisterOperator", operator_set_ref, str(operator))
-    _register(script, table, operator, key, operator_set, (1,))
+    _register_operator(script, table, operator, key, operator_set, (1,))
     script.call(TABLE, table, SETUP_GAS, "publishTable", operator_set_ref)
     await script.run()
 
@@ -336,20 +336,22 @@ class DeploymentScript:
 
     def deploy(self, contract: str, *arguments: object) -> Address:
         """Queue the deployment of a named contract, and return its future address."""
-        return self.create(f"deploying {contract}", load_contract(contract).creation(*arguments), DEPLOY_GAS)
+        return self.create(
+            f"deploying {contract}", load_contract(contract).encode_creation_code(*arguments), DEPLOY_GAS
+        )
 
     def create(self, name: str, code: bytes, gas: int) -> Address:
         """Queue a contract creation with the given init code, and return the contract's future address."""
-        address = create_address(self.admin.address, self.nonce)
-        self._add(name, code, self.prices.limit(gas, len(code)), None)
+        address = compute_create_address(self.admin.address, self.nonce)
+        self._queue_transaction(name, code, self.prices.adjust_gas_limit(gas, len(code)), None)
         return address
 
     def call(self, contract: str, to: Address, gas: int, function: str, *arguments: object) -> None:
         """Queue a contract call. `gas` assumes standard storage prices and is adjusted for the chain."""
-        data = load_contract(contract).call(function, *arguments)
-        self._add(function, data, self.prices.limit(gas), to)
+        data = load_contract(contract).encode_call(function, *arguments)
+        self._queue_transaction(function, data, self.prices.adjust_gas_limit(gas), to)
 
-    def _add(self, name: str, data: bytes, gas: int, to: Address | None) -> None:
+    def _queue_transaction(self, name: str, data: bytes, gas: int, to: Address | None) -> None:
         plan = TransactionPlan(self.nonce, gas, FEE_WEI, 0)
         transaction = Transaction(ChainId(self.chain.chain_id), to, data, 0, plan)
         raw = signed_transaction(transaction, self.admin.secret)

@@ -92,32 +92,32 @@ class DevelopmentChain:
         """Set whether each transaction is mined at once."""
         await self.request("evm_setAutomine", enabled)
 
-    async def mine_every(self, seconds: int) -> None:
+    async def set_interval_mining(self, seconds: int) -> None:
         """Switch to interval mining, so that transactions wait for the next block as on a public chain."""
         await self.set_automine(False)
         await self.request("evm_setIntervalMining", seconds)
         self.block_s = seconds
 
     @asynccontextmanager
-    async def mining_every(self, seconds: float) -> AsyncIterator[None]:
+    async def run_interval_mining(self, seconds: float) -> AsyncIterator[None]:
         """Mine at a fixed interval, which may be fractional.
 
         anvil's timer supports only whole seconds, so a background task handles fractional intervals.
         """
         if seconds == int(seconds):
-            await self.mine_every(int(seconds))
+            await self.set_interval_mining(int(seconds))
             yield
             return
-        await self.mine_every(0)
+        await self.set_interval_mining(0)
         self.block_s = seconds
-        mining = asyncio.create_task(self._mine_for_ever(seconds))
+        mining = asyncio.create_task(self._mine_forever(seconds))
         try:
             yield
         finally:
             mining.cancel()
             await asyncio.gather(mining, return_exceptions=True)
 
-    async def _mine_for_ever(self, interval_s: float) -> None:
+    async def _mine_forever(self, interval_s: float) -> None:
         clock = asyncio.get_running_loop().time
         while True:
             await asyncio.sleep(interval_s - clock() % interval_s)
@@ -131,13 +131,13 @@ class DevelopmentChain:
         replaced.
         """
         await self.request("anvil_reorg", depth, [])
-        while gap_depth := await self._depth_of_gap(depth):
+        while gap_depth := await self._reorg_depth_to_missing_block(depth):
             depth = max(depth, gap_depth)
             # anvil rejects the reorg if the chain has grown so much that the reorg would start from the missing block.
             with suppress(ChainError):
                 await self.request("anvil_reorg", gap_depth, [])
 
-    async def _depth_of_gap(self, depth: int) -> int:
+    async def _reorg_depth_to_missing_block(self, depth: int) -> int:
         """Return the reorg depth that removes the first missing or unlinked recent block, or 0 if there is none."""
         head = int(await self.request("eth_blockNumber"), 16)
         parent: str | None = None
@@ -170,17 +170,17 @@ async def keep_mining(chain: DevelopmentChain) -> None:
     On a busy network, one block per transaction would use most of the CPU time. Nothing is mined while another caller
     has disabled automine.
     """
-    last, quiet = await _head(chain), 0
+    last, quiet = await _head_block_number(chain), 0
     while True:
         await asyncio.sleep(MINING_POLL_S)
         with suppress(ChainError):  # a test may have stopped the chain for a while
-            head = await _head(chain)
+            head = await _head_block_number(chain)
             quiet = quiet + 1 if head == last else 0
             if (head - last >= BATCH_THRESHOLD_BLOCKS or quiet >= MAX_IDLE_POLLS) and await chain.request(
                 "anvil_getAutomine"
             ):
                 await (chain.mine() if quiet else _mine_in_batches(chain))
-                head, quiet = await _head(chain), 0
+                head, quiet = await _head_block_number(chain), 0
             last = head
 
 
@@ -200,5 +200,5 @@ async def _mine_in_batches(chain: DevelopmentChain) -> None:
     await chain.mine()
 
 
-async def _head(chain: DevelopmentChain) -> int:
+async def _head_block_number(chain: DevelopmentChain) -> int:
     return int(await chain.request("eth_blockNumber"), 16)

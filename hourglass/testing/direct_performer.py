@@ -17,7 +17,7 @@ from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.chain_reads import ChainSource, SeenEvent, pack_event
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.trigger_conditions import Condition
-from hourglass.workflow.trigger_encoding import decode_filtered, encode_filtered
+from hourglass.workflow.trigger_encoding import decode_filtered_condition, encode_filtered_condition
 
 T = TypeVar("T")
 
@@ -35,14 +35,14 @@ class DirectPerformer:
             return await _run_with_timeout(
                 timeout_s, python_worker.perform_task(self._task_workflow(), self._request(work, timeout_s))
             )
-        workflow = self._workflow(work.definition_hash)
+        workflow = self._find_workflow(work.definition_hash)
         return await _run_with_timeout(
             timeout_s, python_worker.perform(workflow, self._request(work, timeout_s), _chain_source(work))
         )
 
     async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
         """Run the phase's `watch` function, which supplies the value for its trigger condition."""
-        workflow = self._workflow(work.definition_hash)
+        workflow = self._find_workflow(work.definition_hash)
         return await _run_with_timeout(
             timeout_s, python_worker.watch(workflow, self._request(work, timeout_s), _chain_source(work))
         )
@@ -52,19 +52,23 @@ class DirectPerformer:
         workflow = self.workflows.get(definition)
         return None if workflow is None else workflow.phases[phase_index].look_every_s
 
-    async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
+    async def compute_condition(self, work: PerformerCall, timeout_s: float) -> Condition:
         """Run the phase's `when` function and return the trigger condition that it computes."""
-        workflow = self._workflow(work.definition_hash)
+        workflow = self._find_workflow(work.definition_hash)
         try:
             condition = await _run_with_timeout(
                 timeout_s,
-                python_worker.condition(workflow, self._request(work, timeout_s), _chain_source(work)),
+                python_worker.compute_condition(
+                    workflow, self._request(work, timeout_s), _chain_source(work)
+                ),
             )
-            return decode_filtered(*encode_filtered(condition), [index for index, _ in work.results])
+            return decode_filtered_condition(
+                *encode_filtered_condition(condition), [index for index, _ in work.results]
+            )
         except DefinitionError as error:
             raise HandlerError(error.reason, error.detail) from error
 
-    async def first_accepted(
+    async def find_first_accepted_event(
         self, work: PerformerCall, place: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Return the index of the first event that the condition's `where` filter accepts, or None."""
@@ -73,13 +77,13 @@ class DirectPerformer:
             "events": [pack_event(event) for event in events],
         }
         return await python_worker.first_accepted_event(
-            self._workflow(work.definition_hash), request, _chain_source(work)
+            self._find_workflow(work.definition_hash), request, _chain_source(work)
         )
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
         """Run the phase's reducer."""
         request = {"phase": reduction.phase_index, "observations": reduction.observations}
-        return python_worker.reduce(self._workflow(reduction.definition_hash), request)
+        return python_worker.reduce(self._find_workflow(reduction.definition_hash), request)
 
     def _request(self, work: PerformerCall, timeout_s: float) -> dict[str, Any]:
         request = build_worker_request(work)
@@ -95,7 +99,7 @@ class DirectPerformer:
                 return workflow
         raise HandlerError(Reason.UNKNOWN_WORKFLOW)
 
-    def _workflow(self, definition: bytes) -> Workflow:
+    def _find_workflow(self, definition: bytes) -> Workflow:
         if definition not in self.workflows:
             raise HandlerError(Reason.UNKNOWN_WORKFLOW)
         return self.workflows[definition]

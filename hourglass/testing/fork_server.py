@@ -157,11 +157,11 @@ def _preload() -> None:
     from aggregator.console.rendering import precompile_templates
     from hourglass.bls.signatures import default_backend
     from hourglass.chain.codec import load_contract
-    from hourglass.keystores.encryption import IV_BYTES, aes
+    from hourglass.keystores.encryption import IV_BYTES, aes_128_ctr
 
     default_backend()
     # The cipher's library is loaded at its first use.
-    aes(bytes(IV_BYTES), bytes(IV_BYTES), b"")
+    aes_128_ctr(bytes(IV_BYTES), bytes(IV_BYTES), b"")
     precompile_templates()
     for name in PRELOADED_CONTRACTS:
         load_contract(name)

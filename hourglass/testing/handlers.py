@@ -94,7 +94,7 @@ def context_for(
         operator=Address(operator),
         deadline=ChainTime(0),
         awaited_event=awaited,
-        reader=None if chain is None else _reader(chain, BlockNumber(block), ChainTime(time)),
+        reader=None if chain is None else _build_chain_reader(chain, BlockNumber(block), ChainTime(time)),
         http_session=HttpSession(partial(mock_egress(phase.permissions, http, secrets).serve, deadline=inf)),
     )
 
@@ -113,11 +113,13 @@ def logged(emitter: Address | str, event: str, *arguments: Any) -> SeenEvent:
     Raises:
         ValueError: The arguments do not match the signature.
     """
-    topics, data = abi_signatures.event(event).log(arguments)
+    topics, data = abi_signatures.parse_event_signature(event).encode_log(arguments)
     return SeenEvent(to_address(emitter), topics, data, BlockNumber(1), 0, bytes(WORD_BYTES))
 
 
-def _reader(chain: Mapping[Address | str, ContractSpec], block: BlockNumber, time: ChainTime) -> ChainReader:
+def _build_chain_reader(
+    chain: Mapping[Address | str, ContractSpec], block: BlockNumber, time: ChainTime
+) -> ChainReader:
     return ChainReader(block, time, StubChain(build_mock_contracts(chain), block))
 
 

@@ -24,14 +24,14 @@ from hourglass.testing.nats_server import (
     authorize_nodes,
     bus_settings,
     free_port,
-    secured_server,
+    start_secured_server,
 )
 from hourglass.testing.node_files import NodeFolder, OperatorSecrets, new_account
 from hourglass.testing.node_processes import NodeProcess
-from hourglass.testing.second_chain import SecondChain, second_chain
+from hourglass.testing.second_chain import SecondChain, start_destination_chain
 from hourglass.testing.task_mailbox import TaskTerms, deploy_mailbox
 from hourglass.workflow.identifiers import Address, OperatorSetId
-from messages.subjects import agent_consumer, aggregator_consumer
+from messages.subjects import agent_consumer_name, aggregator_consumer_name
 
 POLL_INTERVAL_S = 0.05
 RELEASES_POLL_INTERVAL_S = 0.5
@@ -134,7 +134,7 @@ class LocalNetwork:
         """The URL of the first aggregator's status API."""
         return f"http://127.0.0.1:{self.aggregators[0].process.ready_text}"
 
-    def name_of(self, address: str) -> str:
+    def operator_name(self, address: str) -> str:
         """An operator's name by address."""
         return next((node.name for node in self.agents if str(node.account.address) == address), address)
 
@@ -152,7 +152,7 @@ def temporary_folder() -> Iterator[Path]:
 
 
 @asynccontextmanager
-async def start_local(
+async def start_local_network(
     plan: NetworkPlan,
     announce: Callable[[str], None] = lambda _: None,
     prepare: Callable[[LocalNetwork], Awaitable[None]] | None = None,
@@ -191,7 +191,7 @@ async def start_local(
                 anvil.accounts[0].address,
             )
             await nats.stop()
-            await nats.up()
+            await nats.start_process()
         announce(f"NATS with JetStream on {nats.url}")
         chain_url = str(socket) if socket is not None else anvil.rpc_url.replace("http", plan.endpoint, 1)
         announce(f"chain {anvil.chain_id} (anvil) on {chain_url}")
@@ -217,7 +217,9 @@ async def start_local(
         announce(f"contracts deployed, {len(operator_secrets)} operators registered with their stake")
         if plan.chains > 1:
             signing_set = plan.operator_sets[0]
-            opening = second_chain(anvil, network.deployment, signing_set, signing_set in plan.ecdsa_sets)
+            opening = start_destination_chain(
+                anvil, network.deployment, signing_set, signing_set in plan.ecdsa_sets
+            )
             network.second = await stack.enter_async_context(opening)
             destination = network.second.anvil
             announce(
@@ -226,7 +228,7 @@ async def start_local(
             stack.callback(asyncio.create_task(keep_mining(destination)).cancel)
         mining = asyncio.create_task(keep_mining(anvil))
         stack.callback(mining.cancel)
-        stack.push_async_callback(_stop, network)
+        stack.push_async_callback(_stop_nodes, network)
         for operator, keys in zip(plan.operators, operator_secrets, strict=True):
             network.agents.append(_build_agent(network, plan, operator, keys))
         for number, account in enumerate(aggregators):
@@ -235,13 +237,13 @@ async def start_local(
             await prepare(network)
         async with asyncio.TaskGroup() as group:
             for node in (*network.aggregators, *network.agents):
-                group.create_task(_start(node, announce))
+                group.create_task(_start_nodes(node, announce))
         # A new journal does not permit signing for phases that began in the second when the agent started, so advance
         # the clock.
         await anvil.increase_time(1)
         if plan.block_s is not None:
             mining.cancel()
-            await stack.enter_async_context(anvil.mining_every(plan.block_s))
+            await stack.enter_async_context(anvil.run_interval_mining(plan.block_s))
         root_folder = NodeFolder(folder, folder)
         root_folder.write_settings(network.network_file.name, _network_settings(network, root_folder))
         yield network
@@ -255,7 +257,7 @@ async def _bus_server(
 ) -> AbstractAsyncContextManager[NatsServer]:
     if not plan.secured:
         return NatsServer.start(folder, plan.bus_port)
-    return secured_server(
+    return start_secured_server(
         folder, plan.bus_port or await free_port(), _sets_by_operator(operator_secrets), aggregators
     )
 
@@ -266,12 +268,12 @@ def _sets_by_operator(
     return {keys.account.address: tuple(map(local_operator_set_id, keys.stakes)) for keys in operator_secrets}
 
 
-async def _start(node: LocalNode, announce: Callable[[str], None]) -> None:
+async def _start_nodes(node: LocalNode, announce: Callable[[str], None]) -> None:
     await node.process.start()
     announce(f"{node.name} ready (process {node.process.pid})")
 
 
-async def _stop(network: LocalNetwork) -> None:
+async def _stop_nodes(network: LocalNetwork) -> None:
     async with asyncio.TaskGroup() as group:
         for node in (*network.aggregators, *network.agents):
             group.create_task(node.process.stop(at_once=True))
@@ -283,7 +285,7 @@ def _build_agent(
     folder = NodeFolder.make(network.folder, plan.name)
     settings = {
         "chain": _chain_settings(network),
-        "bus": bus_settings(network.nats, agent_consumer(keys.account.address)),
+        "bus": bus_settings(network.nats, agent_consumer_name(keys.account.address)),
         "journal": str(folder.node_path / "journal.sqlite"),
         "workflows": list(plan.workflows),
         "reload": network_plan.reload,
@@ -315,7 +317,7 @@ def _build_aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, acc
     folder = NodeFolder.make(network.folder, name)
     settings = {
         "chain": _chain_settings(network),
-        "bus": bus_settings(network.nats, aggregator_consumer(account.address)),
+        "bus": bus_settings(network.nats, aggregator_consumer_name(account.address)),
         "key": {"file": folder.write_secret("account.key", account.secret.hex())},
         "api": {"port": plan.api_port if number == 0 else 0},
         "console": {"names": {str(node.account.address): node.name for node in network.agents}},

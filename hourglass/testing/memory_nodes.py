@@ -97,7 +97,7 @@ def start_aggregator(network: NodeHost, account: Account, tasks: bool) -> asynci
     # Skip the delivery extension if the network has no consumer contracts.
     deliveries = MemoryDeliveries(network.chain) if network.ledger.code else None
     contracts = aggregator_node.Contracts(
-        mailbox=mailbox, number_of=None if deliveries is None else deliveries.number_of
+        mailbox=mailbox, get_execution_number=None if deliveries is None else deliveries.get_execution_number
     )
     extensions = aggregator_extensions(deliveries=deliveries)
     return asyncio.create_task(

@@ -26,7 +26,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.process_group import child_process_group, stop_process
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import agent_access, aggregator_access, observer_access
-from messages.subjects import agent_consumer, aggregator_consumer
+from messages.subjects import agent_consumer_name, aggregator_consumer_name
 
 START_TIMEOUT_S = 60.0
 PROBE_INTERVAL_S = 0.01
@@ -83,12 +83,12 @@ class NatsServer:
         """Start a server on the given port or any free port, with its files in `folder`. Stop the server on exit."""
         server = cls(folder, port or await free_port(), secured, limits, more)
         try:
-            await server.up()
+            await server.start_process()
             yield server
         finally:
             await server.stop()
 
-    async def up(self) -> None:
+    async def start_process(self) -> None:
         """Start the process, and wait until it listens. Raises ConfigError with its log if it fails."""
         configuration = self.folder / "nats.conf"
         if not self.secured:
@@ -195,7 +195,7 @@ CLI_BUS_USER = "observer-commands"
 """The bus user name of CLI commands such as `hourglass why`, `logs` and `operator score`."""
 
 
-def secured_server(
+def start_secured_server(
     folder: Path,
     port: int,
     operators: Mapping[Address, tuple[OperatorSetId, ...]],
@@ -217,22 +217,23 @@ def authorize_nodes(
 
     With `author`, the CLI's key may also upload that creator's bundles. Adding it needs a restart.
     """
-    from hourglass.bus.secured_bus import BusMember, write_bus
+    from hourglass.bus.secured_bus import BusMember, write_bus_config
     from hourglass.bus.topology import Server, Topology
 
     sets = tuple(
         {operator_set: None for operator_sets in operators.values() for operator_set in operator_sets}
     )
     plans = {
-        agent_consumer(operator): agent_access(operator, operator_sets)
+        agent_consumer_name(operator): agent_access(operator, operator_sets)
         for operator, operator_sets in operators.items()
     }
     plans |= {
-        aggregator_consumer(aggregator): aggregator_access(aggregator, sets) for aggregator in aggregators
+        aggregator_consumer_name(aggregator): aggregator_access(aggregator, sets)
+        for aggregator in aggregators
     }
     plans[CLI_BUS_USER] = observer_access(author)
     members = [BusMember(name, plan) for name, plan in plans.items()]
-    write_bus(folder, members, Topology((Server(HOSTS, port),)), datetime.now(UTC))
+    write_bus_config(folder, members, Topology((Server(HOSTS, port),)), datetime.now(UTC))
 
 
 def bus_settings(server: NatsServer, node: str) -> dict[str, Any]:

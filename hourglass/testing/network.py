@@ -37,7 +37,7 @@ from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.consumers import set_consumers
 from hourglass.extensions.schedules.contracts.calls import build_create_call
-from hourglass.extensions.schedules.contracts.port import Limits, NotStarted, Occurrence
+from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits, StartRejection
 from hourglass.testing.consumers import ConsumerCallback, build_mock_consumers, noting_consumer_errors
 from hourglass.testing.contract_answers import ContractSpec, build_mock_contracts
 from hourglass.testing.fakes.bus import Faults, MemoryHub
@@ -46,7 +46,7 @@ from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
-from hourglass.testing.fakes.chain.rules import MachineSettings
+from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.handlers import logged
@@ -150,22 +150,24 @@ class MemoryNetwork:
         Raises:
             RuntimeError: The schedule could not start a due execution.
         """
-        name = self.ledger.newest.state.workflows[self.workflow_id].definition.name
+        name = self.ledger.latest_block.state.workflows[self.workflow_id].definition.name
         schedules, sender = MemorySchedules(self.chain), TransactionSender(self.chain, ADMIN)
-        now, limits = self.ledger.head.timestamp, Limits(UNLIMITED_WEI, UNLIMITED_WEI, schedule.runs)
+        now, limits = self.ledger.head.timestamp, SpendingLimits(UNLIMITED_WEI, UNLIMITED_WEI, schedule.runs)
         await sender.send(
             build_create_call(SCHEDULES, ADMIN.address, name, schedule, limits, now, UNLIMITED_WEI)
         )
         previous_execution = None
         while True:
-            overview = (await schedules.overview())[-1]
+            overview = (await schedules.list_timed_overviews())[-1]
             if overview.next_at is None or overview.next_at > now + span.total_seconds():
                 return
             self._advance_clock_to(overview.next_at)
             if schedule.overlap is Overlap.WAIT and previous_execution is not None:
                 await self.ended(previous_execution)
-            ready = await schedules.prepare(Occurrence(overview.schedule, overview.next_at), ADMIN.address)
-            if isinstance(ready, NotStarted):
+            ready = await schedules.prepare_start(
+                Occurrence(overview.schedule, overview.next_at), ADMIN.address
+            )
+            if isinstance(ready, StartRejection):
                 raise RuntimeError(f"The schedule could not start an execution: {ready.detail}.")
             for logged_event in (await sender.send(ready)).events:
                 if isinstance(logged_event.event, WorkflowExecutionStarted):
@@ -191,7 +193,7 @@ class MemoryNetwork:
             The ID of the new execution.
         """
         event = awaited.event(ADMIN.address, self.chain.state_machine)
-        return await self._execute_for(
+        return await self._execute_for_event(
             event.emitter, event.topics, encode_result_log_data(encode_by_runtime_type(result))
         )
 
@@ -209,12 +211,12 @@ class MemoryNetwork:
         Raises:
             ValueError: The arguments do not match the signature.
         """
-        topics, data = abi_signatures.event(event).log(arguments)
-        return await self._execute_for(to_address(emitter), topics, data)
+        topics, data = abi_signatures.parse_event_signature(event).encode_log(arguments)
+        return await self._execute_for_event(to_address(emitter), topics, data)
 
-    async def _execute_for(self, emitter: Address, topics: Sequence[bytes], data: bytes) -> ExecutionId:
-        self.ledger.log(emitter, topics, data)
-        (log,) = self.ledger.newest.logs
+    async def _execute_for_event(self, emitter: Address, topics: Sequence[bytes], data: bytes) -> ExecutionId:
+        self.ledger.emit_log(emitter, topics, data)
+        (log,) = self.ledger.latest_block.logs
         return await self.execute(
             encode_event_payload(StartingEvent(log.emitter, log.tx_hash, 0, log.topics, data))
         )
@@ -231,7 +233,7 @@ class MemoryNetwork:
             ValueError: The arguments do not match the signature.
         """
         seen_event = logged(emitter, event, *arguments)
-        self.ledger.log(seen_event.emitter, seen_event.topics, seen_event.data)
+        self.ledger.emit_log(seen_event.emitter, seen_event.topics, seen_event.data)
 
     async def ended(self, execution: ExecutionId, timeout_s: float = TIMEOUT_S) -> ExecutionView:
         """Wait until an execution completes, fails or is cancelled.
@@ -349,7 +351,7 @@ class MemoryNetwork:
                     await asyncio.sleep(POLL_S)
 
     def _is_delivered(self, execution: ExecutionId, phase: PhaseIndex) -> bool:
-        deliveries = chained.from_iterable(self.ledger.newest.state.processed_results.values())
+        deliveries = chained.from_iterable(self.ledger.latest_block.state.processed_results.values())
         return any(
             (delivery.execution_id, delivery.phase_index) == (execution, phase) for delivery in deliveries
         )
@@ -425,7 +427,7 @@ class MemoryNetwork:
             raise ValueError(f"phase {phase.name!r} has not started")
         digest = approval_digest(phase_slot(self.chain.chain_id, self.chain.state_machine, started))
         approvals = {mock_approval(digest, approver): approver for approver in map(to_address, approvers)}
-        workflow = self.ledger.newest.state.workflows[self.workflow_id]
+        workflow = self.ledger.latest_block.state.workflows[self.workflow_id]
         defined = workflow.definition.phases[phase.index]
         data = build_trigger_data(
             decode_condition(defined.trigger_condition, defined.dependencies),
@@ -511,7 +513,7 @@ class MemoryNetwork:
         return next((entry for entry in body["phases"] if entry["phase"] == phase), {})
 
     def _phase_state(self, execution: ExecutionId, phase: int) -> PhaseState:
-        return self.ledger.newest.state.executions[execution].phase(PhaseIndex(phase))
+        return self.ledger.latest_block.state.executions[execution].phase(PhaseIndex(phase))
 
     async def certified(
         self, execution: ExecutionId, phase: PhaseIndex, tick: Tick, timeout_s: float = TIMEOUT_S
@@ -573,7 +575,7 @@ class MemoryNetwork:
             ) from error
 
     def _describe_execution(self, execution: ExecutionId) -> str:
-        state = self.ledger.newest.state
+        state = self.ledger.latest_block.state
         phases = state.workflows[self.workflow_id].definition.phases
         statuses = (node.report.execution_status(execution) for node in self.aggregator_nodes)
         failed = {
@@ -647,7 +649,9 @@ async def memory_network(
     tasks = tasks or workflow.has_only_tasks
     operator_accounts = [new_account() for _ in weights]
     submitters = [new_account() for _ in range(aggregators)]
-    settings = MachineSettings(ChainId(31_337), Address(b"\xaa" * 20), Address(b"\xbb" * 20), ADMIN.address)
+    settings = StateMachineSettings(
+        ChainId(31_337), Address(b"\xaa" * 20), Address(b"\xbb" * 20), ADMIN.address
+    )
     ledger = Ledger(settings, tuple(submitter.address for submitter in submitters))
     used_sets = {OperatorSetId(settings.avs, DEFAULT_OPERATOR_SET)}
     if not workflow.has_only_tasks:
@@ -675,7 +679,7 @@ async def memory_network(
     ledger.contracts = mock_contracts = build_mock_contracts(chain or {})
     for contract in mock_contracts.values():
         for log in contract.logs:
-            ledger.log(contract.address, log.topics, log.data)
+            ledger.emit_log(contract.address, log.topics, log.data)
     endpoint, workflow_id, consumer_errors = MemoryChain(ledger), NO_WORKFLOW, list[Exception]()
     if not workflow.has_only_tasks:
         ledger.code.update(build_mock_consumers(workflow, consumers or {}, consumer_errors))

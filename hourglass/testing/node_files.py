@@ -88,12 +88,12 @@ class OperatorSecrets:
         password_file = folder.write_secret("password", password)
         sets: list[dict[str, Any]] = []
         for number, (operator_set, secret) in enumerate(self.bls.items(), start=1):
-            keystore = folder.write_secret(f"bls-{number}.json", _keystore(secret, password))
+            keystore = folder.write_secret(f"bls-{number}.json", _encrypt_keystore(secret, password))
             bls_key = {"keystore": keystore, "password_file": password_file}
-            sets.append(_operator_set(deployment, operator_set) | {"bls_key": bls_key})
+            sets.append(_operator_set_settings(deployment, operator_set) | {"bls_key": bls_key})
         for number, (operator_set, account) in enumerate(self.ecdsa.items(), start=1):
             ecdsa_key = {"file": folder.write_secret(f"ecdsa-{number}.key", account.secret.hex())}
-            sets.append(_operator_set(deployment, operator_set) | {"ecdsa_key": ecdsa_key})
+            sets.append(_operator_set_settings(deployment, operator_set) | {"ecdsa_key": ecdsa_key})
         operator_key = {"file": folder.write_secret("operator.key", self.account.secret.hex())}
         return {"operator_key": operator_key, "operator_sets": sets}
 
@@ -104,12 +104,12 @@ def new_account() -> Account:
     return Account(address_of(secret), secret)
 
 
-def _operator_set(deployment: Deployment, operator_set: OperatorSetRef) -> dict[str, Any]:
+def _operator_set_settings(deployment: Deployment, operator_set: OperatorSetRef) -> dict[str, Any]:
     avs, number = deployment.operator_set_id(operator_set)
     return {"avs": str(avs), "number": number}
 
 
-def _keystore(secret: SecretKey, password: str) -> str:
+def _encrypt_keystore(secret: SecretKey, password: str) -> str:
     salt, iv = secrets.token_bytes(32), secrets.token_bytes(16)
     return write_keystore(secret, password, salt, iv, default_backend(), scrypt_n=LIGHT_SCRYPT_N).decode()
 

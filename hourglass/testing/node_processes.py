@@ -54,7 +54,7 @@ class NodeProcess:
                         self.ready_text = line[len(READY_LINE) :].decode().strip()
                         return
         await self.kill()
-        raise start_failure(self.name, self.log.read_text("utf-8", errors="replace"))
+        raise startup_error(self.name, self.log.read_text("utf-8", errors="replace"))
 
     @property
     def pid(self) -> int | None:
@@ -62,7 +62,7 @@ class NodeProcess:
         return None if self.process is None else self.process.pid
 
     @property
-    def running(self) -> bool:
+    def is_running(self) -> bool:
         """True if the node's process is running."""
         return self.process is not None and self.process.returncode is None
 
@@ -71,7 +71,7 @@ class NodeProcess:
 
         With `at_once`, a second signal makes the node exit without draining its work.
         """
-        if self.process is None or not self.running:
+        if self.process is None or not self.is_running:
             return
         self.process.send_signal(signal.SIGTERM)
         if at_once:
@@ -86,12 +86,12 @@ class NodeProcess:
 
     async def kill(self) -> None:
         """Kill the node with SIGKILL, simulating a crash."""
-        if self.process is not None and self.running:
+        if self.process is not None and self.is_running:
             self.process.send_signal(signal.SIGKILL)
             await self.process.wait()
 
 
-def start_failure(name: str, log: str) -> ConfigError:
+def startup_error(name: str, log: str) -> ConfigError:
     """Return the error that explains why a node failed to start.
 
     This is the error that the node reported, if any, and otherwise an error that quotes the end of the node's log.

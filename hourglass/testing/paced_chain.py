@@ -40,55 +40,57 @@ class PacedChain:
     _forks: list[int] = field(default_factory=list)
     """The first block that each reorg replaced."""
 
-    def appears_at(self, number: int) -> float:
+    def block_available_at(self, number: int) -> float:
         """Return the loop time from which the endpoint has this block."""
         return (number - self.start) * self.block_s + Random(number).uniform(*self.late_s)
 
     @property
-    def newest(self) -> int:
+    def head_number(self) -> int:
         """The number of the endpoint's head."""
         number = self.start + int(loop_time() / self.block_s + 1e-9)
-        return number if self.appears_at(number) <= loop_time() + 1e-9 else number - 1
+        return number if self.block_available_at(number) <= loop_time() + 1e-9 else number - 1
 
     def reorg(self, depth: int) -> None:
         """Replace the latest blocks."""
-        self._forks.append(self.newest - depth + 1)
+        self._forks.append(self.head_number - depth + 1)
 
     def header(self, number: int) -> Block:
         """Return the canonical block header directly, without simulating or counting an RPC request."""
         timestamp = self.start_time + int((number - self.start) * self.block_s // 1)
-        return Block(BlockNumber(number), self._hash(number), self._hash(number - 1), ChainTime(timestamp))
+        return Block(
+            BlockNumber(number), self._block_hash(number), self._block_hash(number - 1), ChainTime(timestamp)
+        )
 
-    def events_in(self, first: int, last: int) -> tuple[PacedEvent, ...]:
+    def canonical_events(self, first: int, last: int) -> tuple[PacedEvent, ...]:
         """Return the canonical events directly, without simulating or counting an RPC request."""
-        numbers = range(first, min(last, self.newest) + 1)
-        found = (number for number in numbers if self.has_event(number, self._fork(number)))
-        return tuple(PacedEvent(BlockNumber(number), self._hash(number)) for number in found)
+        numbers = range(first, min(last, self.head_number) + 1)
+        found = (number for number in numbers if self.has_event(number, self._fork_index(number)))
+        return tuple(PacedEvent(BlockNumber(number), self._block_hash(number)) for number in found)
 
     async def head(self) -> Block:
         """Return the head block after the simulated round trip."""
-        return await self._simulate_request("head", lambda: self.header(self.newest))
+        return await self._simulate_request("head", lambda: self.header(self.head_number))
 
     async def block(self, number: BlockNumber) -> Block | None:
         """Return the block with the given number, or None if the block is not yet visible."""
         return await self._simulate_request(
-            "block", lambda: self.header(number) if number <= self.newest else None
+            "block", lambda: self.header(number) if number <= self.head_number else None
         )
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[PacedEvent, ...]:
         """Return the events in a block range. Raises ChainError if the range exceeds `max_range`."""
-        events = await self._simulate_request("events", lambda: self.events_in(first, last))
+        events = await self._simulate_request("events", lambda: self.canonical_events(first, last))
         if last - first + 1 > self.max_range:
             raise ChainError(
                 Reason.ENDPOINT_REFUSED, f"A log query may span at most {self.max_range} blocks."
             )
         return events
 
-    async def events_of(self, block: Block) -> tuple[PacedEvent, ...]:
+    async def events_in_block(self, block: Block) -> tuple[PacedEvent, ...]:
         """Return the events of the given block. Raises ChainError if the block was reorged out."""
         number = block.number
         header, events = await self._simulate_request(
-            "events", lambda: (self.header(number), self.events_in(number, number))
+            "events", lambda: (self.header(number), self.canonical_events(number, number))
         )
         if header != block:
             raise ChainError(Reason.ENDPOINT_REFUSED, f"Block {number} was replaced by a reorg.")
@@ -101,8 +103,8 @@ class PacedChain:
         await asyncio.sleep(self.round_trip_s / 2)
         return response
 
-    def _fork(self, number: int) -> int:
+    def _fork_index(self, number: int) -> int:
         return max((fork for fork, first in enumerate(self._forks, 1) if first <= number), default=0)
 
-    def _hash(self, number: int) -> bytes:
-        return (self._fork(number) << 64 | number + 1).to_bytes(WORD_BYTES, "big")
+    def _block_hash(self, number: int) -> bytes:
+        return (self._fork_index(number) << 64 | number + 1).to_bytes(WORD_BYTES, "big")

@@ -28,7 +28,7 @@ async def wait_for_status(
     while True:
         # A reorg can shorten the chain.
         number = min(number, ledger.head.number + 1)
-        while (block := ledger.mined(number)) is not None:
+        while (block := ledger.get_block(number)) is not None:
             number += 1
             if (state := block.state.executions.get(execution)) is None:
                 continue

@@ -19,7 +19,7 @@ from typing import Any
 import yaml
 
 from hourglass.bus.permissions import Access
-from hourglass.bus.secured_bus import SETTINGS, BusMember, write_bus
+from hourglass.bus.secured_bus import SETTINGS, BusMember, write_bus_config
 from hourglass.bus.server_files import SEED
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.topology import Leaf, Server, Topology
@@ -29,7 +29,7 @@ from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.node_files import NodeFolder, OperatorSecrets, new_account
 from hourglass.workflow.identifiers import Address
 from messages.node_permissions import agent_access, aggregator_access, observer_access
-from messages.subjects import agent_consumer, aggregator_consumer
+from messages.subjects import agent_consumer_name, aggregator_consumer_name
 
 NODE_CONFIG_DIR = Path("/etc/hourglass")
 NATS_CONFIG_DIR = Path("/etc/nats")
@@ -113,22 +113,22 @@ def _write_bus(plan: RemoteNetworkPlan, network: RemoteNetwork) -> None:
     sets = tuple(map(local_operator_set_id, plan.operator_sets))
     plans: dict[str, Access] = {OBSERVER: observer_access(network.deployment.admin.address)}
     plans |= {
-        agent_consumer(operator): agent_access(operator, sets) for operator in network.operators.values()
+        agent_consumer_name(operator): agent_access(operator, sets) for operator in network.operators.values()
     }
     plans |= {
-        aggregator_consumer(aggregator): aggregator_access(aggregator, sets)
+        aggregator_consumer_name(aggregator): aggregator_access(aggregator, sets)
         for aggregator in network.aggregators.values()
     }
     members = [BusMember(name, access) for name, access in plans.items()]
     leaves = tuple(
-        Leaf(server, tuple(agent_consumer(network.operators[name]) for name in operator_names))
+        Leaf(server, tuple(agent_consumer_name(network.operators[name]) for name in operator_names))
         for server, operator_names in plan.leaves.items()
     )
     install_paths = (
         {} if plan.on_one_machine else {"nodes_in": NODE_CONFIG_DIR, "servers_in": NATS_CONFIG_DIR}
     )
     topology = Topology(plan.bus, leaves, **install_paths)
-    write_bus(network.folder / BUS, members, topology, datetime.now(UTC))
+    write_bus_config(network.folder / BUS, members, topology, datetime.now(UTC))
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,14 +142,14 @@ class _Writer:
 
     def write_operator(self, name: str, keys: OperatorSecrets) -> None:
         """Write an agent's folder, with a writable folder for its journal."""
-        node = self._folder(name)
+        node = self._node_folder(name)
         state = node.local_path / "state"
         state.mkdir(exist_ok=True)
         node_state = state if self.plan.on_one_machine else NODE_STATE_DIR
         environment = {key: value.replace("{name}", name) for key, value in self.plan.environment.items()}
         settings = {
             "chain": self.chain,
-            "bus": self._bus(node, agent_consumer(keys.account.address)),
+            "bus": self._bus_settings(node, agent_consumer_name(keys.account.address)),
             "journal": str(node_state / "journal.sqlite"),
             "workflows": list(self.plan.workflows),
             "environment": environment,
@@ -157,19 +157,19 @@ class _Writer:
         if self.plan.accept_releases:
             user = {"address": str(self.network.deployment.admin.address), "delay_s": 0}
             settings["releases"] = {"directory": str(node_state / "releases"), "creators": [user]}
-        settings |= keys.write(node, self.network.deployment) | self._api(
+        settings |= keys.write(node, self.network.deployment) | self._api_settings(
             AGENTS_PORT, self.network.operators, name
         )
         node.write_settings("agent.yaml", settings)
 
     def write_aggregator(self, name: str, account: Account) -> None:
         """Write an aggregator's folder."""
-        node = self._folder(name)
+        node = self._node_folder(name)
         settings = {
             "chain": self.chain,
-            "bus": self._bus(node, aggregator_consumer(account.address)),
+            "bus": self._bus_settings(node, aggregator_consumer_name(account.address)),
             "key": {"file": node.write_secret("account.key", account.secret.hex())},
-        } | self._api(API_PORT, self.network.aggregators, name)
+        } | self._api_settings(API_PORT, self.network.aggregators, name)
         if self.plan.console_token is not None:
             names = {str(address): name for name, address in self.network.operators.items()}
             token_file = node.write_secret("console.token", self.plan.console_token)
@@ -178,7 +178,7 @@ class _Writer:
 
     def write_user(self) -> None:
         """Write the files for the `hourglass` command."""
-        node = self._folder("user")
+        node = self._node_folder("user")
         admin = self.network.deployment.admin
         settings = {
             "chain": self.chain,
@@ -189,22 +189,22 @@ class _Writer:
                 else f"http://{name}:{API_PORT}"
                 for number, name in enumerate(self.network.aggregators)
             ],
-            "bus": self._bus(node, OBSERVER),
+            "bus": self._bus_settings(node, OBSERVER),
             "names": {str(address): name for name, address in self.network.operators.items()},
         }
         if self.plan.console_token is not None:
             settings["token_file"] = node.write_secret("console.token", self.plan.console_token)
         node.write_settings("network.yaml", settings)
 
-    def _folder(self, name: str) -> NodeFolder:
+    def _node_folder(self, name: str) -> NodeFolder:
         found_in = None if self.plan.on_one_machine else NODE_CONFIG_DIR
         return NodeFolder.make(self.network.folder, name, found_in)
 
-    def _api(self, first_port: int, nodes: Iterable[str], name: str) -> dict[str, Any]:
+    def _api_settings(self, first_port: int, nodes: Iterable[str], name: str) -> dict[str, Any]:
         """Return API settings with a distinct port per node if all nodes share a machine, and no settings otherwise."""
         return {"api": {"port": first_port + list(nodes).index(name)}} if self.plan.on_one_machine else {}
 
-    def _bus(self, node: NodeFolder, name: str) -> dict[str, Any]:
+    def _bus_settings(self, node: NodeFolder, name: str) -> dict[str, Any]:
         """Return a node's `bus` settings. For a node on another host, also move the bus credentials into the node's
         folder.
         """

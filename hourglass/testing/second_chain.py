@@ -44,7 +44,7 @@ class SecondChain:
 
 
 @asynccontextmanager
-async def second_chain(
+async def start_destination_chain(
     first: Anvil, deployment: Deployment, operator_set: OperatorSetRef, is_ecdsa: bool
 ) -> AsyncIterator[SecondChain]:
     """Start a destination chain from a copy of the source chain's state, and deploy the cross-chain contracts.

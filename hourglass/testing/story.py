@@ -19,7 +19,7 @@ from typing import Any
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.testing.anvil import Anvil
-from hourglass.workflow.abi_signatures import function as parsed
+from hourglass.workflow.abi_signatures import parse_function_signature as parsed
 from hourglass.workflow.chain_reads import ContractError
 from hourglass.workflow.identifiers import Address
 
@@ -79,7 +79,7 @@ class LocalChain:
             "from": str(self.accounts[sender]),
             "to": str(to),
             "value": hex(wei),
-            "data": "0x" + (parsed(function).calldata(arguments).hex() if function else ""),
+            "data": "0x" + (parsed(function).encode_calldata(arguments).hex() if function else ""),
         }
         tx_hash = await self._request("eth_sendTransaction", transaction)
         while (receipt := await self.rpc.request("eth_getTransactionReceipt", tx_hash)) is None:
@@ -102,7 +102,7 @@ class LocalChain:
             ContractError: The call reverted.
         """
         signature = parsed(function)
-        call = {"to": str(to), "data": "0x" + signature.calldata(arguments).hex()}
+        call = {"to": str(to), "data": "0x" + signature.encode_calldata(arguments).hex()}
         returned = await self._request("eth_call", call, "latest")
         return signature.decode_return_data(bytes.fromhex(returned[2:]))
 
@@ -143,4 +143,4 @@ def calldata(function: str, *arguments: Any) -> bytes:
     Returns:
         The selector followed by the encoded arguments.
     """
-    return parsed(function).calldata(arguments)
+    return parsed(function).encode_calldata(arguments)

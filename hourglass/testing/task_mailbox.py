@@ -79,7 +79,7 @@ async def create_task(
     reverts.
     """
     set_struct = (str(operator_set.avs), operator_set.number)
-    data = load_contract(MAILBOX).call("createTask", (str(refund_collector), set_struct, payload))
+    data = load_contract(MAILBOX).encode_call("createTask", (str(refund_collector), set_struct, payload))
     receipt = await sender.send(CallContract(mailbox.address, data))
     (created,) = (
         logged.event

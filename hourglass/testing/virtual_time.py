@@ -72,7 +72,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         self.call_later(self._random.uniform(0.0, MAX_THREAD_DELAY_S), _run_and_resolve, future, func, args)
         return future
 
-    def jump(self, timeout_s: float | None) -> None:
+    def advance_to_next_timer(self, timeout_s: float | None) -> None:
         """Advance the clock to the next timer. Called when no callback is ready."""
         if timeout_s is None:
             raise DeadlockError("The simulation is deadlocked: no task is ready to run, and no timer is set.")
@@ -134,7 +134,7 @@ class _VirtualTimeSelector(selectors.SelectSelector):
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         if timeout is None or timeout > 0:
-            self._loop.jump(timeout)
+            self._loop.advance_to_next_timer(timeout)
         return []
 
 
@@ -146,7 +146,7 @@ def run_simulated(main: Callable[[], Awaitable[T]], seed: int) -> T:
     loop = VirtualTimeLoop(seed)
     try:
         asyncio.set_event_loop(loop)
-        return loop.run_until_complete(_awaited(main))
+        return loop.run_until_complete(_as_coroutine(main))
     finally:
         try:
             _cancel_remaining_tasks(loop)
@@ -156,7 +156,7 @@ def run_simulated(main: Callable[[], Awaitable[T]], seed: int) -> T:
             loop.close()
 
 
-async def _awaited(main: Callable[[], Awaitable[T]]) -> T:
+async def _as_coroutine(main: Callable[[], Awaitable[T]]) -> T:
     return await main()
 
 

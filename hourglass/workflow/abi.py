@@ -37,7 +37,7 @@ PARAMETER_SUFFIX_PATTERN = re.compile(
 """Matches the optional modifier (`indexed`, data location, `payable`) and parameter name after a type."""
 
 
-def unchanged(value: Any) -> Any:
+def identity_decoder(value: Any) -> Any:
     """Return the value unchanged. This is the decoder for types that `struct` unpacks directly."""
     return value
 
@@ -94,20 +94,20 @@ def decode(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
     Each value then has exactly one accepted encoding, so different decoders cannot disagree about it.
     """
     abi_type = _parse_tuple_type(tuple(types))
-    values: tuple[Any, ...] = abi_type.decode(_BudgetedData.limited(data, len(data)))
+    values: tuple[Any, ...] = abi_type.decode(_BudgetedData.with_budget(data, len(data)))
     if abi_type.encode(values) != data:
         raise ValueError("the data is not a canonical ABI encoding")
     return values
 
 
-def decode_loosely(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
+def decode_leniently(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
     """Decode return data, event data or calldata as leniently as Solidity does. Raises ValueError if invalid.
 
     Offsets may point anywhere in the data, and unused bytes are ignored.
     """
     abi_type = _parse_tuple_type(tuple(types))
     if abi_type.is_dynamic:
-        data = _BudgetedData.limited(data, max(len(data), MAX_DECODED_BYTES))
+        data = _BudgetedData.with_budget(data, max(len(data), MAX_DECODED_BYTES))
     values: tuple[Any, ...] = abi_type.decode(data)
     return values
 
@@ -191,7 +191,7 @@ class _BudgetedData(bytes):
     """The remaining read budget in bytes."""
 
     @classmethod
-    def limited(cls, data: bytes, left: int) -> "_BudgetedData":
+    def with_budget(cls, data: bytes, left: int) -> "_BudgetedData":
         encoded = cls(data)
         encoded.remaining_bytes = left
         return encoded
@@ -218,7 +218,7 @@ def _tuple_type(parts: tuple[AbiType, ...]) -> AbiType:
     decoders = [
         (index, part.decode, part.is_dynamic)
         for index, part in enumerate(parts)
-        if part.decode is not unchanged
+        if part.decode is not identity_decoder
     ]
 
     def encode(values: Any) -> bytes:
@@ -282,7 +282,7 @@ def _array_type(item: AbiType, length: int | None) -> AbiType:
         ):
             raise _type_mismatch_error(name, heads)
         values = [element for (element,) in layout.iter_unpack(heads)]
-        if decoder is unchanged:
+        if decoder is identity_decoder:
             return tuple(values)
         return tuple(
             [decoder(data, offset + element) if item.is_dynamic else decoder(element) for element in values]
@@ -365,7 +365,12 @@ def _integer_type(base_name: str, bits: int) -> AbiType:
         return AbiType(name, encode, decode_signed)
     if bits in UINT_FORMATS:
         return AbiType(
-            name, encode, unchanged, UINT_FORMATS[bits], _bit_mask(bits, 8 * WORD), max_unsigned=highest
+            name,
+            encode,
+            identity_decoder,
+            UINT_FORMATS[bits],
+            _bit_mask(bits, 8 * WORD),
+            max_unsigned=highest,
         )
     layout = f"{WORD - size}x{size}s"
     return AbiType(name, encode, int.from_bytes, layout, _bit_mask(bits, 8 * WORD), max_unsigned=highest)
@@ -380,7 +385,7 @@ def _fixed_bytes_type(size: int) -> AbiType:
             raise _type_mismatch_error(name, value)
         return raw + padding
 
-    return AbiType(name, encode, unchanged, f"{size}s{WORD - size}x", _bit_mask(0, 8 * (WORD - size)))
+    return AbiType(name, encode, identity_decoder, f"{size}s{WORD - size}x", _bit_mask(0, 8 * (WORD - size)))
 
 
 def _encode_bool(value: Any) -> bytes:

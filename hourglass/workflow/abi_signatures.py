@@ -11,7 +11,7 @@ from hourglass.common.keccak import keccak
 from hourglass.workflow.abi import (
     AbiType,
     Argument,
-    decode_loosely,
+    decode_leniently,
     encode,
     parse_parameter_lists,
     parse_type,
@@ -65,14 +65,14 @@ class FunctionSignature:
         """The four-byte function selector."""
         return bytes(keccak(self.signature.encode())[:SELECTOR_BYTES])
 
-    def calldata(self, arguments: Sequence[Any]) -> bytes:
+    def encode_calldata(self, arguments: Sequence[Any]) -> bytes:
         """Encode a call with these arguments. Raises ValueError if they do not match the parameter types."""
         try:
             return self.selector + encode(self.input_types, arguments)
         except ValueError as error:
             raise ValueError(f"{self.signature}: {error}") from error
 
-    def arguments(self, calldata: bytes) -> tuple[Any, ...]:
+    def decode_arguments(self, calldata: bytes) -> tuple[Any, ...]:
         """Decode the arguments from calldata. Raises ValueError if the calldata is invalid."""
         return _decode_for_handlers(self.input_types, calldata[SELECTOR_BYTES:])
 
@@ -111,7 +111,7 @@ class EventSignature:
         """The event's first topic: the keccak256 hash of its signature."""
         return bytes(keccak(self.signature.encode()))
 
-    def topics(self, filters: Sequence[Any]) -> tuple[bytes | None, ...]:
+    def build_topic_filter(self, filters: Sequence[Any]) -> tuple[bytes | None, ...]:
         """Build a topic filter from values of the indexed parameters. None matches any value.
 
         Raises ValueError if a value has the wrong type or there are too many values.
@@ -131,7 +131,7 @@ class EventSignature:
             raise ValueError(f"{self.signature}: {error}") from error
         return (self.topic, *topics)
 
-    def log(self, arguments: Sequence[Any]) -> tuple[tuple[bytes, ...], bytes]:
+    def encode_log(self, arguments: Sequence[Any]) -> tuple[tuple[bytes, ...], bytes]:
         """Encode the topics and data of a log. Raises ValueError if the arguments do not match the signature.
 
         If no parameter is marked `indexed`, the first three are treated as indexed.
@@ -149,7 +149,7 @@ class EventSignature:
             [kind for kind, _ in unindexed], [value for _, value in unindexed]
         )
 
-    def args(self, topics: Sequence[bytes], data: bytes) -> tuple[Any, ...]:
+    def decode_args(self, topics: Sequence[bytes], data: bytes) -> tuple[Any, ...]:
         """Decode a log's arguments.
 
         If no parameter is marked `indexed`, the leading parameters are assumed to be the indexed ones. Indexed strings,
@@ -187,7 +187,7 @@ class EventSignature:
         )
 
 
-def matches(topics: Sequence[bytes], wanted: Sequence[bytes | None]) -> bool:
+def topics_match(topics: Sequence[bytes], wanted: Sequence[bytes | None]) -> bool:
     """Return True if the topics match an `eth_getLogs` filter. None matches any topic; extra topics are allowed."""
     return len(topics) >= len(wanted) and all(
         expected is None or expected == topic for expected, topic in zip(wanted, topics, strict=False)
@@ -196,7 +196,7 @@ def matches(topics: Sequence[bytes], wanted: Sequence[bytes | None]) -> bool:
 
 def _decode_for_handlers(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
     """Decode ABI data into the Python types that workflow handlers receive."""
-    values = decode_loosely(types, data)
+    values = decode_leniently(types, data)
     return tuple(
         _convert_for_handlers(parse_type(kind), value) for kind, value in zip(types, values, strict=True)
     )
@@ -214,37 +214,37 @@ def _convert_for_handlers(kind: AbiType, value: Any) -> Any:
 def _encode_topic(name: str, value: Any) -> bytes:
     if name in ("string", "bytes"):
         return bytes(keccak(value.encode() if isinstance(value, str) else value))
-    if _is_hashed(name):
+    if _is_hashed_when_indexed(name):
         raise ValueError(f"values of type {name} can't be filtered, because the log contains only their hash")
     return encode([name], [value])
 
 
 def _decode_topic(name: str, topic: bytes) -> Any:
-    return topic if _is_hashed(name) else _decode_for_handlers([name], topic)[0]
+    return topic if _is_hashed_when_indexed(name) else _decode_for_handlers([name], topic)[0]
 
 
-def _is_hashed(name: str) -> bool:
+def _is_hashed_when_indexed(name: str) -> bool:
     """Return True if an indexed parameter of this type is logged as a hash."""
     return name in ("string", "bytes") or name.endswith((")", "]"))
 
 
 @lru_cache(1_024)
-def function(text: str) -> FunctionSignature:
+def parse_function_signature(text: str) -> FunctionSignature:
     """Parse a function signature such as "balanceOf(address)(uint256)". Raises ValueError if it is invalid."""
     name, lists = _parse_signature(text, 'a function, such as "balanceOf(address)(uint256)"')
     if len(lists) > 2:
         raise ValueError(f"{text!r}: unexpected text after the return types")
     takes, *gives = (tuple(parameter.type for parameter in arguments) for arguments in lists)
-    return FunctionSignature(_signature(name, takes), takes, gives[0] if gives else None)
+    return FunctionSignature(_canonical_signature(name, takes), takes, gives[0] if gives else None)
 
 
 @lru_cache(1_024)
-def event(text: str) -> EventSignature:
+def parse_event_signature(text: str) -> EventSignature:
     """Parse an event signature such as "Paid(uint256,address indexed)". Raises ValueError if it is invalid."""
     name, lists = _parse_signature(text, 'an event, such as "Transfer(address,address,uint256)"')
     if len(lists) > 1:
         raise ValueError(f"{text!r}: an event signature must not have return types")
-    return EventSignature(_signature(name, [parameter.type for parameter in lists[0]]), lists[0])
+    return EventSignature(_canonical_signature(name, [parameter.type for parameter in lists[0]]), lists[0])
 
 
 def _parse_signature(text: str, expected: str) -> tuple[str, tuple[tuple[Argument, ...], ...]]:
@@ -257,16 +257,16 @@ def _parse_signature(text: str, expected: str) -> tuple[str, tuple[tuple[Argumen
         raise ValueError(f"{text!r} is not {expected}: {error}") from error
 
 
-def _signature(name: str, types: Sequence[str]) -> str:
+def _canonical_signature(name: str, types: Sequence[str]) -> str:
     return f"{name}({','.join(types)})"
 
 
 def describe_revert(data: bytes) -> str:
     """Describe revert data for an error message, using the revert string if present and otherwise the raw bytes."""
-    text = function("Error(string)")
+    text = parse_function_signature("Error(string)")
     if data.startswith(text.selector):
         try:
-            return f"the call reverted: {text.arguments(data)[0]}"
+            return f"the call reverted: {text.decode_arguments(data)[0]}"
         except ValueError:
             pass
     return f"the call reverted with 0x{data.hex()}" if data else "the call reverted"

@@ -33,7 +33,7 @@ def submission_order(
     )
 
 
-def aggregators_before(
+def preceding_aggregators(
     me: Address, aggregators: Sequence[Address], execution_id: ExecutionId, phase_index: PhaseIndex
 ) -> tuple[Address, ...]:
     """Return the aggregators that precede `me` in the submission order, or all aggregators if `me` is not listed."""
@@ -41,7 +41,7 @@ def aggregators_before(
     return order[: order.index(me)] if me in order else order
 
 
-def proposer(
+def round_leader(
     aggregators: Sequence[Address],
     execution_id: ExecutionId,
     phase_index: PhaseIndex,

@@ -141,12 +141,12 @@ class ConditionCache:
         default_factory=lambda: BoundedCache(CONDITION_CACHE_SIZE)
     )
 
-    def keep(self, phase: Phase[Any], context: Context, given: Condition) -> Condition:
+    def store(self, phase: Phase[Any], context: Context, given: Condition) -> Condition:
         """Cache the condition for this phase attempt, and return it."""
         self._conditions[_attempt_cache_key(phase, context)] = given
         return given
 
-    def last(self, phase: Phase[Any], context: Context) -> Condition | None:
+    def get_cached(self, phase: Phase[Any], context: Context) -> Condition | None:
         """Return the cached condition for this phase attempt, or None if it is not cached."""
         return self._conditions.get(_attempt_cache_key(phase, context))
 
@@ -158,7 +158,7 @@ def _attempt_cache_key(phase: Phase[Any], context: Context) -> tuple[object, ...
     return phase, context.execution_id, context.attempt, context.operator, start_block, inputs
 
 
-async def evaluate_when(phase: Phase[Any], context: Context) -> object:
+async def call_when_function(phase: Phase[Any], context: Context) -> object:
     """Call the phase's `when` function and return its result, awaiting it if necessary. Exceptions propagate."""
     assert phase.when is not None, "the phase has a static condition"
     given = phase.when(context)

@@ -27,11 +27,11 @@ from hourglass.workflow.observation_limits import encode_coordination
 from hourglass.workflow.permissions import Permissions
 from hourglass.workflow.phase_arguments import (
     Duration,
-    avs_address,
     check_handler_signature,
     check_option_names,
-    operator_set_number,
+    parse_avs_address,
     parse_consumers,
+    parse_operator_set_number,
     parse_seconds,
     parse_stored_option,
     parse_threshold,
@@ -42,11 +42,11 @@ from hourglass.workflow.phase_arguments import (
 )
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.reducers import Reducer, Weighed, stake_weighted_median
-from hourglass.workflow.series import Series, encode_continuous, series_codec
+from hourglass.workflow.series import Series, encode_continuous_metadata, series_codec
 from hourglass.workflow.start_rules import AutomaticStarts
-from hourglass.workflow.streams import Latest, latest_codec
-from hourglass.workflow.trigger_conditions import Condition, DecidedByCode
-from hourglass.workflow.trigger_encoding import encode, is_filtered, needs_code
+from hourglass.workflow.streams import Latest, stream_result_codec
+from hourglass.workflow.trigger_conditions import Condition, DynamicCondition
+from hourglass.workflow.trigger_encoding import encode, has_event_filters, needs_code
 from hourglass.workflow.triggers import to_condition
 from hourglass.workflow.value_codecs import INT, ValueType, value_type_of
 
@@ -200,7 +200,7 @@ class Workflow(AutomaticStarts):
 
         def decorate(handler: Handler[T]) -> Phase[T]:
             base_phase = _build_phase(PhaseType.IMMEDIATE, handler, operator_set, threshold, timeout, common)
-            return self._add(
+            return self._add_phase(
                 replace(base_phase, metadata=require_metadata_bytes(metadata, f"phase {base_phase.name!r}"))
             )
 
@@ -252,7 +252,7 @@ class Workflow(AutomaticStarts):
             has_structs = bool(base_phase.value_type.structs)
             is_large = has_structs if large_observations is None else large_observations
             metadata = encode_coordination(reduce.name, is_large)
-            return self._add(replace(base_phase, reducer=reduce, metadata=metadata))
+            return self._add_phase(replace(base_phase, reducer=reduce, metadata=metadata))
 
         return decorate
 
@@ -367,14 +367,18 @@ class Workflow(AutomaticStarts):
                 raise DefinitionError(f'{where}: `deliver_when` is for phases with keep="latest".')
             interval_s = parse_seconds(interval, where, "its interval")
             try:
-                metadata = encode_continuous(interval_s, updates, reduce.name, keeps_latest, deliver_when)
+                metadata = encode_continuous_metadata(
+                    interval_s, updates, reduce.name, keeps_latest, deliver_when
+                )
             except ValueError as error:
                 detail = f"{where}: its interval or updates are out of range: {error}."
                 raise DefinitionError(detail, "ContinuousMetadataMalformed") from error
-            result_type: ValueType[Any] = (latest_codec if keeps_latest else series_codec)(
+            result_type: ValueType[Any] = (stream_result_codec if keeps_latest else series_codec)(
                 base_phase.value_type
             )
-            return self._add(replace(base_phase, reducer=reduce, result_type=result_type, metadata=metadata))
+            return self._add_phase(
+                replace(base_phase, reducer=reduce, result_type=result_type, metadata=metadata)
+            )
 
         return decorate
 
@@ -446,7 +450,7 @@ class Workflow(AutomaticStarts):
                 check_handler_signature(watch, where)
             condition, in_code = _split_condition(when)
             if in_code is not None:
-                _check_when(in_code, mode, where)
+                _check_when_option(in_code, mode, where)
             gated = replace(
                 base_phase,
                 metadata=require_metadata_bytes(metadata, where),
@@ -457,7 +461,7 @@ class Workflow(AutomaticStarts):
                 skip_if_unmet=skip_if_unmet,
                 look_every_s=parse_check_interval(look_every, mode, base_phase.settings.timeout_s, where),
             )
-            return self._add(gated)
+            return self._add_phase(gated)
 
         return decorate
 
@@ -501,7 +505,7 @@ class Workflow(AutomaticStarts):
                 raise DefinitionError(
                     f"phase {base_phase.name!r}: an AGGREGATION phase needs phases in `after`."
                 )
-            return self._add(
+            return self._add_phase(
                 replace(base_phase, metadata=require_metadata_bytes(metadata, f"phase {base_phase.name!r}"))
             )
 
@@ -566,7 +570,9 @@ class Workflow(AutomaticStarts):
             DecoratorKeywords(name=name, after=phases, **shared),
             phases[0].result_type,
         )
-        return self._add(replace(base_phase, reducer=reduce, metadata=abi.encode(["string"], [reduce.name])))
+        return self._add_phase(
+            replace(base_phase, reducer=reduce, metadata=abi.encode(["string"], [reduce.name]))
+        )
 
     def with_operator_sets(self, sets: Mapping[int, int], avs: Address | str | None = None) -> "Workflow":
         """Return a copy of the workflow that uses different operator sets.
@@ -585,8 +591,8 @@ class Workflow(AutomaticStarts):
             DefinitionError: No phase uses one of the old sets, or an argument is invalid.
         """
         where = f"workflow {self.name!r}"
-        owner = avs_address(avs, where)
-        new = {old: operator_set_number(number, where) for old, number in sets.items()}
+        owner = parse_avs_address(avs, where)
+        new = {old: parse_operator_set_number(number, where) for old, number in sets.items()}
         known = {phase.settings.operator_set for phase in self.phases if phase.settings.avs == owner}
         if unknown := [old for old in new if old not in known]:
             raise DefinitionError(f"{where}: no phase uses operator set {unknown[0]}.")
@@ -646,7 +652,7 @@ class Workflow(AutomaticStarts):
             self.name, parse_seconds(self.timeout, "the workflow", "its timeout"), self.phases
         )
 
-    def _add(self, phase: Phase[T]) -> Phase[T]:
+    def _add_phase(self, phase: Phase[T]) -> Phase[T]:
         if any(phase.name == other.name for other in self.phases):
             raise DefinitionError(f"phase {phase.name!r}: another phase has this name.")
         if phase.reducer is not None:
@@ -677,11 +683,11 @@ def _build_phase(
     codec = value_type or value_type_of(return_annotation(handler, where), f"the handler of {where}")
     local_consumer, remote_consumers = parse_consumers(common.get("deliver_to"), where)
     settings = PhaseSettings(
-        operator_set=operator_set_number(operator_set, where),
+        operator_set=parse_operator_set_number(operator_set, where),
         threshold=parse_threshold(threshold, where),
         timeout_s=parse_seconds(timeout, where, "its timeout"),
         after=require_phase_list(common.get("after", ()), where, "after"),
-        avs=avs_address(common.get("avs"), where),
+        avs=parse_avs_address(common.get("avs"), where),
         required_stake=require_int(common.get("required_stake", 0), where, "required stake"),
         attempts=require_int(common.get("attempts", 1), where, "attempts"),
         on_failure=common.get("on_failure", "fail"),
@@ -706,19 +712,23 @@ def _build_phase(
 def _split_condition(when: Condition | Phase[bool] | When) -> tuple[Condition, When | None]:
     """Split `when` into the condition stored on-chain and, if that is a placeholder, the function that computes it."""
     if callable(when):
-        return DecidedByCode(), when
+        return DynamicCondition(), when
     condition = to_condition(when)
-    return (DecidedByCode(), FixedCondition(condition)) if needs_code(condition) else (condition, None)
+    return (DynamicCondition(), FixedCondition(condition)) if needs_code(condition) else (condition, None)
 
 
-def _check_when(when: When, mode: TriggerMode, where: str) -> None:
+def _check_when_option(when: When, mode: TriggerMode, where: str) -> None:
     try:
         inspect.signature(when).bind(None)
     except TypeError as error:
         raise DefinitionError(
             f"{where}: `when` is called with the context only: write `when=lambda ctx: …`."
         ) from error
-    if mode is TriggerMode.SOURCE and isinstance(when, FixedCondition) and not is_filtered(when.condition):
+    if (
+        mode is TriggerMode.SOURCE
+        and isinstance(when, FixedCondition)
+        and not has_event_filters(when.condition)
+    ):
         raise DefinitionError(
             f'{where}: only operators can check `call_returns_true`: remove `triggered_by="source"`.'
         )

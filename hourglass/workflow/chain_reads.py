@@ -51,7 +51,9 @@ class SeenEvent:
         Raises:
             ValueError: The signature is invalid or does not match the log.
         """
-        return abi_signatures.event(event or self.signature).args(self.topics, self.data)
+        return abi_signatures.parse_event_signature(event or self.signature).decode_args(
+            self.topics, self.data
+        )
 
 
 def pack_event(event: SeenEvent) -> tuple[Any, ...]:
@@ -108,7 +110,7 @@ class ChainSource(Protocol):
         """Return the contract's logs from the last `blocks` blocks. A topic of None matches any value."""
         ...
 
-    async def blocks_within(self, seconds: int) -> int:
+    async def count_recent_blocks(self, seconds: int) -> int:
         """Return the number of blocks, including the pinned block, that are at most `seconds` older than it."""
         ...
 
@@ -151,8 +153,8 @@ class ChainReader:
             balance = await ctx.chain.call(token, "balanceOf(address)(uint256)", holder)
             ```
         """
-        to, signature = to_address(contract), abi_signatures.function(function)
-        data = await self._record_failure(self.source.call(to, signature.calldata(arguments)))
+        to, signature = to_address(contract), abi_signatures.parse_function_signature(function)
+        data = await self._record_failure(self.source.call(to, signature.encode_calldata(arguments)))
         try:
             return signature.decode_return_data(data)
         except ValueError as error:
@@ -208,7 +210,7 @@ class ChainReader:
             volume = sum(transfer.args()[2] for transfer in transfers)
             ```
         """
-        emitter, signature = to_address(contract), abi_signatures.event(event)
+        emitter, signature = to_address(contract), abi_signatures.parse_event_signature(event)
         if (since is None) == (within is None):
             raise ValueError(
                 "give either `within` (a duration) or `since` (a number of blocks), but not both"
@@ -217,10 +219,12 @@ class ChainReader:
             seconds = whole_seconds(within)
             if seconds < 1:
                 raise ValueError(f"`within` must be at least 1 second, not {within!r}")
-            since = await self._record_failure(self.source.blocks_within(seconds))
+            since = await self._record_failure(self.source.count_recent_blocks(seconds))
         if type(since) is not int or since < 1:
             raise ValueError(f"`since` must be a number of blocks, at least 1, not {since!r}")
-        logs = await self._record_failure(self.source.logs(emitter, signature.topics(filters), since))
+        logs = await self._record_failure(
+            self.source.logs(emitter, signature.build_topic_filter(filters), since)
+        )
         return tuple(replace(log, signature=event) for log in logs)
 
     async def _record_failure(self, read: Awaitable[T]) -> T:
@@ -256,7 +260,7 @@ class RemoteChainSource:
         """Forward a log query to the agent."""
         return tuple(map(unpack_event, await self._request("logs", bytes(emitter), list(topics), blocks)))
 
-    async def blocks_within(self, seconds: int) -> int:
+    async def count_recent_blocks(self, seconds: int) -> int:
         """Request the number of blocks in the last `seconds` seconds from the agent."""
         return int(await self._request("blocks_within", seconds))
 
@@ -298,7 +302,7 @@ async def _perform_read(source: ChainSource, request: Sequence[Any]) -> Any:
         case ["logs", bytes(emitter), list(topics), int(blocks)] if blocks > 0 and _are_topics(topics):
             return list(map(pack_event, await source.logs(Address(emitter), topics, blocks)))
         case ["blocks_within", int(seconds)] if seconds > 0:
-            return await source.blocks_within(seconds)
+            return await source.count_recent_blocks(seconds)
         case other:
             raise ChainReadError(
                 Reason.HANDLER_FAILED,

@@ -17,10 +17,10 @@ from hourglass.workflow.definition import (
 )
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import decode_continuous, tick_schedule_of
+from hourglass.workflow.series import decode_continuous_metadata, tick_schedule_of
 from hourglass.workflow.streams import MAX_VALUES_PER_S
 from hourglass.workflow.trigger_conditions import Condition
-from hourglass.workflow.trigger_encoding import decode, decode_filtered, encode_filtered
+from hourglass.workflow.trigger_encoding import decode, decode_filtered_condition, encode_filtered_condition
 from hourglass.workflow.trigger_rules import awaited_deliveries, needs_offchain_data
 from hourglass.workflow.triggers import to_condition
 from hourglass.workflow.validation import validate
@@ -109,7 +109,9 @@ def validate_dynamic_condition(given: Any, phase: Phase[Any], definition: Workfl
     """
     try:
         condition = to_condition(given)
-        decode_filtered(*encode_filtered(condition), definition.phases[phase.index].dependencies)
+        decode_filtered_condition(
+            *encode_filtered_condition(condition), definition.phases[phase.index].dependencies
+        )
     except DefinitionError as error:
         raise DefinitionError(f"phase {phase.name!r}: {error.detail}", error.rule) from error
     _check_condition(phase, condition, definition)
@@ -161,13 +163,13 @@ def _check_tick_value_size(phase: Phase[Any], compiled: PhaseDefinition) -> None
     schedule = tick_schedule_of(compiled.metadata, 0, compiled.timeout_s)
     if schedule.max_value_bytes < MIN_LIST_BYTES:
         raise DefinitionError(
-            f"phase {phase.name!r}: with {schedule.ticks} ticks, each value is limited to "
+            f"phase {phase.name!r}: with {schedule.tick_count} ticks, each value is limited to "
             f"{schedule.max_value_bytes} bytes, too few for a list: use fewer ticks, or return an int."
         )
 
 
 def _check_values_per_second(definition: WorkflowDefinition) -> None:
-    streams = (decode_continuous(phase.metadata) for phase in definition.phases if phase.is_stream)
+    streams = (decode_continuous_metadata(phase.metadata) for phase in definition.phases if phase.is_stream)
     per_s = sum(Fraction(1, stream.interval_s) for stream in streams)
     if per_s > MAX_VALUES_PER_S:
         raise DefinitionError(

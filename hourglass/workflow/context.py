@@ -8,7 +8,12 @@ from hourglass.reasons import Reason
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError, SeenEvent
 from hourglass.workflow.http_access import HttpAccess, HttpSession
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
-from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, is_result, name_topics
+from hourglass.workflow.starting_event import (
+    StartingEvent,
+    decode_event_payload,
+    is_phase_result_log,
+    name_topics,
+)
 from hourglass.workflow.value_codecs import ValueType, decode_struct
 
 T = TypeVar("T")
@@ -197,7 +202,7 @@ class Context(HttpAccess):
     def _raw_result(self, phase: PhaseReference[T] | str) -> bytes | None:
         if isinstance(phase, str):
             raise TypeError(f"use the phase itself, not its name {phase!r}: it has the result's type")
-        if phase.workflow != self.workflow_name and (started_by := self._starting_result(phase)) is not None:
+        if phase.workflow != self.workflow_name and (started_by := self._upstream_result(phase)) is not None:
             return started_by
         if self.phases and not any(_is_same_phase(phase, own) for own in self.phases):
             raise KeyError(
@@ -208,10 +213,10 @@ class Context(HttpAccess):
             raise KeyError(f"phase {phase.name!r} is not in this phase's `after`")
         return self.results[phase.index]
 
-    def _starting_result(self, phase: PhaseReference[T]) -> bytes | None:
+    def _upstream_result(self, phase: PhaseReference[T]) -> bytes | None:
         """Return the result of another workflow's phase if that result started this execution, otherwise None."""
         event = decode_event_payload(self.payload)
-        if event is None or not is_result(event.topics):
+        if event is None or not is_phase_result_log(event.topics):
             return None
         return event.raw_result if event.topics[-2:] == name_topics(phase.workflow, phase.name) else None
 

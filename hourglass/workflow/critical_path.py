@@ -26,7 +26,7 @@ def worst_case_windows(definition: WorkflowDefinition) -> tuple[PhaseWindow, ...
     A fallback starts after its primary phase has used all attempts, and dependent phases wait for both.
     """
     return _compute_windows(
-        definition, lambda phase: phase.options.attempts * phase.timeout_s, with_fallbacks=True
+        definition, lambda phase: phase.options.effective_max_attempts * phase.timeout_s, with_fallbacks=True
     )
 
 
@@ -45,7 +45,7 @@ def _min_phase_duration_s(phase: PhaseDefinition) -> int:
     if not PLANS[phase.phase_type].ticks:
         return 0
     schedule = tick_schedule_of(phase.metadata, 0, phase.timeout_s)
-    return schedule.due(schedule.ticks)
+    return schedule.due_time(schedule.tick_count)
 
 
 def _compute_windows(

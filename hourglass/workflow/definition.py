@@ -54,7 +54,7 @@ class PhaseOptions:
     skip_if_unmet: bool = False
 
     @property
-    def attempts(self) -> int:
+    def effective_max_attempts(self) -> int:
         """The effective maximum number of attempts, which is at least 1."""
         return max(1, self.max_attempts)
 
@@ -183,7 +183,7 @@ class WorkflowDefinition:
         }
 
     @property
-    def is_sequence(self) -> bool:
+    def is_linear(self) -> bool:
         """True if the phases form a linear chain, so that no two phases can be active at once."""
         ended: set[int] = set()
         while len(ended) < len(self.phases):
@@ -202,7 +202,7 @@ class WorkflowDefinition:
         fallback = self.phases[index].fallback
         return (index,) if fallback is None else (index, *self.fallback_chain(fallback))
 
-    def with_hash_only(self, hash_only: frozenset[PhaseIndex]) -> "WorkflowDefinition":
+    def with_hash_only_phases(self, hash_only: frozenset[PhaseIndex]) -> "WorkflowDefinition":
         """Return a copy in which exactly the given phases are stored by hash."""
         phases = (replace(phase, hash_only=index in hash_only) for index, phase in enumerate(self.phases))
         return replace(self, phases=tuple(phases))

@@ -12,7 +12,7 @@ from types import CodeType, FunctionType
 from typing import Any
 
 from hourglass.errors import HandlerError
-from hourglass.workflow.abi_signatures import event
+from hourglass.workflow.abi_signatures import parse_event_signature
 from hourglass.workflow.aggregator_order import MIN_ROUND_TIMEOUT_S, round_timeout_s
 from hourglass.workflow.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring import Workflow
@@ -23,7 +23,7 @@ from hourglass.workflow.identifiers import PhaseIndex, StakeWeight, Tick
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers import Weighed
 from hourglass.workflow.series import Series, TickSchedule, tick_schedule_of
-from hourglass.workflow.stake_tolerance import MovedBy, stake_tolerance
+from hourglass.workflow.stake_tolerance import ManipulationMethod, stake_tolerance
 from hourglass.workflow.trigger_conditions import (
     AllOf,
     AnyOf,
@@ -71,7 +71,7 @@ class Finding:
     """The phase that the finding concerns, or None for the whole workflow."""
 
 
-def review(workflow: Workflow, definition: WorkflowDefinition) -> tuple[Finding, ...]:
+def find_definition_warnings(workflow: Workflow, definition: WorkflowDefinition) -> tuple[Finding, ...]:
     """Return the warnings for a workflow, given its compiled definition."""
     findings = [*_warn_overall_timeout(definition)]
     for phase, phase_definition in zip(workflow.phases, definition.phases, strict=True):
@@ -84,7 +84,7 @@ def review(workflow: Workflow, definition: WorkflowDefinition) -> tuple[Finding,
             ("unwatched_approvals", _warn_unwatched_approvals(phase, phase_definition)),
             ("skipped_if_late", _warn_skipped_if_slow(phase, phase_definition, workflow)),
             ("unfit_reducer", _warn_reducer_type(phase)),
-            (INDEXED.name, _warn_unmarked_events(phase)),
+            (INDEXED.name, _warn_ambiguous_event_indexing(phase)),
         ):
             findings += [Finding(Severity.WARNING, rule, text, phase.index) for text in texts]
     return tuple(findings)
@@ -136,7 +136,7 @@ def _warn_short_ticks(schedule: TickSchedule) -> Iterator[str]:
             "before the next one takes over: if the first one is down, the tick is missed. An interval of "
             f"{MIN_ROUNDS * MIN_ROUND_TIMEOUT_S} s leaves time for both."
         )
-    last_due = schedule.due(schedule.ticks)
+    last_due = schedule.due_time(schedule.tick_count)
     left_s = schedule.deadline - last_due
     if left_s < ETHEREUM_BLOCK_S:
         yield (
@@ -157,7 +157,11 @@ def _warn_no_threshold(phase: PhaseDefinition) -> Iterator[str]:
 def _warn_manipulable_reducer(phase: Phase[Any]) -> Iterator[str]:
     tolerance = stake_tolerance(phase)
     # A threshold of "none" is already reported by the `any_stake` rule.
-    if tolerance is not None and tolerance.moved_by is MovedBy.ANY_STAKE and phase.settings.threshold:
+    if (
+        tolerance is not None
+        and tolerance.moved_by is ManipulationMethod.ANY_STAKE
+        and phase.settings.threshold
+    ):
         yield tolerance.text
 
 
@@ -277,14 +281,14 @@ def _warn_skipped_if_slow(
         )
 
 
-def _warn_unmarked_events(phase: Phase[Any]) -> Iterator[str]:
+def _warn_ambiguous_event_indexing(phase: Phase[Any]) -> Iterator[str]:
     """Warn about `where` filters whose event signature does not show which parameters are indexed.
 
     Event signatures inside handlers are checked by `code_review`.
     """
     leaves = leaves_of(phase.when.condition) if isinstance(phase.when, FixedCondition) else ()
     for leaf in leaves:
-        if isinstance(leaf, FilteredEvent) and not event(leaf.signature).has_known_indexing:
+        if isinstance(leaf, FilteredEvent) and not parse_event_signature(leaf.signature).has_known_indexing:
             yield f"`{leaf.signature}` {INDEXED.explanation}: {INDEXED.remedy}."
 
 
@@ -343,7 +347,7 @@ def reducer_type_error(phase: Phase[Any]) -> str | None:
     """
     if phase.reducer is None:
         return None
-    first, second = _samples(phase)
+    first, second = _sample_values(phase)
     for values in ((first, first, first), (first, second, second)):
         try:
             reduced = phase.reducer.reduce([Weighed(value, StakeWeight(1)) for value in values])
@@ -357,11 +361,11 @@ def reducer_type_error(phase: Phase[Any]) -> str | None:
     return None
 
 
-def _samples(phase: Phase[Any]) -> tuple[Any, Any]:
+def _sample_values(phase: Phase[Any]) -> tuple[Any, Any]:
     if (layout := phase.value_type.layout) is not None:
         return layout.sample(False), layout.sample(True)
     if phase.value_type.name in SAMPLES:
         return SAMPLES[phase.value_type.name]
     # The phase combines series, so build sample series from a dependency's samples.
-    (first, second) = next(_samples(part) for part in phase.settings.after if isinstance(part, Phase))
+    (first, second) = next(_sample_values(part) for part in phase.settings.after if isinstance(part, Phase))
     return Series(1, {Tick(1): first}), Series(1, {Tick(1): second})

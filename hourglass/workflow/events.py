@@ -1,7 +1,7 @@
 """The events of the `WorkflowStateMachine` contract, as frozen dataclasses.
 
-`hourglass.workflow.execution.apply` folds these events into an execution's state. Their names and meanings match the
-contract.
+`hourglass.workflow.execution.apply_event` folds these events into an execution's state. Their names and meanings
+match the contract.
 """
 
 from dataclasses import dataclass

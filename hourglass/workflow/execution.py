@@ -156,18 +156,18 @@ class ExecutionState:
 
         Raises IllegalTransitionError if a phase is not resolved.
         """
-        return tuple((index, self._result(index)) for index in indices)
+        return tuple((index, self._result_or_fallback(index)) for index in indices)
 
-    def _result(self, index: PhaseIndex) -> bytes | None:
+    def _result_or_fallback(self, index: PhaseIndex) -> bytes | None:
         phase = self.phase(index)
         if phase.fallback is not None:
-            return self._result(phase.fallback)
+            return self._result_or_fallback(phase.fallback)
         if not self.is_resolved(index):
             raise IllegalTransitionError(f"phase {index} is not resolved")
         return phase.completed.result if phase.completed is not None else None
 
 
-def apply(execution: ExecutionState | None, event: ExecutionEvent) -> ExecutionState:
+def apply_event(execution: ExecutionState | None, event: ExecutionEvent) -> ExecutionState:
     """Return the execution's state after `event`. Pass None as the state for the first event.
 
     Raises IllegalTransitionError if the event is not valid in the current state.
@@ -189,10 +189,12 @@ def apply(execution: ExecutionState | None, event: ExecutionEvent) -> ExecutionS
             return _end_execution(execution, ExecutionStatus.CANCELLED)
         case _:
             after = _apply_phase_event(execution.phase(event.phase_index), event)
-            return _copy_with(execution, execution.status, {**execution.phases, event.phase_index: after})
+            return _copy_execution_state(
+                execution, execution.status, {**execution.phases, event.phase_index: after}
+            )
 
 
-def _copy_with(
+def _copy_execution_state(
     execution: ExecutionState, status: ExecutionStatus, phases: Mapping[PhaseIndex, PhaseState]
 ) -> ExecutionState:
     """Copy the execution with a new status and phases. This is ten times faster than `dataclasses.replace`."""
@@ -276,7 +278,7 @@ def _end_execution(execution: ExecutionState, status: ExecutionStatus) -> Execut
         raise IllegalTransitionError(
             f"an execution cannot change from {execution.status.name} to {status.name}"
         )
-    return _copy_with(execution, status, execution.phases)
+    return _copy_execution_state(execution, status, execution.phases)
 
 
 def startable_phases(execution: ExecutionState, definition: WorkflowDefinition) -> tuple[PhaseIndex, ...]:

@@ -38,7 +38,7 @@ class UpdateRule:
     heartbeat_s: int
     """The age in seconds at which the feed's price is updated even if it has not changed."""
 
-    def is_due(self, new: TimedPrice, known: TimedPrice) -> bool:
+    def is_update_due(self, new: TimedPrice, known: TimedPrice) -> bool:
         """Return True if the feed, which currently holds `known`, should be updated to `new`."""
         if new.time <= known.time:
             return False

@@ -35,7 +35,7 @@ from hourglass.workflow.execution import (
     ExecutionStatus,
     IllegalTransitionError,
     PhaseState,
-    apply,
+    apply_event,
 )
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex, WorkflowId
 
@@ -68,7 +68,7 @@ class PackedEvents(Sequence[BlockEvent]):
         """The size in memory, in bytes."""
         return len(self._data)
 
-    def _unpacked(self) -> tuple[BlockEvent, ...]:
+    def _unpacked_events(self) -> tuple[BlockEvent, ...]:
         return _unpack(self._data, self._dictionary)
 
     @property
@@ -81,16 +81,16 @@ class PackedEvents(Sequence[BlockEvent]):
     @overload
     def __getitem__(self, index: slice) -> Sequence[BlockEvent]: ...
     def __getitem__(self, index: int | slice) -> BlockEvent | Sequence[BlockEvent]:
-        return self._unpacked()[index]
+        return self._unpacked_events()[index]
 
     def __iter__(self) -> Iterator[BlockEvent]:
-        return iter(self._unpacked())
+        return iter(self._unpacked_events())
 
     def __len__(self) -> int:
-        return len(self._unpacked())
+        return len(self._unpacked_events())
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, PackedEvents) and self._unpacked() == other._unpacked()
+        return isinstance(other, PackedEvents) and self._unpacked_events() == other._unpacked_events()
 
     __hash__ = None  # type: ignore[assignment]
 
@@ -115,7 +115,7 @@ def _unpack(data: bytes, like: bytes) -> tuple[BlockEvent, ...]:
 def _replay_packed_events(data: bytes, like: bytes) -> Mapping[PhaseIndex, PhaseState]:
     execution: ExecutionState | None = None
     for _, event in _unpack(data, like):
-        execution = apply(execution, event)
+        execution = apply_event(execution, event)
     return {} if execution is None else execution.phases
 
 
@@ -194,7 +194,7 @@ class History:
             self._append(execution_id, (block, event))
             self.unread[execution_id] = self._find_open_attempts(execution_id)
         else:
-            after = apply(before, event)
+            after = apply_event(before, event)
             self._append(execution_id, (block, event))
             self._store(execution_id, after, block)
         self._changed.append((block, execution_id))
@@ -202,7 +202,7 @@ class History:
             self._pruned_through = self._changed.popleft()[0]
         self._evict_oldest(block)
 
-    def add_earlier(self, events: Sequence[tuple[BlockNumber, WorkflowEvent]]) -> None:
+    def add_backfilled(self, events: Sequence[tuple[BlockNumber, WorkflowEvent]]) -> None:
         """Backfill the events that directly precede the known history. Raises IllegalTransitionError on a conflict."""
         events_by_execution: dict[ExecutionId, list[BlockEvent]] = {}
         for block, event in events:
@@ -221,7 +221,7 @@ class History:
         if events:
             self._evict_oldest(max(events[-1][0], self._changed[-1][0] if self._changed else BlockNumber(0)))
 
-    def add_open(self, block: BlockNumber, started: PhaseStarted) -> None:
+    def add_open_attempt(self, block: BlockNumber, started: PhaseStarted) -> None:
         """Record an open attempt read from contract state. Ignored if the execution's start event is already known."""
         if started.execution_id not in self.executions:
             self._attempts_from_state[started] = block
@@ -284,7 +284,7 @@ class History:
         if events and isinstance(events[0][1], WorkflowExecutionStarted):
             execution = None
             for _, event in events:
-                execution = apply(execution, event)
+                execution = apply_event(execution, event)
             assert execution is not None
             self._store(execution_id, execution, events[-1][0])
             return

@@ -79,17 +79,17 @@ class Address(bytes):
             return text
         if not isinstance(text, str) or not text.startswith(("0x", "0X")):
             raise ValueError(f"an address must start with 0x, got {text!r}")
-        return _from_digits(text[2:])
+        return _address_from_hex(text[2:])
 
     def __str__(self) -> str:
-        return _checksummed(bytes(self))
+        return _to_checksum_address(bytes(self))
 
     def __repr__(self) -> str:
         return f"Address({self})"
 
 
 @lru_cache(ADDRESS_CACHE_SIZE)
-def _from_digits(digits: str) -> Address:
+def _address_from_hex(digits: str) -> Address:
     address = Address(bytes.fromhex(digits))
     if digits not in (digits.lower(), digits.upper(), str(address)[2:]):
         raise ChecksumError(f"0x{digits} has an invalid checksum (EIP-55); copy it again")
@@ -97,7 +97,7 @@ def _from_digits(digits: str) -> Address:
 
 
 @lru_cache(ADDRESS_CACHE_SIZE)
-def _checksummed(raw: bytes) -> str:
+def _to_checksum_address(raw: bytes) -> str:
     digits = raw.hex()
     check = keccak(digits.encode("ascii")).hex()
     return "0x" + "".join(

@@ -8,10 +8,10 @@ flags. For ABI-encoded values, the roots match that library's.
 from collections.abc import Iterable, Sequence
 
 from hourglass.common.keccak import keccak
-from hourglass.workflow.reducers import Weighed, built_in, with_stake, zero_tolerance
+from hourglass.workflow.reducers import Weighed, builtin_reducer, with_stake, zero_tolerance
 
 
-@built_in("merkle_root", zero_tolerance("add a leaf"))
+@builtin_reducer("merkle_root", zero_tolerance("add a leaf"))
 def merkle_root(observations: Sequence[Weighed[bytes]]) -> bytes:
     """Return the 32-byte Merkle root of all observed values. Each Byzantine operator can add one leaf.
 

@@ -70,19 +70,19 @@ def check_option_names(given: Iterable[str], known: Collection[str], where: str)
             raise DefinitionError(f"{where} takes no `{name}`; {hint}")
 
 
-def operator_set_number(number: int, where: str) -> int:
+def parse_operator_set_number(number: int, where: str) -> int:
     """Return the operator set number. Raises DefinitionError if it is not an integer."""
     if isinstance(number, bool) or not isinstance(number, int):
         raise DefinitionError(f"{where}: write its operator set as its number, such as 1.")
     return number
 
 
-def avs_address(avs: object, where: str) -> Address | None:
+def parse_avs_address(avs: object, where: str) -> Address | None:
     """Parse an optional AVS address, where None means the state machine's AVS. Raises DefinitionError if invalid."""
-    return None if avs is None else address(avs, where, "its AVS")
+    return None if avs is None else parse_address(avs, where, "its AVS")
 
 
-def address(value: object, where: str, label: str) -> Address:
+def parse_address(value: object, where: str, label: str) -> Address:
     """Parse an address. Raises DefinitionError if it is malformed or fails its checksum."""
     try:
         return to_address(value)
@@ -131,7 +131,7 @@ def parse_consumers(deliver_to: object, where: str) -> tuple[Consumer | None, tu
 
 def _parse_consumer(given: object, where: str) -> Consumer:
     if not isinstance(given, Consumer):
-        return Consumer(address(given, where, "`deliver_to`"))
+        return Consumer(parse_address(given, where, "`deliver_to`"))
     if given.chain_id is not None and require_int(given.chain_id, where, "consumer's chain id") < 1:
         raise DefinitionError(f"{where}: a chain ID must be at least 1, not {given.chain_id}.")
     if given.confirmations is not None:
@@ -142,7 +142,7 @@ def _parse_consumer(given: object, where: str) -> Consumer:
         if not 0 <= require_int(given.confirmations, where, "consumer's confirmations") <= MAX_CONFIRMATIONS:
             raise DefinitionError(f"{where}: `confirmations` must be from 0 to {MAX_CONFIRMATIONS:,}.")
     # `Consumer.account` may have been given as a string.
-    return replace(given, account=address(given.account, where, "`deliver_to`"))
+    return replace(given, account=parse_address(given.account, where, "`deliver_to`"))
 
 
 def require_phase_list(phases: object, where: str, label: str) -> tuple[Any, ...]:

@@ -3,7 +3,7 @@
 The format is an 8-byte magic prefix, a 1-byte version, and the `abi.encode` of the fields in `PAYLOAD_ABI`.
 
 The first magic byte never occurs in UTF-8, so no text or JSON payload starts with it. The creator of a TaskMailbox task
-controls its payload, so a task payload with this prefix is never sent to a performer (see `is_phase`).
+controls its payload, so a task payload with this prefix is never sent to a performer (see `is_phase_payload`).
 docs/developers/performers.md specifies the format.
 """
 
@@ -104,7 +104,7 @@ class PhasePayload:
             UnsupportedVersionError: The payload has an unknown format version.
             ValueError: The data is not a canonically encoded phase payload.
         """
-        if not is_phase(data):
+        if not is_phase_payload(data):
             raise ValueError("the data does not start with the phase payload prefix")
         start = len(MAGIC) + 1
         if data[start - 1 : start] != bytes([VERSION]):
@@ -140,7 +140,7 @@ def _zip_dependency_results(
         yield PhaseIndex(index), result if has_result else None
 
 
-def is_phase(payload: bytes) -> bool:
+def is_phase_payload(payload: bytes) -> bool:
     """Return True if the payload starts with the phase payload prefix, regardless of version."""
     return payload.startswith(MAGIC)
 
@@ -150,6 +150,6 @@ def task_id_of_phase(execution: ExecutionId, phase: PhaseIndex, attempt: Attempt
     return bytes(keccak(abi.encode(TASK_ID_ABI, [execution, phase, attempt, tick])))
 
 
-def task_id(digest: bytes) -> bytes:
+def format_task_id(digest: bytes) -> bytes:
     """Format a 32-byte hash as a Hourglass performer task ID: "0x" and 64 lowercase hex digits, in ASCII."""
     return b"0x" + digest.hex().encode()

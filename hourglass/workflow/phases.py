@@ -32,7 +32,7 @@ class PhasePlan:
     """True if the threshold may be 0, which means that any positive stake is a quorum."""
 
     @property
-    def rounds(self) -> bool:
+    def has_rounds(self) -> bool:
         """True if the phase is decided in proposal rounds with leader rotation."""
         return self.observes
 

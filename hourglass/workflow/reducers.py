@@ -13,7 +13,7 @@ from typing import Any, Generic, TypeVar
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.identifiers import BasisPoints, StakeWeight
-from hourglass.workflow.value_codecs import encode_by_runtime_type, in_int256, sort_key
+from hourglass.workflow.value_codecs import encode_by_runtime_type, fits_int256, sort_key
 
 T = TypeVar("T")
 THIRDS = 3
@@ -44,7 +44,7 @@ class Tolerance:
     weakness: str = ""
     """A description of what an arbitrarily small Byzantine stake can do to the result. Set only if `share` is 0."""
 
-    def of_all_stake(self, threshold: BasisPoints) -> Fraction:
+    def share_of_total_stake(self, threshold: BasisPoints) -> Fraction:
         """Return the tolerated Byzantine stake as a share of the operator set's total stake.
 
         This is `share` multiplied by the threshold. In the worst case, a Byzantine aggregator proposes all Byzantine
@@ -118,7 +118,9 @@ def reducer(name: str) -> Callable[[Callable[[Sequence[Weighed[T]]], T]], Reduce
     return wrap
 
 
-def built_in(name: str, tolerance: Tolerance) -> Callable[[Callable[[Sequence[Weighed[T]]], T]], Reducer[T]]:
+def builtin_reducer(
+    name: str, tolerance: Tolerance
+) -> Callable[[Callable[[Sequence[Weighed[T]]], T]], Reducer[T]]:
     """Turn the decorated function into a built-in reducer. The test suite checks that `tolerance` is a tight bound."""
     return lambda function: Reducer(name, function, tolerance=tolerance)
 
@@ -144,7 +146,7 @@ def with_stake(observations: Sequence[Weighed[T]]) -> list[Weighed[T]]:
 # ── Agreement on a value ────────────────────────────────────────────────────────────────────────────────
 
 
-@built_in("identical", Tolerance(Fraction(1)))
+@builtin_reducer("identical", Tolerance(Fraction(1)))
 def identical(observations: Sequence[Weighed[Any]]) -> Any:
     """Return the value that all operators observed, or raise ValueError if the observations differ.
 
@@ -158,7 +160,9 @@ def identical(observations: Sequence[Weighed[Any]]) -> Any:
     return ranked[0][0]
 
 
-@built_in("mode", zero_tolerance("choose the result if the honest values all differ and each has less stake"))
+@builtin_reducer(
+    "mode", zero_tolerance("choose the result if the honest values all differ and each has less stake")
+)
 def mode(observations: Sequence[Weighed[Any]]) -> Any:
     """Return the value with the most stake, breaking ties in favor of the smallest value.
 
@@ -169,7 +173,7 @@ def mode(observations: Sequence[Weighed[Any]]) -> Any:
     return min((value for value, stake in ranked if stake == max_stake), key=sort_key)
 
 
-@built_in("majority", Tolerance(Fraction(1, 2)))
+@builtin_reducer("majority", Tolerance(Fraction(1, 2)))
 def majority(observations: Sequence[Weighed[Any]]) -> Any:
     """Return the value that has more than half of the observing stake, or raise ValueError if there is none.
 
@@ -196,7 +200,7 @@ def _stake_by_value(observations: Sequence[Weighed[T]]) -> list[tuple[T, int]]:
 # ── Order statistics ────────────────────────────────────────────────────────────────────────────────────
 
 
-@built_in("median", zero_tolerance("choose the result by splitting into many operators"))
+@builtin_reducer("median", zero_tolerance("choose the result by splitting into many operators"))
 def median(observations: Sequence[Weighed[int]]) -> int:
     """Return the median by operator count. For an even count, return the lower of the two middle values.
 
@@ -207,7 +211,7 @@ def median(observations: Sequence[Weighed[int]]) -> int:
     return values[(len(values) - 1) // 2]
 
 
-@built_in("stake_weighted_median", Tolerance(Fraction(1, 2)))
+@builtin_reducer("stake_weighted_median", Tolerance(Fraction(1, 2)))
 def stake_weighted_median(observations: Sequence[Weighed[int]]) -> int:
     """Return the lowest value at which the cumulative stake reaches half of the observing stake.
 
@@ -224,13 +228,13 @@ def stake_weighted_median(observations: Sequence[Weighed[int]]) -> int:
     return observation.value
 
 
-@built_in("minimum", zero_tolerance("lower the result without limit"))
+@builtin_reducer("minimum", zero_tolerance("lower the result without limit"))
 def minimum(observations: Sequence[Weighed[Any]]) -> Any:
     """Return the smallest value. One Byzantine operator can lower it arbitrarily, but cannot raise it."""
     return min(observation.value for observation in with_stake(observations))
 
 
-@built_in("maximum", zero_tolerance("raise the result without limit"))
+@builtin_reducer("maximum", zero_tolerance("raise the result without limit"))
 def maximum(observations: Sequence[Weighed[Any]]) -> Any:
     """Return the largest value. One Byzantine operator can raise it arbitrarily, but cannot lower it."""
     return max(observation.value for observation in with_stake(observations))
@@ -239,7 +243,7 @@ def maximum(observations: Sequence[Weighed[Any]]) -> Any:
 # ── Sums and means ──────────────────────────────────────────────────────────────────────────────────────
 
 
-@built_in("sum", zero_tolerance("move the result without limit"))
+@builtin_reducer("sum", zero_tolerance("move the result without limit"))
 def total(observations: Sequence[Weighed[int]]) -> int:
     """Return the unweighted sum of all values, or raise ValueError if it does not fit in an int256.
 
@@ -248,20 +252,20 @@ def total(observations: Sequence[Weighed[int]]) -> int:
     return _require_int256(sum(observation.value for observation in with_stake(observations)))
 
 
-@built_in("mean", zero_tolerance("move the result without limit"))
+@builtin_reducer("mean", zero_tolerance("move the result without limit"))
 def mean(observations: Sequence[Weighed[int]]) -> int:
     """Return the unweighted mean, rounded down. One Byzantine operator can move it arbitrarily."""
     values = [observation.value for observation in with_stake(observations)]
     return _require_int256(sum(values) // len(values))
 
 
-@built_in("stake_weighted_mean", zero_tolerance("move the result with an extreme value"))
+@builtin_reducer("stake_weighted_mean", zero_tolerance("move the result with an extreme value"))
 def stake_weighted_mean(observations: Sequence[Weighed[int]]) -> int:
     """Return the stake-weighted mean, rounded down. One Byzantine operator can move it arbitrarily."""
     return _require_int256(_weighted_mean(with_stake(observations)))
 
 
-@built_in("trimmed_mean", Tolerance(Fraction(1, THIRDS)))
+@builtin_reducer("trimmed_mean", Tolerance(Fraction(1, THIRDS)))
 def trimmed_mean(observations: Sequence[Weighed[int]]) -> int:
     """Discard the lowest and highest thirds of the stake, and return the weighted mean of the rest, rounded down.
 
@@ -288,7 +292,7 @@ def _weighted_mean(observations: Sequence[Weighed[int]]) -> int:
 
 
 def _require_int256(result: int) -> int:
-    if not in_int256(result):
+    if not fits_int256(result):
         raise ValueError("the reduced result is outside the int256 range")
     return result
 
@@ -296,7 +300,7 @@ def _require_int256(result: int) -> int:
 # ── Lists ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
-@built_in("union", zero_tolerance("add items"))
+@builtin_reducer("union", zero_tolerance("add items"))
 def union(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
     """Return the sorted, distinct items that any operator observed.
 
@@ -306,7 +310,7 @@ def union(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
     return [items[key] for key in sorted(items)]
 
 
-@built_in("intersection", zero_tolerance("remove items"))
+@builtin_reducer("intersection", zero_tolerance("remove items"))
 def intersection(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
     """Return the sorted, distinct items that every operator observed, which may be none.
 
@@ -316,7 +320,7 @@ def intersection(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
     return [first[key] for key in sorted(set(first).intersection(*others))]
 
 
-@built_in("concatenation", zero_tolerance("add anything"))
+@builtin_reducer("concatenation", zero_tolerance("add anything"))
 def concatenation(observations: Sequence[Weighed[Any]]) -> Any:
     """Concatenate all observed lists, byte strings or strings, keeping duplicates.
 

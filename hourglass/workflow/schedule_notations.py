@@ -24,7 +24,7 @@ FIELDS = 5
 SECONDS_PER_MINUTE = 60
 
 
-def standard_notation(written: str) -> str:
+def normalize_schedule_notation(written: str) -> str:
     """Normalize a schedule string to a duration or a five-field cron expression.
 
     Raises DefinitionError, with a suggested replacement, if the schedule is ambiguous or the contract does not support
@@ -32,17 +32,17 @@ def standard_notation(written: str) -> str:
     """
     text = " ".join(written.split()).partition(" #")[0]
     try:
-        return _normalize(_without_zone(text))
+        return _normalize(_strip_time_zone(text))
     except ValueError as error:
         raise DefinitionError(f"schedule {written!r}: {error}") from None
 
 
 def is_cron(notation: str) -> bool:
-    """Return True if a result of `standard_notation` is not meant as a duration."""
+    """Return True if a result of `normalize_schedule_notation` is not meant as a duration."""
     return " " in notation and not has_unit(notation)
 
 
-def _without_zone(text: str) -> str:
+def _strip_time_zone(text: str) -> str:
     zoned = ZONE.fullmatch(text)
     if zoned is None:
         return text
@@ -69,7 +69,7 @@ def _normalize(text: str) -> str:
         raise ValueError(f'write one of {", ".join(CRON_ALIASES)}, "@every 5m", or a cron expression.')
     if not is_cron(text):
         return text
-    fields = _to_five_fields(text.split())
+    fields = _to_five_field_cron(text.split())
     if "?" in fields and any(map(str.isdigit, fields[-1])):
         raise ValueError(
             "the weekday number is ambiguous: `?` suggests Quartz or AWS syntax, where Sunday is 1, but in crontab "
@@ -78,7 +78,7 @@ def _normalize(text: str) -> str:
     return " ".join("*" if field == "?" else field for field in fields)
 
 
-def _to_five_fields(fields: list[str]) -> list[str]:
+def _to_five_field_cron(fields: list[str]) -> list[str]:
     """Reduce a cron expression to five fields by dropping a leading seconds field and a trailing year field."""
     if len(fields) not in (FIELDS + 1, FIELDS + 2):
         return fields

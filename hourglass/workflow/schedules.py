@@ -12,7 +12,7 @@ from enum import IntEnum
 from hourglass.errors import DefinitionError
 from hourglass.workflow.definition import MAX_PAYLOAD_BYTES
 from hourglass.workflow.phase_arguments import Duration, parse_seconds, require_int
-from hourglass.workflow.schedule_notations import is_cron, standard_notation
+from hourglass.workflow.schedule_notations import is_cron, normalize_schedule_notation
 
 MAX_DURATION_S = 2**32 - 1
 EVERY_DAY, EVERY_WEEKDAY = 2**32 - 2, 2**7 - 1
@@ -84,12 +84,19 @@ class Cron:
                 "`W` and `#` are not supported. `L` is supported only on its own, for the last day of the month: "
                 "'0 8 L * *'."
             )
-        days = LAST_DAY if is_last else _mask(parsed.days)
-        weekdays = _mask(day % 7 for day in parsed.weekdays if isinstance(day, int))
+        days = LAST_DAY if is_last else _to_bit_mask(parsed.days)
+        weekdays = _to_bit_mask(day % 7 for day in parsed.weekdays if isinstance(day, int))
         either = not parsed.day_and
         if either and (days == EVERY_DAY or weekdays == EVERY_WEEKDAY):
             days, weekdays, either = EVERY_DAY, EVERY_WEEKDAY, False
-        return cls(_mask(parsed.minutes), _mask(parsed.hours), days, _mask(parsed.months), weekdays, either)
+        return cls(
+            _to_bit_mask(parsed.minutes),
+            _to_bit_mask(parsed.hours),
+            days,
+            _to_bit_mask(parsed.months),
+            weekdays,
+            either,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +121,7 @@ class Schedule:
     runs: int = UNLIMITED_RUNS
 
 
-def schedule(
+def build_schedule(
     when: Duration,
     *,
     payload: bytes = b"",
@@ -126,7 +133,7 @@ def schedule(
 ) -> Schedule:
     """Create a schedule from the arguments of `Workflow.every`. Raises DefinitionError if an argument is invalid."""
     where = f"schedule {str(when)!r}"
-    notation = standard_notation(when) if isinstance(when, str) else when
+    notation = normalize_schedule_notation(when) if isinstance(when, str) else when
     by_cron = isinstance(notation, str) and is_cron(notation)
     interval_s = 0 if by_cron else parse_uint32_seconds(notation, where)
     if not by_cron and interval_s == 0:
@@ -187,7 +194,7 @@ def _format_cron_field(mask: int, first: int, last: int) -> str:
     return ",".join(f"{span[0]}-{span[-1]}" if len(span) > 1 else str(span[0]) for span in ranges)
 
 
-def _mask(bits: Iterable[int]) -> int:
+def _to_bit_mask(bits: Iterable[int]) -> int:
     return sum(1 << bit for bit in set(bits))
 
 
@@ -233,10 +240,14 @@ def occurrences_per_day(schedule: Schedule) -> float:
     """Return the average number of occurrences per day."""
     if schedule.cron is None:
         return DAY_S / schedule.interval_s
-    return schedule.cron.minutes.bit_count() * schedule.cron.hours.bit_count() * _share_of_days(schedule.cron)
+    return (
+        schedule.cron.minutes.bit_count()
+        * schedule.cron.hours.bit_count()
+        * _fraction_of_matching_days(schedule.cron)
+    )
 
 
-def _share_of_days(cron: Cron) -> float:
+def _fraction_of_matching_days(cron: Cron) -> float:
     of_month = 1.0 if cron.days == EVERY_DAY else min(1.0, cron.days.bit_count() / DAYS_OF_MONTH)
     of_week = 1.0 if cron.weekdays == EVERY_WEEKDAY else cron.weekdays.bit_count() / DAYS_OF_WEEK
     both = of_month + of_week - of_month * of_week if cron.either_day else of_month * of_week

@@ -28,7 +28,7 @@ from hourglass.workflow.streams import (
     FINAL_MARGIN_S,
     MAX_STREAM_VALUE_BYTES,
     StreamValue,
-    latest_result,
+    encode_final_stream_result,
 )
 from hourglass.workflow.tick_clock import LEAD_S, TOLERANCE_S
 from hourglass.workflow.value_codecs import ValueType
@@ -189,7 +189,7 @@ class ContinuousPlan:
     """The rule for updating a stream's feeds, or None."""
 
 
-def encode_continuous(
+def encode_continuous_metadata(
     interval_s: int,
     updates: int,
     reducer: str,
@@ -217,7 +217,7 @@ def encode_continuous(
     return abi.encode(["uint256", "uint256", "string"], [interval_s, updates, reducer])
 
 
-def decode_continuous(metadata: bytes) -> ContinuousPlan:
+def decode_continuous_metadata(metadata: bytes) -> ContinuousPlan:
     """Decode a CONTINUOUS phase's metadata. Raises ValueError if the encoding is invalid."""
     if len(metadata) == 2 * abi.WORD:
         interval_s, updates = abi.decode(["uint256", "uint256"], metadata)
@@ -258,7 +258,7 @@ class TickSchedule:
             raise ValueError(f"a series must have at most {MAX_TICKS} ticks, not {self.updates}")
 
     @property
-    def ticks(self) -> int:
+    def tick_count(self) -> int:
         """The number of ticks in this attempt."""
         length_s = self.deadline - self.started_at
         if self.keeps_latest:
@@ -272,60 +272,60 @@ class TickSchedule:
         """The maximum size of one tick's value, in bytes."""
         if self.keeps_latest:
             return MAX_STREAM_VALUE_BYTES
-        return min(max_series_value_bytes(self.ticks), MAX_OBSERVATION_BYTES - 1)
+        return min(max_series_value_bytes(self.tick_count), MAX_OBSERVATION_BYTES - 1)
 
-    def certified_value(self, data: bytes) -> "CertifiedValue":
+    def decode_certified_value(self, data: bytes) -> "CertifiedValue":
         """Decode a tick's signed value. Raises ValueError if it is malformed or too large for this schedule."""
         if self.keeps_latest:
             return StreamValue.decode(data)
         value, max_bytes = TickValue.decode(data), self.max_value_bytes
         if len(value.value) > max_bytes:
             raise ValueError(
-                f"in a series of {self.ticks} ticks, each value may have up to {max_bytes} bytes, not "
+                f"in a series of {self.tick_count} ticks, each value may have up to {max_bytes} bytes, not "
                 f"{len(value.value)}"
             )
         return value
 
-    def result(self, certified: Mapping[Tick, "CertifiedValue"], last: Tick) -> bytes:
+    def encode_result(self, certified: Mapping[Tick, "CertifiedValue"], last: Tick) -> bytes:
         """Encode the phase's final result from the values certified up to tick `last`."""
         if self.keeps_latest:
-            return latest_result(certified, last)
-        return encode_series(series_of_ticks(certified, last))
+            return encode_final_stream_result(certified, last)
+        return encode_series(build_series(certified, last))
 
-    def due(self, tick: int) -> ChainTime:
+    def due_time(self, tick: int) -> ChainTime:
         """Return the time at which operators start observing for this tick."""
         return ChainTime(self.started_at + (tick - 1) * self.interval_s)
 
-    def closes(self, tick: int) -> ChainTime:
+    def close_time(self, tick: int) -> ChainTime:
         """Return the time at which this tick counts as missed unless it has been certified.
 
         The last tick closes no later than halfway between its due time and the deadline, which leaves time to certify
         the series.
         """
-        if tick < self.ticks:
-            return self.due(tick + 1)
-        due = self.due(tick)
+        if tick < self.tick_count:
+            return self.due_time(tick + 1)
+        due = self.due_time(tick)
         return ChainTime(due + min(self.interval_s, max(self.deadline - due, 0) // 2))
 
     @property
     def last_window_end(self) -> ChainTime:
         """The time at which the last tick's window closes, or the start time if there are no ticks."""
-        return self.closes(self.ticks) if self.ticks else ChainTime(self.started_at)
+        return self.close_time(self.tick_count) if self.tick_count else ChainTime(self.started_at)
 
     def tick_at(self, now: float) -> Tick:
         """Return the latest tick that is due at `now`, or 0 before the first tick."""
-        return Tick(max(0, min(self.ticks, int((now - self.started_at) // self.interval_s) + 1)))
+        return Tick(max(0, min(self.tick_count, int((now - self.started_at) // self.interval_s) + 1)))
 
-    def next_change(self, now: float) -> ChainTime | None:
+    def next_transition_time(self, now: float) -> ChainTime | None:
         """Return the time at which the next tick is due or the last tick closes, or None if it has closed."""
         tick = self.tick_at(now)
-        if tick < self.ticks:
-            return self.due(tick + 1)
+        if tick < self.tick_count:
+            return self.due_time(tick + 1)
         return self.last_window_end if now < self.last_window_end else None
 
-    def signable_since(self, tick: int) -> ChainTime:
+    def earliest_signing_time(self, tick: int) -> ChainTime:
         """Return the earliest head block timestamp at which an operator could have signed this tick."""
-        return ChainTime(max(self.started_at, self.due(tick) - LEAD_S - TOLERANCE_S))
+        return ChainTime(max(self.started_at, self.due_time(tick) - LEAD_S - TOLERANCE_S))
 
 
 @lru_cache(1_024)
@@ -344,7 +344,7 @@ CertifiedValue = TickValue | StreamValue
 """The value that a quorum signs for one tick of a series or a stream."""
 
 
-def certified_value(data: bytes) -> CertifiedValue:
+def decode_certified_value(data: bytes) -> CertifiedValue:
     """Decode a signed tick value without a schedule, detecting its kind from the first byte. Raises ValueError."""
     try:
         return StreamValue.decode(data)
@@ -361,7 +361,7 @@ def final_tick(schedule: TickSchedule, certified: Mapping[Tick, CertifiedValue],
     stops = [tick for tick, value in certified.items() if value.stop]
     if stops:
         return min(stops)
-    last = Tick(schedule.ticks)
+    last = Tick(schedule.tick_count)
     return last if last in certified or now >= schedule.last_window_end else None
 
 
@@ -373,7 +373,7 @@ def max_series_value_bytes(ticks: int) -> int:
     return (MAX_RESULT_BYTES - 6 * WORD) // max(1, ticks) // WORD * WORD - 2 * WORD
 
 
-def series_of_ticks(certified: Mapping[Tick, CertifiedValue], last: Tick) -> Series[bytes]:
+def build_series(certified: Mapping[Tick, CertifiedValue], last: Tick) -> Series[bytes]:
     """Build the series that ends at tick `last`, as it is signed and submitted."""
     values = {tick: value.value for tick, value in sorted(certified.items()) if tick <= last}
     stopped = last in certified and certified[last].stop

@@ -22,7 +22,7 @@ SPECULATIVE_LABEL = "ahead of its start"
 """The label shown to users for messages about a phase that had not yet started on-chain."""
 
 
-def round_name(round: Round) -> str:
+def format_round(round: Round) -> str:
     """Format a round number for use within a sentence."""
     return f"the round {SPECULATIVE_LABEL}" if round >= FIRST_SPECULATIVE_ROUND else f"round {round}"
 

@@ -10,7 +10,7 @@ from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers import ALL_BPS
 
 
-class MovedBy(Enum):
+class ManipulationMethod(Enum):
     """What an attacker must control to manipulate a result. Values appear in the JSON output of `hourglass workflow
     validate`.
     """
@@ -27,7 +27,7 @@ class StakeTolerance:
     """The Byzantine stake that one phase withstands, given its reducer and its threshold."""
 
     reducer: str
-    moved_by: MovedBy
+    moved_by: ManipulationMethod
     text: str
     bps: int | None = None
     """The tolerated Byzantine stake in basis points of total stake, rounded down. None if it cannot be quantified."""
@@ -38,36 +38,37 @@ def stake_tolerance(phase: Phase[Any]) -> StakeTolerance | None:
     if phase.reducer is None:
         return None
     name, tolerance, threshold = phase.reducer.name, phase.reducer.tolerance, phase.settings.threshold
-    quorum = percent(Fraction(threshold, ALL_BPS))
+    quorum = format_percent(Fraction(threshold, ALL_BPS))
     if not PLANS[phase.phase_type].observes:
         text = (
             f"Its reducer {name!r} combines certified results. Moving the result takes {quorum} of all stake, or the "
             "stake that moves its inputs."
         )
-        return StakeTolerance(name, MovedBy.INPUTS, text)
+        return StakeTolerance(name, ManipulationMethod.INPUTS, text)
     if threshold == 0:
         text = "Any stake can move the result: without a threshold, one observation is a proposal."
-        return StakeTolerance(name, MovedBy.ANY_STAKE, text, 0)
+        return StakeTolerance(name, ManipulationMethod.ANY_STAKE, text, 0)
     if tolerance is None:
         text = (
             f"The stake that can move the result is unknown, because {name!r} is not a built-in reducer. An aggregator "
             f"may propose any observations that have {quorum} of all stake."
         )
-        return StakeTolerance(name, MovedBy.UNKNOWN, text)
+        return StakeTolerance(name, ManipulationMethod.UNKNOWN, text)
     if tolerance.share == 0:
         text = (
             f"With the reducer {name!r}, any stake can {tolerance.weakness}. Unless that is acceptable, use "
             "`stake_weighted_median` for numbers, or `majority` for values that honest operators agree on."
         )
-        return StakeTolerance(name, MovedBy.ANY_STAKE, text, 0)
-    share = tolerance.of_all_stake(threshold)
+        return StakeTolerance(name, ManipulationMethod.ANY_STAKE, text, 0)
+    share = tolerance.share_of_total_stake(threshold)
     text = (
-        f"Moving the result outside the honest operators' range takes {percent(share)} of all stake: {name!r} yields "
-        f"to {percent(tolerance.share)} of a proposal, which needs {quorum}."
+        f"Moving the result outside the honest operators' range takes {format_percent(share)} of all "
+        f"stake: {name!r} yields "
+        f"to {format_percent(tolerance.share)} of a proposal, which needs {quorum}."
     )
-    return StakeTolerance(name, MovedBy.SHARE, text, int(share * ALL_BPS))
+    return StakeTolerance(name, ManipulationMethod.SHARE, text, int(share * ALL_BPS))
 
 
-def percent(share: Fraction) -> str:
+def format_percent(share: Fraction) -> str:
     """Format a share, rounded down to a basis point so that no tolerance is overstated."""
     return f"{int(share * ALL_BPS) / 100:g}%"

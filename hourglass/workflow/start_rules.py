@@ -13,8 +13,8 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow import abi, abi_signatures
 from hourglass.workflow.context import PhaseReference
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.phase_arguments import Duration, address
-from hourglass.workflow.schedules import Schedule, schedule
+from hourglass.workflow.phase_arguments import Duration, parse_address
+from hourglass.workflow.schedules import Schedule, build_schedule
 from hourglass.workflow.starting_event import AwaitedResult
 from hourglass.workflow.trigger_conditions import ChainEvent
 from hourglass.workflow.triggers import TopicFilter, chain_event
@@ -94,7 +94,7 @@ class AutomaticStarts:
             workflow.every("0 8 * * 1-5", overlap="wait", catch_up="6h")
             ```
         """
-        new_schedule = schedule(
+        new_schedule = build_schedule(
             when,
             payload=payload,
             overlap=overlap,
@@ -132,7 +132,7 @@ class AutomaticStarts:
         event_filter = chain_event(emitter, event, *topic_filters)
         assert isinstance(event_filter, ChainEvent)
         if at_least:
-            _check_amount(abi_signatures.event(event), len(topic_filters), at_least)
+            _check_amount(abi_signatures.parse_event_signature(event), len(topic_filters), at_least)
             event_filter = MinimumAmountEvent(event_filter.emitter, event_filter.topics, at_least)
         self.awaited.append(event_filter)
         return event_filter
@@ -183,8 +183,8 @@ class AutomaticStarts:
         rule = AwaitedResult(
             other,
             name,
-            None if creator is None else address(creator, where, "its creator"),
-            None if state_machine is None else address(state_machine, where, "its state machine"),
+            None if creator is None else parse_address(creator, where, "its creator"),
+            None if state_machine is None else parse_address(state_machine, where, "its state machine"),
         )
         self.awaited_results.append(rule)
         return rule

@@ -62,7 +62,7 @@ def name_topics(workflow: str, phase: str) -> tuple[bytes, bytes]:
     return keccak(workflow.encode()), keccak(phase.encode())
 
 
-def is_result(topics: tuple[bytes | None, ...]) -> bool:
+def is_phase_result_log(topics: tuple[bytes | None, ...]) -> bool:
     """Return True if the topics are those of a `PhaseCompleted` log extended with the synthetic topics."""
     return len(topics) == EXTENDED_TOPIC_COUNT and topics[0] == PHASE_COMPLETED_TOPIC
 
@@ -128,7 +128,7 @@ class StartingEvent:
         Raises:
             ValueError: The signature is invalid or does not match the log.
         """
-        return abi_signatures.event(event).args(self.topics, self.data)
+        return abi_signatures.parse_event_signature(event).decode_args(self.topics, self.data)
 
     def result(self, kind: type[T]) -> T:
         """Decode the upstream result that started the execution (see `Workflow.after`).
@@ -150,7 +150,7 @@ class StartingEvent:
     @property
     def raw_result(self) -> bytes:
         """The undecoded upstream result. Raises ValueError if the event is not a workflow's result."""
-        if not is_result(self.topics):
+        if not is_phase_result_log(self.topics):
             raise ValueError("this execution was started by another event, not by a workflow's result")
         result: bytes = abi.decode(PHASE_COMPLETED_DATA_ABI, self.data)[2]
         return result

@@ -91,12 +91,12 @@ class StreamValue:
         return cls(ChainTime(int.from_bytes(time, "big")), int.from_bytes(count, "big"), data[HEADER_BYTES:])
 
 
-def encode_latest(latest: Latest[bytes]) -> bytes:
+def encode_stream_result(latest: Latest[bytes]) -> bytes:
     """ABI-encode a stream's result, using `LATEST_ABI`."""
     return abi.encode(LATEST_ABI, [latest.ticks, latest.count, latest.time, latest.value or b""])
 
 
-def decode_latest(data: bytes) -> Latest[bytes]:
+def decode_stream_result(data: bytes) -> Latest[bytes]:
     """Decode a stream's result, leaving its value encoded. Raises ValueError if the encoding is invalid."""
     ticks, count, time, value = abi.decode(LATEST_ABI, data)
     if not count and value:
@@ -104,15 +104,15 @@ def decode_latest(data: bytes) -> Latest[bytes]:
     return Latest(ticks, count, ChainTime(time), value if count else None)
 
 
-def latest_codec(inner: ValueType[T]) -> ValueType[Latest[T]]:
+def stream_result_codec(inner: ValueType[T]) -> ValueType[Latest[T]]:
     """Return the codec for the result of a stream whose values use the codec `inner`."""
 
     def to_bytes(latest: Latest[T]) -> bytes:
         raw = None if latest.value is None else inner.encode(latest.value)
-        return encode_latest(Latest(latest.ticks, latest.count, latest.time, raw))
+        return encode_stream_result(Latest(latest.ticks, latest.count, latest.time, raw))
 
     def from_bytes(data: bytes) -> Latest[T]:
-        raw = decode_latest(data)
+        raw = decode_stream_result(data)
         value = None if raw.value is None else inner.decode(raw.value)
         return Latest(raw.ticks, raw.count, raw.time, value)
 
@@ -120,9 +120,9 @@ def latest_codec(inner: ValueType[T]) -> ValueType[Latest[T]]:
     return ValueType(Latest, layout, to_bytes, from_bytes)
 
 
-def latest_result(certified: Mapping[Tick, Any], last: Tick) -> bytes:
+def encode_final_stream_result(certified: Mapping[Tick, Any], last: Tick) -> bytes:
     """Encode the final result of a stream that ended at tick `last`. `certified` must include its latest value."""
     if not certified:
-        return encode_latest(Latest(last, 0))
+        return encode_stream_result(Latest(last, 0))
     latest: StreamValue = certified[max(certified)]
-    return encode_latest(Latest(last, latest.count, latest.time, latest.value))
+    return encode_stream_result(Latest(last, latest.count, latest.time, latest.value))

@@ -68,7 +68,7 @@ class Comparison(IntEnum):
     GREATER = 4
     AT_LEAST = 5
 
-    def holds(self, left: int, right: int) -> bool:
+    def evaluate(self, left: int, right: int) -> bool:
         """Apply this comparison to `left` and `right`."""
         match self:
             case Comparison.EQUAL:
@@ -236,14 +236,14 @@ class FilteredEvent(ChainEvent):
     place: int = 0
     """The position among the condition's leaves, by which the handler process identifies this event."""
 
-    def first_accepted(self, events: Iterable[SeenEvent]) -> int | None:
+    def find_first_accepted_event(self, events: Iterable[SeenEvent]) -> int | None:
         """Return the index of the first event that satisfies `where`, or None.
 
         Exceptions from `where` propagate. Raises ValueError if an event does not match the signature.
         """
-        return next((number for number, event in enumerate(events) if self._accepts(event)), None)
+        return next((number for number, event in enumerate(events) if self._passes_filter(event)), None)
 
-    def _accepts(self, event: SeenEvent) -> bool:
+    def _passes_filter(self, event: SeenEvent) -> bool:
         assert self.where is not None, "`where` is only available in the handler process"
         accepted = self.where(*event.args(self.signature))
         if not isinstance(accepted, bool):
@@ -303,7 +303,7 @@ class CallReturnsTrue:
 
 
 @dataclass(frozen=True, slots=True)
-class DecidedByCode:
+class DynamicCondition:
     """A placeholder for a condition that operators compute by running the phase's `when` function.
 
     The placeholder is stored on-chain as a CHAIN_EVENT that never occurs.
@@ -357,7 +357,7 @@ Condition = (
     | ChainEvent
     | ResultDelivered
     | CallReturnsTrue
-    | DecidedByCode
+    | DynamicCondition
     | AllOf
     | AnyOf
     | Not

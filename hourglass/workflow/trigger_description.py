@@ -14,7 +14,7 @@ from hourglass.workflow.trigger_conditions import (
     Comparison,
     Condition,
     DataHash,
-    DecidedByCode,
+    DynamicCondition,
     FilteredEvent,
     MultiSig,
     Not,
@@ -35,13 +35,13 @@ COMPARISON_PHRASES = {
 }
 
 
-def describe(condition: Condition) -> str:
+def describe_condition(condition: Condition) -> str:
     """Describe a condition as a sentence without a final period, for docs and logs."""
-    phrase = _phrase(condition)
+    phrase = _condition_phrase(condition)
     return phrase[:1].upper() + phrase[1:]
 
 
-def _phrase(condition: Condition) -> str:
+def _condition_phrase(condition: Condition) -> str:
     match condition:
         case Always():
             return "it holds at once"
@@ -71,14 +71,14 @@ def _phrase(condition: Condition) -> str:
             return f"the result of phase {phase_index} has been delivered{where}"
         case CallReturnsTrue(contract, calldata):
             return f"the call to function 0x{calldata[:4].hex()} of {contract} returns true"
-        case DecidedByCode():
+        case DynamicCondition():
             return "the condition that the workflow's code gives holds"
         case AllOf(conditions):
-            return f"all of ({'; '.join(map(_phrase, conditions))}) hold"
+            return f"all of ({'; '.join(map(_condition_phrase, conditions))}) hold"
         case AnyOf(conditions):
-            return f"any of ({'; '.join(map(_phrase, conditions))}) holds"
+            return f"any of ({'; '.join(map(_condition_phrase, conditions))}) holds"
         case Not(child):
-            return f"it is not true that {_phrase(child)}"
+            return f"it is not true that {_condition_phrase(child)}"
 
 
 def _format_date_suffix(timestamp: int) -> str:

@@ -25,7 +25,7 @@ from hourglass.workflow.trigger_conditions import (
     Comparison,
     Condition,
     DataHash,
-    DecidedByCode,
+    DynamicCondition,
     FilteredEvent,
     MultiSig,
     Not,
@@ -113,7 +113,7 @@ class _LeafCodec:
     read: Callable[..., Condition]
 
 
-def _result_compare(phase_index: int, comparison: int, value: int) -> ResultCompare:
+def _build_result_comparison(phase_index: int, comparison: int, value: int) -> ResultCompare:
     try:
         return ResultCompare(PhaseIndex(phase_index), Comparison(comparison), value)
     except ValueError as error:
@@ -122,10 +122,12 @@ def _result_compare(phase_index: int, comparison: int, value: int) -> ResultComp
         ) from error
 
 
-def _chain_event(emitter: Address, topics: tuple[bytes, ...]) -> ChainEvent | ResultDelivered | DecidedByCode:
+def _build_event_condition(
+    emitter: Address, topics: tuple[bytes, ...]
+) -> ChainEvent | ResultDelivered | DynamicCondition:
     event = ChainEvent(emitter, topics)
-    if event == DecidedByCode().event:
-        return DecidedByCode()
+    if event == DynamicCondition().event:
+        return DynamicCondition()
     return ResultDelivered.from_event(event) or event
 
 
@@ -138,9 +140,11 @@ LEAVES: dict[TriggerConditionType, _LeafCodec] = {
     TriggerConditionType.ORACLE_VALUE: _LeafCodec(OracleValue, ("uint256", "uint256"), OracleValue),
     TriggerConditionType.BLOCK_THRESHOLD: _LeafCodec(BlockThreshold, ("uint256",), BlockThreshold),
     TriggerConditionType.RESULT_COMPARE: _LeafCodec(
-        ResultCompare, ("uint32", "uint8", "int256"), _result_compare
+        ResultCompare, ("uint32", "uint8", "int256"), _build_result_comparison
     ),
-    TriggerConditionType.CHAIN_EVENT: _LeafCodec(ChainEvent, ("address", "bytes32[]"), _chain_event),
+    TriggerConditionType.CHAIN_EVENT: _LeafCodec(
+        ChainEvent, ("address", "bytes32[]"), _build_event_condition
+    ),
 }
 TYPE_BY_CLASS = {leaf.python_type: kind for kind, leaf in LEAVES.items()}
 
@@ -162,7 +166,7 @@ def _encode(condition: Condition, budget: _ComplexityLimiter, depth: int) -> byt
         case Not(child):
             kind, params = TriggerConditionType.NOT, _encode(child, budget, depth + 1)
         case other:
-            leaf = other.event if isinstance(other, ResultDelivered | DecidedByCode) else other
+            leaf = other.event if isinstance(other, ResultDelivered | DynamicCondition) else other
             if isinstance(leaf, FilteredEvent):
                 raise TriggerError(
                     "a condition with `where` can't be stored in a definition: use `where` only in a phase's "
@@ -236,7 +240,7 @@ def _require_dependency(leaf: Condition, dependencies: frozenset[int]) -> None:
 # ── Events with `where` ───────────────────────────────────────────────────────────────────────────────
 
 
-def is_filtered(condition: Condition) -> bool:
+def has_event_filters(condition: Condition) -> bool:
     """Return True if the condition contains an event with a `where` predicate."""
     return any(isinstance(leaf, FilteredEvent) for leaf in leaves_of(condition))
 
@@ -246,7 +250,7 @@ def needs_code(condition: Condition) -> bool:
     return any(isinstance(leaf, FilteredEvent | CallReturnsTrue) for leaf in leaves_of(condition))
 
 
-def encode_filtered(condition: Condition) -> tuple[bytes, bytes]:
+def encode_filtered_condition(condition: Condition) -> tuple[bytes, bytes]:
     """Encode a condition without its `where` predicates. Also return their leaf positions, one byte each.
 
     Raises TriggerError if the condition is invalid.
@@ -261,8 +265,9 @@ def encode_filtered(condition: Condition) -> tuple[bytes, bytes]:
     return encoded, bytes(places)
 
 
-def decode_filtered(encoded: bytes, places: bytes, dependencies: Iterable[PhaseIndex]) -> Condition:
-    """Reverse `encode_filtered`. Filtered events get a position instead of a predicate. Raises TriggerError."""
+def decode_filtered_condition(encoded: bytes, places: bytes, dependencies: Iterable[PhaseIndex]) -> Condition:
+    """Reverse `encode_filtered_condition`. Filtered events get a position instead of a predicate. Raises
+    TriggerError."""
     numbers = count()
 
     def filtered(leaf: Condition) -> Condition:
@@ -276,7 +281,7 @@ def decode_filtered(encoded: bytes, places: bytes, dependencies: Iterable[PhaseI
     return _map_leaves(plain, filtered)
 
 
-def filtered_event(condition: Condition, place: int) -> FilteredEvent:
+def filtered_event_at(condition: Condition, place: int) -> FilteredEvent:
     """Return the filtered event at leaf position `place`."""
     leaf = tuple(leaves_of(condition))[place]
     assert isinstance(leaf, FilteredEvent), "only filtered events are sent to the code"

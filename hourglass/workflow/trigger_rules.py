@@ -33,7 +33,7 @@ from hourglass.workflow.trigger_conditions import (
     ChainEvent,
     Condition,
     DataHash,
-    DecidedByCode,
+    DynamicCondition,
     MultiSig,
     Not,
     OracleValue,
@@ -53,7 +53,7 @@ class TriggerDataError(ValueError):
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class ConditionFacts:
     """The chain state against which a condition is evaluated. The fields mirror the contract's struct."""
 
     timestamp: int
@@ -72,7 +72,7 @@ class Facts:
             raise ValueError("`dependencies`, `results` and `present` must have the same length")
 
 
-def holds(condition: Condition, facts: Facts, data: bytes, recover: Recover) -> bool:
+def condition_holds(condition: Condition, facts: ConditionFacts, data: bytes, recover: Recover) -> bool:
     """Return True if the condition holds. Raises TriggerDataError if `data` has the wrong format."""
     match condition:
         case Always():
@@ -95,7 +95,7 @@ def holds(condition: Condition, facts: Facts, data: bytes, recover: Recover) -> 
             return _is_approved(condition, facts, data, recover)
         case ChainEvent():
             return _log_matches(condition, data)
-        case ResultDelivered() | DecidedByCode():
+        case ResultDelivered() | DynamicCondition():
             return _log_matches(condition.event, data)
         case CallReturnsTrue():
             return condition.accepts(data)
@@ -104,7 +104,7 @@ def holds(condition: Condition, facts: Facts, data: bytes, recover: Recover) -> 
         case AnyOf(conditions):
             return any(_evaluate_children(conditions, facts, data, recover))
         case Not(child):
-            return not holds(child, facts, data, recover)
+            return not condition_holds(child, facts, data, recover)
 
 
 def evaluate_from_results(
@@ -137,17 +137,19 @@ def _evaluate_from_results(condition: Condition, results: Mapping[PhaseIndex, by
 
 
 def _evaluate_children(
-    conditions: tuple[Condition, ...], facts: Facts, data: bytes, recover: Recover
+    conditions: tuple[Condition, ...], facts: ConditionFacts, data: bytes, recover: Recover
 ) -> list[bool]:
     (parts,) = _decode_strictly(("bytes[]",), data)
     if len(parts) != len(conditions):
         raise TriggerDataError(
             f"the trigger data has entries for {len(parts)} conditions, expected {len(conditions)}"
         )
-    return [holds(child, facts, part, recover) for child, part in zip(conditions, parts, strict=True)]
+    return [
+        condition_holds(child, facts, part, recover) for child, part in zip(conditions, parts, strict=True)
+    ]
 
 
-def _compare_dependency(condition: ResultCompare, facts: Facts) -> bool:
+def _compare_dependency(condition: ResultCompare, facts: ConditionFacts) -> bool:
     for dependency, result, present in zip(facts.dependencies, facts.results, facts.present, strict=True):
         if dependency == condition.phase_index:
             return _result_satisfies(condition, result if present else None)
@@ -158,7 +160,7 @@ def _result_satisfies(condition: ResultCompare, result: bytes | None) -> bool:
     return (
         result is not None
         and len(result) == WORD_BYTES
-        and condition.comparison.holds(int.from_bytes(result, "big", signed=True), condition.value)
+        and condition.comparison.evaluate(int.from_bytes(result, "big", signed=True), condition.value)
     )
 
 
@@ -170,7 +172,7 @@ def _decode_value(data: bytes) -> int | None:
     return value
 
 
-def _is_approved(condition: MultiSig, facts: Facts, data: bytes, recover: Recover) -> bool:
+def _is_approved(condition: MultiSig, facts: ConditionFacts, data: bytes, recover: Recover) -> bool:
     if not data:
         return False
     (signatures,) = _decode_strictly(("bytes[]",), data)
@@ -221,11 +223,11 @@ def approvers(condition: Condition) -> frozenset[Address]:
     )
 
 
-def vetoers(condition: Condition) -> frozenset[Address]:
+def negated_approvers(condition: Condition) -> frozenset[Address]:
     """Return the signers under a NOT. Omitting one of their approvals can make the condition hold."""
     match condition:
         case AllOf(conditions) | AnyOf(conditions):
-            return frozenset[Address]().union(*map(vetoers, conditions))
+            return frozenset[Address]().union(*map(negated_approvers, conditions))
         case Not(child):
             return approvers(child)
         case _:
@@ -239,7 +241,7 @@ def needs_offchain_data(condition: Condition) -> bool:
     )
 
 
-def compares_value(condition: Condition) -> bool:
+def compares_watched_value(condition: Condition) -> bool:
     """Return True if the condition compares a watched price or oracle value."""
     return any(isinstance(leaf, PriceThreshold | OracleValue) for leaf in leaves_of(condition))
 

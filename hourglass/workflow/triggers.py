@@ -307,7 +307,7 @@ def chain_event(
         ```
     """
     try:
-        signature = abi_signatures.event(event)
+        signature = abi_signatures.parse_event_signature(event)
     except ValueError as error:
         raise TriggerError(f"not an event signature: {error}.") from error
     contract = _parse_address(emitter, "an event's emitter")
@@ -352,8 +352,8 @@ def call_returns_true(contract: Address | str, function: str, *arguments: Any) -
         ```
     """
     try:
-        signature = abi_signatures.function(function)
-        calldata = signature.calldata(arguments)
+        signature = abi_signatures.parse_function_signature(function)
+        calldata = signature.encode_calldata(arguments)
     except ValueError as error:
         raise TriggerError(f"not a valid view call: {error}.") from error
     if signature.output_types not in (None, ("bool",)):

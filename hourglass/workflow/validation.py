@@ -14,7 +14,7 @@ from hourglass.workflow.definition import (
     WorkflowDefinition,
 )
 from hourglass.workflow.phases import PLANS, PhaseType
-from hourglass.workflow.series import MAX_TICKS, decode_continuous
+from hourglass.workflow.series import MAX_TICKS, decode_continuous_metadata
 from hourglass.workflow.trigger_encoding import decode as decode_trigger
 
 MAX_NAME_BYTES = 64
@@ -114,7 +114,7 @@ def _check_threshold(where: str, phase: PhaseDefinition) -> None:
 
 def _check_ticks(where: str, phase: PhaseDefinition) -> None:
     try:
-        plan = decode_continuous(phase.metadata)
+        plan = decode_continuous_metadata(phase.metadata)
     except ValueError as error:
         raise DefinitionError(
             f"{where}: its metadata is not abi.encode(interval, updates): {error}.",

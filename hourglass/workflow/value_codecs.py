@@ -73,7 +73,7 @@ class ValueType(Generic[T]):
     @property
     def name(self) -> str:
         """The type's name in Python."""
-        return _name_of(self.python_type)
+        return _format_type_name(self.python_type)
 
     @property
     def is_list(self) -> bool:
@@ -106,12 +106,12 @@ def type_name(value: object) -> str:
     return kind.__name__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__name__}"
 
 
-def _name_of(python_type: object) -> str:
+def _format_type_name(python_type: object) -> str:
     origin, arguments = get_origin(python_type), get_args(python_type)
     if origin is Annotated:
-        return _name_of(arguments[0])
+        return _format_type_name(arguments[0])
     if origin in (list, tuple) and arguments:
-        return f"{origin.__name__}[{', '.join(map(_name_of, arguments))}]"
+        return f"{origin.__name__}[{', '.join(map(_format_type_name, arguments))}]"
     if python_type is ...:
         return "..."
     return python_type.__name__ if isinstance(python_type, type) else str(python_type)
@@ -130,7 +130,7 @@ def sort_key(value: object) -> Any:
     return value
 
 
-def in_int256(value: int) -> bool:
+def fits_int256(value: int) -> bool:
     """Return True if the value fits in an int256."""
     return -(1 << (INT_BITS - 1)) <= value < 1 << (INT_BITS - 1)
 
@@ -139,7 +139,7 @@ def in_int256(value: int) -> bool:
 
 
 def _int_to_bytes(value: int) -> bytes:
-    if not in_int256(value):
+    if not fits_int256(value):
         raise HandlerError(Reason.HANDLER_WRONG_TYPE, "The handler returned an integer outside int256.")
     return value.to_bytes(WORD_BYTES, "big", signed=True)
 
@@ -218,7 +218,7 @@ def _layout_type(python_type: Any, layout: Layout) -> ValueType[Any]:
     """Build the codec that encodes a value like Solidity's `abi.encode(value)`."""
 
     def to_bytes(value: object) -> bytes:
-        return abi_encode([layout.abi], [_to_abi(value, layout, _name_of(python_type))])
+        return abi_encode([layout.abi], [_to_abi(value, layout, _format_type_name(python_type))])
 
     def from_bytes(data: bytes) -> Any:
         (raw,) = abi_decode([layout.abi], data)
@@ -226,9 +226,9 @@ def _layout_type(python_type: Any, layout: Layout) -> ValueType[Any]:
             value = _from_abi(raw, layout)
             is_canonical = to_bytes(value) == data
         except Exception as error:  # `__post_init__` may raise anything for a Byzantine operator's value
-            raise ValueError(f"the data is not a valid {_name_of(python_type)}: {error}") from error
+            raise ValueError(f"the data is not a valid {_format_type_name(python_type)}: {error}") from error
         if not is_canonical:
-            raise ValueError(f"the constructor of {_name_of(python_type)} changes the decoded value")
+            raise ValueError(f"the constructor of {_format_type_name(python_type)} changes the decoded value")
         return value
 
     return ValueType(python_type, layout.abi, to_bytes, from_bytes, layout)
@@ -278,7 +278,7 @@ def _from_abi(raw: Any, layout: Layout) -> Any:
 @lru_cache(256)
 def _struct_type(kind: Any) -> ValueType[Any]:
     if not (isinstance(kind, type) and is_dataclass(kind)):
-        raise DefinitionError(f"{_name_of(kind)} is not a frozen dataclass.")
+        raise DefinitionError(f"{_format_type_name(kind)} is not a frozen dataclass.")
     return _layout_type(kind, layout_of(kind, "the value"))
 
 
@@ -342,7 +342,7 @@ def value_type_of(python_type: object, where: str) -> ValueType[Any]:
             return value_type
     if python_type in (float, list[float]):
         raise DefinitionError(
-            f"{where} returns {_name_of(python_type)}, which two operators may round differently: "
+            f"{where} returns {_format_type_name(python_type)}, which two operators may round differently: "
             "return fixed-point integers."
         )
     names = ", ".join(value_type.name for value_type in VALUE_TYPES.values())
@@ -369,5 +369,5 @@ def encode_by_runtime_type(value: object) -> bytes:
     if needs_layout(kind):
         return value_type_of(kind, "the value").encode(value)
     if kind not in VALUE_TYPES:
-        raise ValueError(f"{_name_of(kind)} is not a supported type")
+        raise ValueError(f"{_format_type_name(kind)} is not a supported type")
     return VALUE_TYPES[kind].encode(value)

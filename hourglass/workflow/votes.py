@@ -16,11 +16,11 @@ from hourglass.workflow.reducers import (
     Reducer,
     Tolerance,
     Weighed,
-    built_in,
+    builtin_reducer,
     with_stake,
     zero_tolerance,
 )
-from hourglass.workflow.value_codecs import in_int256
+from hourglass.workflow.value_codecs import fits_int256
 
 ABSTAIN = "abstain"
 HALF_BPS = 5_000
@@ -102,7 +102,7 @@ def _vote_tolerance(quorum_bps: int, majority_bps: int) -> Tolerance:
     return Tolerance(Fraction(quorum_bps, ALL_BPS) * Fraction(majority_bps, ALL_BPS))
 
 
-@built_in("weighted_vote", _vote_tolerance(0, HALF_BPS))
+@builtin_reducer("weighted_vote", _vote_tolerance(0, HALF_BPS))
 def weighted_vote(observations: Sequence[Weighed[str]]) -> str:
     """Return the choice with more than half of the non-abstaining stake, or raise ValueError if there is none.
 
@@ -168,7 +168,7 @@ def vote_counts(*, choices: int) -> Reducer[list[int]]:
                     counts[choice] += ballot.weight
                 case _:
                     counts[choices] += ballot.weight
-        if not all(map(in_int256, counts)):
+        if not all(map(fits_int256, counts)):
             raise ValueError("a choice's total stake is outside the int256 range")
         return counts
 

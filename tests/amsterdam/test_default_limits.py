@@ -22,9 +22,9 @@ from hourglass.certificate.report_expiry import next_expiry
 from hourglass.certificate.slots import report_slot
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import address_of_creation, deploy_once
+from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.transactions.batches import MAX_BATCH_CALLS
-from hourglass.chain.transactions.measured_gas import certificate_allowance
+from hourglass.chain.transactions.measured_gas import max_certificate_gas
 from hourglass.cli.consumer.deploying import STARTER_GAS
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench import deliveries as bench_deliveries
@@ -39,8 +39,8 @@ from hourglass.testing.chain_under_test import (
     ONE_PHASE,
     SET,
     THIRD_PARTY,
-    chain_with_contracts,
-    registrations,
+    open_anvil_chain,
+    operator_registrations,
 )
 from hourglass.testing.deployment import deploy_local
 from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS
@@ -62,9 +62,9 @@ def equal_stakes(network: Any, operators: int) -> Any:
 
 
 async def deploy(opened: Any, contract: str, *arguments: object) -> Address:
-    code = load_contract(contract).creation(*arguments)
-    await deploy_once(opened.chain, opened.sender, code)
-    return address_of_creation(code)
+    code = load_contract(contract).encode_creation_code(*arguments)
+    await deploy_if_missing(opened.chain, opened.sender, code)
+    return compute_create2_address(code)
 
 
 async def table_of(opened: Any) -> Any:
@@ -111,11 +111,12 @@ async def test_aggregator_updates_a_stream_feed(
             )
             certificate = opened.certify(table, proof.message_hash(source), missing)
             proof = replace(proof, certificate=certificate.encode())
-            allowance = certificate_allowance(certificate, operators)
+            allowance = max_certificate_gas(certificate, operators)
             work.on_value_certified(
-                key, ProvenStreamValue(proof.execution(source), "price", proof, me, 1, RULE, allowance)
+                key,
+                ProvenStreamValue(proof.compute_execution_id(source), "price", proof, me, 1, RULE, allowance),
             )
-            await work.do(work.feeds[key])
+            await work.process_item(work.feeds[key])
             assert await chain.view(load_contract("StreamFeed"), feed, "latestAnswer") == (price,)
     sys.stdout.write(
         f"\n{fork}, {operators} operators: first update, all sign, {absent} absent, again: {gas}\n"
@@ -138,7 +139,7 @@ async def test_report_reaches_a_price_feed(
         table, gas = await table_of(opened), []
         for missing in (0, 0, absent, absent):
             submission = await opened.submission(PRICE, absent=0)
-            execution = await chain.execution(submission.execution_id)
+            execution = await chain.compute_execution_id(submission.execution_id)
             consumer = Consumer(feed, chain_id=chain.chain_id, confirmations=0)
             await opened.send(
                 EvmReports(chain, reports).build_set_consumer_call(
@@ -148,7 +149,7 @@ async def test_report_reaches_a_price_feed(
             await opened.send(submission)
             report = await report_of(opened, reports, submission.execution_id, number=len(gas) + 2)
             certificate = opened.certify(table, report_hash(opened, reports, table, report), missing)
-            ready = await remote.prepare(submission.execution_id, report, certificate.encode(), me)
+            ready = await remote.prepare_delivery(submission.execution_id, report, certificate.encode(), me)
             assert isinstance(ready, DeliverReport), ready
             gas.append((await opened.send(ready)).gas_used)
             assert await chain.view(load_contract("PriceFeed"), feed, "latestRound") == (len(gas),)
@@ -160,7 +161,7 @@ async def test_report_reaches_a_price_feed(
 async def report_of(opened: Any, reports: Address, execution: bytes, number: int) -> bytes:
     contract, chain = load_contract("Reports"), opened.chain
     answer = await chain.call_latest(
-        reports, contract.call("reportOf", chain.chain_id, execution, FIRST, number, PRICE)
+        reports, contract.encode_call("reportOf", chain.chain_id, execution, FIRST, number, PRICE)
     )
     (report,) = contract.decode_result("reportOf", answer)
     return answer + next_expiry(report, (await chain.head()).timestamp).to_bytes(32, "big")
@@ -227,8 +228,8 @@ async def test_change_account_moves_ether_to_an_account_that_does_not_exist_yet(
 ) -> None:
     on_fork("amsterdam")
     async with Anvil.start() as anvil:
-        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address])
-        async with chain_with_contracts(anvil, deployed) as world:
+        deployed = await deploy_local(anvil, operator_registrations(), [THIRD_PARTY.address])
+        async with open_anvil_chain(anvil, deployed) as world:
             await test_change_account.test_the_new_account_is_listed_first_and_gets_all_once_the_former_one_has_stopped(
                 world, tmp_path, capsys
             )

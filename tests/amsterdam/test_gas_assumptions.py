@@ -19,9 +19,9 @@ from hourglass.testing.chain_under_test import (
     TIMEOUT_S,
     TWO_PHASES,
     ChainUnderTest,
-    chain_with_contracts,
-    phase,
-    registrations,
+    build_phase_definition,
+    open_anvil_chain,
+    operator_registrations,
 )
 from hourglass.testing.deployment import Deployment, deploy_local
 from hourglass.workflow.definition import FailurePolicy, WorkflowDefinition
@@ -33,7 +33,8 @@ pytestmark = [pytest.mark.soak, pytest.mark.timeout(300)]
 GWEI = 10**9
 RESULT = b"\x01" * 32
 GOES_ON = WorkflowDefinition(
-    "goes on", (phase("first", on_failure=FailurePolicy.CONTINUE), phase("second", 0))
+    "goes on",
+    (build_phase_definition("first", on_failure=FailurePolicy.CONTINUE), build_phase_definition("second", 0)),
 )
 
 
@@ -41,8 +42,8 @@ GOES_ON = WorkflowDefinition(
 async def opened(on_fork: Callable[[str], None]) -> AsyncIterator[tuple[Anvil, ChainUnderTest, Deployment]]:
     on_fork("amsterdam")
     async with Anvil.start() as anvil:
-        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address], with_fees=True)
-        async with chain_with_contracts(anvil, deployed) as world:
+        deployed = await deploy_local(anvil, operator_registrations(), [THIRD_PARTY.address], with_fees=True)
+        async with open_anvil_chain(anvil, deployed) as world:
             yield anvil, world, deployed
 
 
@@ -96,7 +97,7 @@ async def test_call_is_atomic_at_every_gas_limit(
     """A later phase is started on what a verifier says, which might run out of gas alone."""
     anvil, world, _ = opened
     execution = await world.register_and_execute(GOES_ON)
-    submission = await world.submission(execution, FIRST, RESULT)
+    submission = await world.build_result_submission(execution, FIRST, RESULT)
     found, least = await outcomes(anvil, world, submission)
     assert found == {("PhaseCompleted", "PhaseStarted")}
     estimate = await evm(world).estimate_gas(submission, THIRD_PARTY.address)
@@ -122,7 +123,9 @@ async def test_submitter_reimbursement_never_exceeds_gas_spent(
         started = receipt.events[0].event
         assert isinstance(started, WorkflowExecutionStarted)
         before = await vault.credit(None, THIRD_PARTY.address)
-        receipt = await mined(world, await world.submission(started.execution_id, FIRST, RESULT), gas)
+        receipt = await mined(
+            world, await world.build_result_submission(started.execution_id, FIRST, RESULT), gas
+        )
         credit = await vault.credit(None, THIRD_PARTY.address) - before
         paid.append(credit / (receipt.gas_used * receipt.effective_gas_price_wei))
     first, usual, above = paid
@@ -141,5 +144,5 @@ async def test_withdrawal_to_a_new_account_succeeds(
     await set_schedule(vault, world.admin, replace(PRICES, protocol_recipient=world.admin.address))
     await registered(world)
     newcomer = Address(b"\x99" * 20)
-    assert (await world.send(vault.withdraw(None, newcomer))).succeeded
+    assert (await world.send(vault.build_withdraw_call(None, newcomer))).succeeded
     assert await evm(world).balance(newcomer) == PRICES.workflow_fee

@@ -15,7 +15,7 @@ from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.keccak import keccak
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import phase
+from hourglass.testing.chain_under_test import build_phase_definition
 from hourglass.testing.deployment import DEPLOY_GAS, LOCAL_AVS, SETUP_GAS, DeploymentScript
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import PhaseStarted, WorkflowExecutionStarted, WorkflowRegistered
@@ -32,7 +32,10 @@ MEMBERS = 60
 """Some 13 such tables take all the gas that the state machine spends on tables in one call."""
 WIDE = WorkflowDefinition(
     "wide",
-    tuple(phase(f"phase {at}", *((0,) if at else ()), operator_set=one) for at, one in enumerate(SETS)),
+    tuple(
+        build_phase_definition(f"phase {at}", *((0,) if at else ()), operator_set=one)
+        for at, one in enumerate(SETS)
+    ),
 )
 
 
@@ -45,7 +48,7 @@ async def deployed(anvil: Anvil) -> tuple[Address, Address]:
         "WorkflowStateMachine", str(script.deploy("WorkflowRegistry")), str(conditions)
     )
     contract = load_contract("WorkflowStateMachine")
-    initialize = contract.call(
+    initialize = contract.encode_call(
         "initialize", str(admin.address), str(other), str(LOCAL_AVS), [str(admin.address)]
     )
     machine = script.deploy("ERC1967Proxy", str(implementation), initialize)
@@ -81,7 +84,7 @@ async def test_result_starts_63_phases_after_third_parties_join_the_operator_set
             await publish(MEMBERS)
 
             contract = load_contract("WorkflowStateMachine")
-            about = contract.call("getMessageHash", started.execution_id, 0, 0, RESULT)
+            about = contract.encode_call("getMessageHash", started.execution_id, 0, 0, RESULT)
             message = await anvil.request(
                 "eth_call", {"to": str(machine), "data": "0x" + about.hex()}, "latest"
             )
@@ -89,7 +92,9 @@ async def test_result_starts_63_phases_after_third_parties_join_the_operator_set
                 ["(uint32,bytes32,bytes)"],
                 [(view.reference_timestamp, bytes.fromhex(message[2:]), b"signed")],
             )
-            submission = contract.call("submitPhaseResult", started.execution_id, 0, 0, RESULT, certificate)
+            submission = contract.encode_call(
+                "submitPhaseResult", started.execution_id, 0, 0, RESULT, certificate
+            )
             receipt = await sender.send(CallContract(machine, submission))
     assert receipt.succeeded
     assert sum(isinstance(one.event, PhaseStarted) for one in receipt.events) == len(SETS) - 1

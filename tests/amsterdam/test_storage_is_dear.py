@@ -19,14 +19,20 @@ from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import THIRD_PARTY, phase, registrations
+from hourglass.testing.chain_under_test import THIRD_PARTY, build_phase_definition, operator_registrations
 from hourglass.testing.deployment import deploy_local
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Severity
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(300)]
 
-WIDE = WorkflowDefinition("wide", (phase("root"), *(phase(f"phase {number}", 0) for number in range(1, 64))))
+WIDE = WorkflowDefinition(
+    "wide",
+    (
+        build_phase_definition("root"),
+        *(build_phase_definition(f"phase {number}", 0) for number in range(1, 64)),
+    ),
+)
 
 Open = Callable[[int], AbstractAsyncContextManager[Any]]
 
@@ -38,7 +44,7 @@ async def test_contracts_deploy_on_both_forks(
     on_fork(fork)
     async with Anvil.start() as anvil:
         prices = await read_storage_prices(anvil.rpc)
-        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address], with_fees=True)
+        deployed = await deploy_local(anvil, operator_registrations(), [THIRD_PARTY.address], with_fees=True)
         assert await anvil.request("eth_getCode", str(deployed.state_machine), "latest") != "0x"
     assert (prices.slot, prices.code_byte) == ((110_020, 1_530) if is_dear else (22_100, 200))
 
@@ -53,11 +59,11 @@ async def test_figures_for_gas_follow_the_fork(on_fork: Callable[[str], None], f
     for transaction, expected in (
         ("executeWorkflow", execution_gas(prices, roots=1)),
         ("submitPhaseResult, a hash", submission),
-        ("submitPhaseResult, a hash, 1 operator missing", submission + NON_SIGNER.at(prices)),
+        ("submitPhaseResult, a hash, 1 operator missing", submission + NON_SIGNER.gas_at_prices(prices)),
         ("submitPhaseResult, a hash, with fees", submission_gas(prices, starts=1, settles=True)),
-        ("deliver, to a bare consumer", DELIVER.at(prices)),
-        ("setConsumer", SET_CONSUMER.at(prices)),
-        ("storeHashesOnly", STORE_HASHES.at(prices)),
+        ("deliver, to a bare consumer", DELIVER.gas_at_prices(prices)),
+        ("setConsumer", SET_CONSUMER.gas_at_prices(prices)),
+        ("storeHashesOnly", STORE_HASHES.gas_at_prices(prices)),
     ):
         assert expected == pytest.approx(measured[transaction], rel=0.1), transaction
     paid = rows["deliver, to a bare consumer, paid for"]["paid back"]

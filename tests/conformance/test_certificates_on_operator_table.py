@@ -91,7 +91,7 @@ class Network:
 
     async def ask(self, set_id: int, function: str, *arguments: Any) -> tuple[Any, ...]:
         """A call's decoded answer."""
-        return TABLE.decode_result(function, await self.call(set_id, TABLE.call(function, *arguments)))
+        return TABLE.decode_result(function, await self.call(set_id, TABLE.encode_call(function, *arguments)))
 
 
 def _members(set_id: int) -> list[tuple[int, list[int]]]:
@@ -107,7 +107,7 @@ async def _fill(network: Network, set_id: int) -> None:
     operator_set = (str(AVS), set_id)
     table = network.tables[set_id]
     stale_after = 999 if set_id == STALE_SET else 0
-    await network.transact(table, TABLE.call("configureOperatorSet", operator_set, stale_after))
+    await network.transact(table, TABLE.encode_call("configureOperatorSet", operator_set, stale_after))
     for index, (scalar, weights) in enumerate(_members(set_id)):
         operator = Address(keccak(b"operator %d" % index)[-20:])
         secret = SecretKey(scalar)
@@ -116,7 +116,7 @@ async def _fill(network: Network, set_id: int) -> None:
             Address.parse(table), ChainId(CHAIN_ID), operator, OperatorSetId(AVS, set_id), key_data
         )
         proof = sign(secret, digest, default_backend()).to_bytes()
-        call = TABLE.call("registerOperator", operator_set, str(operator), key_data, proof, weights)
+        call = TABLE.encode_call("registerOperator", operator_set, str(operator), key_data, proof, weights)
         await network.transact(table, call)
 
 
@@ -128,7 +128,7 @@ async def _publish(network: Network, timestamp: int, set_ids: list[int]) -> None
         transaction = {
             "from": str(network.anvil.accounts[0].address),
             "to": network.tables[set_id],
-            "data": "0x" + TABLE.call("publishTable", (str(AVS), set_id)).hex(),
+            "data": "0x" + TABLE.encode_call("publishTable", (str(AVS), set_id)).hex(),
             "gas": hex(CALL_GAS),
         }
         sent.append(await network.anvil.request("eth_sendTransaction", transaction))
@@ -145,7 +145,7 @@ async def network() -> AsyncIterator[Network]:
         network = Network(anvil, {})
         owner = str(anvil.accounts[0].address)
         for set_id in (*SETS, STALE_SET):
-            receipt = await network.transact(None, TABLE.creation(owner))
+            receipt = await network.transact(None, TABLE.encode_creation_code(owner))
             network.tables[set_id] = receipt["contractAddress"]
             await _fill(network, set_id)
         published = {case["reference_timestamp"] for case in CASES if "signed_weights" in case["expected"]}
@@ -169,7 +169,13 @@ def _certificate_call(function: str, case: dict[str, Any], *more: tuple[str, lis
     offsets = (32 * heads).to_bytes(32, "big")
     if more:
         offsets += (32 * heads + len(certificate)).to_bytes(32, "big")
-    return TABLE.call(function, *_EMPTY_ARGUMENTS[function])[:4] + operator_set + offsets + certificate + tail
+    return (
+        TABLE.encode_call(function, *_EMPTY_ARGUMENTS[function])[:4]
+        + operator_set
+        + offsets
+        + certificate
+        + tail
+    )
 
 
 _NO_CERTIFICATE = (0, bytes(32), (0, 0), ((0, 0), (0, 0)), ())
@@ -270,7 +276,7 @@ async def test_single_signatures_come_out_as_on_eigenlayers_verifier(
         return
     with pytest.raises(RpcRefusedError) as refused:
         await network.ask(1, "trySignatureVerification", *arguments)
-    assert TABLE.error(refused.value.data) == ("InvalidPoint", arguments[3])
+    assert TABLE.decode_error(refused.value.data) == ("InvalidPoint", arguments[3])
 
 
 async def test_gas_stays_within_a_twentieth_of_eigenlayers(network: Network) -> None:

@@ -73,7 +73,7 @@ class Verifier:
 
     async def ask(self, function: str, *arguments: Any) -> tuple[Any, ...]:
         """A call's decoded answer."""
-        return TABLE.decode_result(function, await self.call(TABLE.call(function, *arguments)))
+        return TABLE.decode_result(function, await self.call(TABLE.encode_call(function, *arguments)))
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -82,17 +82,19 @@ async def verifier() -> AsyncIterator[Verifier]:
     async with Anvil.start(chain_id=1, genesis_timestamp=GENESIS) as anvil:
         verifier = Verifier(anvil)
         owner = str(anvil.accounts[0].address)
-        receipt = await verifier.transact(None, TABLE.creation(owner))
+        receipt = await verifier.transact(None, TABLE.encode_creation_code(owner))
         code = await anvil.request("eth_getCode", receipt["contractAddress"], "latest")
         await anvil.request("anvil_setCode", VERIFIER, code)
         await anvil.request("anvil_setStorageAt", VERIFIER, OWNER_SLOT, "0x" + owner[2:].rjust(64, "0"))
-        await verifier.transact(VERIFIER, TABLE.call("configureOperatorSet", OPERATOR_SET, MAX_STALENESS_S))
+        await verifier.transact(
+            VERIFIER, TABLE.encode_call("configureOperatorSet", OPERATOR_SET, MAX_STALENESS_S)
+        )
         rows = [
             (one["address"], one["address"], [int(weight) for weight in one["weights"]])
             for one in VECTORS["operators"]
         ]
         await anvil.request("evm_setNextBlockTimestamp", TIMESTAMP)
-        await verifier.transact(VERIFIER, TABLE.call("publishTable", OPERATOR_SET, rows))
+        await verifier.transact(VERIFIER, TABLE.encode_call("publishTable", OPERATOR_SET, rows))
         yield verifier
 
 
@@ -102,12 +104,12 @@ def _call(function: str, case: dict[str, Any], thresholds: list[int] | None = No
     operator_set = raw(OPERATOR_SET[0]).rjust(32, b"\0") + int(OPERATOR_SET[1]).to_bytes(32, "big")
     nothing = ((OPERATOR_SET), (0, bytes(32), b""))
     if thresholds is None:
-        selector = TABLE.call(function, *nothing)[:4]
+        selector = TABLE.encode_call(function, *nothing)[:4]
         return selector + operator_set + (96).to_bytes(32, "big") + certificate
     tail = b"".join(value.to_bytes(32, "big") for value in (len(thresholds), *thresholds))
     certificate += bytes(-len(certificate) % 32)
     offsets = (128).to_bytes(32, "big") + (128 + len(certificate)).to_bytes(32, "big")
-    return TABLE.call(function, *nothing, [])[:4] + operator_set + offsets + certificate + tail
+    return TABLE.encode_call(function, *nothing, [])[:4] + operator_set + offsets + certificate + tail
 
 
 def _addresses(texts: list[str]) -> tuple[Address, ...]:
@@ -150,7 +152,7 @@ async def test_a_certificate_is_good_until_the_tables_last_second(verifier: Veri
     assert weights == (100,)
     with pytest.raises(RpcRefusedError) as refused:
         await verifier.call(call, TIMESTAMP + MAX_STALENESS_S + 1)
-    assert TABLE.error(refused.value.data) == ("CertificateStale", ())
+    assert TABLE.decode_error(refused.value.data) == ("CertificateStale", ())
 
 
 async def test_digests_and_domain_are_the_vectors(verifier: Verifier) -> None:

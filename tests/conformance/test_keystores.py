@@ -8,7 +8,7 @@ from vectors import load
 
 from hourglass.bls.signatures import default_backend
 from hourglass.errors import ConfigError
-from hourglass.keystores.bn254 import Bn254Keystore, kind_of, read_keystore
+from hourglass.keystores.bn254 import Bn254Keystore, detect_keystore_format, read_keystore
 from hourglass.reasons import Reason
 
 KEYSTORES = next(value for value in load("bn254_keystores").values() if isinstance(value, list))
@@ -29,7 +29,7 @@ def test_a_keystore_opens_with_its_password(case: dict[str, Any]) -> None:
 
 
 def test_each_file_is_known_by_its_fields() -> None:
-    kinds = [kind_of(case["keystore"]) for case in KEYSTORES]
+    kinds = [detect_keystore_format(case["keystore"]) for case in KEYSTORES]
     assert kinds == [Bn254Keystore.EIP2335] * 2 + [Bn254Keystore.LEGACY] * 5
 
 

@@ -6,7 +6,7 @@ import pytest
 from vectors import load, raw
 
 from hourglass.bls.curve import G1Point
-from hourglass.certificate.operator_table import LEAF_SALT, OperatorInfo, merkle_levels, proven_root
+from hourglass.certificate.operator_table import LEAF_SALT, OperatorInfo, merkle_levels, root_from_proof
 from hourglass.workflow.identifiers import StakeWeight
 
 VECTORS = load("operator_info_tree")
@@ -36,4 +36,4 @@ def test_a_tree_and_all_its_proofs(case: dict[str, Any]) -> None:
     for index, proof in enumerate(case["proofs"]):
         siblings = b"".join(level[(index >> depth) ^ 1] for depth, level in enumerate(levels[:-1]))
         assert siblings == raw(proof)
-        assert proven_root(leaves[index], index, raw(proof)) == raw(case["root"])
+        assert root_from_proof(leaves[index], index, raw(proof)) == raw(case["root"])

@@ -8,7 +8,7 @@ from vectors import load, raw
 
 from agent.performers.grpc import EXECUTE_TASK, HEALTH, START_SYNC
 from agent.performers.wire.performer_pb2 import StartSyncRequest, StartSyncResponse, TaskRequest, TaskResponse
-from hourglass.workflow.phase_payload import task_id
+from hourglass.workflow.phase_payload import format_task_id
 
 WIRE = load("performer_wire")
 KINDS: dict[str, type[Message]] = {
@@ -53,6 +53,6 @@ def test_the_calls_are_where_existing_performers_serve_them() -> None:
 
 
 def test_a_task_s_id_is_text_of_sixty_six_bytes() -> None:
-    text = CASES[0]["fields"]["task_id"]
-    assert task_id(raw(text)) == text.encode()
-    assert len(task_id(raw(text))) == 66
+    text = CASES[0]["fields"]["format_task_id"]
+    assert format_task_id(raw(text)) == text.encode()
+    assert len(format_task_id(raw(text))) == 66

@@ -11,7 +11,7 @@ from hourglass.workflow.abi import encode as encode_value
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import BasisPoints, PhaseIndex
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import ContinuousPlan, decode_continuous, encode_continuous
+from hourglass.workflow.series import ContinuousPlan, decode_continuous_metadata, encode_continuous_metadata
 from hourglass.workflow.trigger_conditions import TriggerConditionType
 from hourglass.workflow.trigger_encoding import decode as decode_condition
 from hourglass.workflow.trigger_encoding import encode as encode_condition
@@ -56,10 +56,10 @@ def test_all_phases_together_are_what_is_registered() -> None:
 
 def test_the_plan_of_a_continuous_phase() -> None:
     case = VECTORS["continuous_metadata"]
-    plan = decode_continuous(raw(case["encoded"]))
+    plan = decode_continuous_metadata(raw(case["encoded"]))
     assert (plan.interval_s, plan.updates) == (case["updateInterval"], case["requiredUpdates"])
     assert isinstance(plan, ContinuousPlan)
-    assert encode_continuous(plan.interval_s, plan.updates, plan.reducer) == raw(case["encoded"])
+    assert encode_continuous_metadata(plan.interval_s, plan.updates, plan.reducer) == raw(case["encoded"])
     assert raw(PHASES[0]["metadata"]) == raw(case["encoded"])
 
 

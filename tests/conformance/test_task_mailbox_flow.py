@@ -63,13 +63,13 @@ class Mailbox:
 
     async def ask(self, function: str, *arguments: Any) -> tuple[Any, ...]:
         """A view's or a simulation's answer. Raises RpcRefusedError."""
-        data = "0x" + MAILBOX.call(function, *arguments).hex()
+        data = "0x" + MAILBOX.encode_call(function, *arguments).hex()
         call = {"from": str(self.anvil.accounts[0].address), "to": FLOW["mailbox"], "data": data}
         return MAILBOX.decode_result(function, raw(await self.anvil.rpc.request("eth_call", call, "latest")))
 
     async def send(self, function: str, *arguments: Any) -> None:
         """By the set's owner, and mined."""
-        data = "0x" + MAILBOX.call(function, *arguments).hex()
+        data = "0x" + MAILBOX.encode_call(function, *arguments).hex()
         sender = str(self.anvil.accounts[0].address)
         call = {"from": sender, "to": FLOW["mailbox"], "data": data, "gas": hex(GAS)}
         sent = await self.anvil.request("eth_sendTransaction", call)
@@ -115,12 +115,12 @@ async def test_a_task_has_the_vectors_hash_and_takes_their_certificate_and_no_le
     too_few = signed_by(FLOW["below_threshold_signers"])
     with pytest.raises(RpcRefusedError) as refused:
         await mailbox.ask("submitResult", task, too_few, result)
-    assert MAILBOX.error(refused.value.data) == ("TimestampAtCreation", ())
+    assert MAILBOX.decode_error(refused.value.data) == ("TimestampAtCreation", ())
     await mailbox.anvil.increase_time(1)
     with pytest.raises(RpcRefusedError) as refused:
         await mailbox.ask("submitResult", task, too_few, result)
     assert "0x" + refused.value.data.hex() in FLOW["below_threshold_outcome"]
-    assert MAILBOX.error(refused.value.data) == ("ThresholdNotMet", ())
+    assert MAILBOX.decode_error(refused.value.data) == ("ThresholdNotMet", ())
 
     assert signed_by(FLOW["signers"]) == raw(FLOW["executor_cert"])
     await mailbox.send("submitResult", task, raw(FLOW["executor_cert"]), result)

@@ -13,7 +13,7 @@ from aggregator.console.routes import Console
 from aggregator.metrics import COMMON
 from hourglass import Context, Workflow, stake_weighted_median
 from hourglass.monitoring.config import ApiConfig
-from hourglass.monitoring.metrics import Exposition
+from hourglass.monitoring.metrics import MetricsExporter
 from hourglass.monitoring.readiness import NodeDependencies, Readiness
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import MemoryNetwork, memory_network
@@ -84,7 +84,7 @@ async def served(shown: Scene, config: ConsoleConfig) -> AsyncIterator[str]:
     approvals = Approvals(node.source)
     console = Console(ConsoleData(node.report, node.source, node.edges.changes, approvals), config)
     surroundings = NodeDependencies(network.chain, MemoryBus(network.hub))
-    exposition = Exposition(COMMON, config, surroundings, Readiness(lambda: None, ()), lambda: ())
+    exposition = MetricsExporter(COMMON, config, surroundings, Readiness(lambda: None, ()), lambda: ())
     async with serve_status(node.report, approvals, exposition, ApiConfig(port=0), console) as port:
         yield f"http://127.0.0.1:{port}"
 

@@ -21,7 +21,7 @@ from hourglass.workflow.identifiers import ExecutionId
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 TOKEN = "a token that nobody guesses"
-COOKIE = ConsoleAccess(TOKEN.encode()).cookie
+COOKIE = ConsoleAccess(TOKEN.encode()).cookie_name
 DATA = ("/status", "/evidence", "/executions/0x" + "00" * 32)
 PAGES = ("/console/", "/console/operators", "/console/events", "/console/executions/0x" + "00" * 32)
 
@@ -156,7 +156,7 @@ async def test_an_execution_of_long_ago_is_not_said_never_to_have_been(
     assert isinstance(source, PhaseSource)
     source.history.max_ended = 0
     old = await shown.completed(b"ETH/USD")
-    for _ in range(MAX_REWIND_SPAN.blocks(BLOCK_TIME_S) + 1):
+    for _ in range(MAX_REWIND_SPAN.to_blocks(BLOCK_TIME_S) + 1):
         shown.network.ledger.mine()
     await shown.completed(b"BTC/USD")
     async with visitor.get(shown.page_of(old)) as answer:

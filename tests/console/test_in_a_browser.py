@@ -208,7 +208,7 @@ async def test_a_phase_that_could_not_start_says_why_and_sends_nobody_to_look_fo
     def stale(*_: object) -> None:
         raise revert_error("TableStale", 2, 1)
 
-    monkeypatch.setattr("hourglass.testing.fakes.chain.transitions.require_fresh", stale)
+    monkeypatch.setattr("hourglass.testing.fakes.chain.transitions.require_fresh_table", stale)
     shown.gate.set()
     await network.ended(execution)
     page = await visit(shown.page_of(execution))

@@ -45,7 +45,7 @@ async def test_who_asks_for_a_stream_s_headers_alone_is_no_open_page(shown: Scen
         session.head(shown.url + "events") as answer,
     ):
         assert answer.status == 405
-    assert shown.network.aggregator_nodes[0].edges.changes.watchers == 0
+    assert shown.network.aggregator_nodes[0].edges.changes.watcher_count == 0
 
 
 async def test_a_proxy_is_told_to_pass_each_event_on_at_once(shown: Scene) -> None:
@@ -86,7 +86,7 @@ async def test_a_phase_is_seen_to_complete_without_another_look(shown: Scene, vi
 
 async def test_a_workflow_s_results_are_a_line_that_leads_to_its_executions(shown: Scene) -> None:
     executions = [await shown.completed(pair) for pair in (b"ETH/USD", b"BTC/USD", b"ETH/USD")]
-    workflow = shown.network.ledger.newest.state.executions[executions[0]].workflow_id
+    workflow = shown.network.ledger.latest_block.state.executions[executions[0]].workflow_id
     async with ClientSession() as session:
         async with session.get(f"{shown.url}workflows/0x{workflow.hex()}") as answer:
             page = await answer.text()

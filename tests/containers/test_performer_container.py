@@ -13,9 +13,9 @@ from foreign_performer_image import built
 from performer_work import phase, task
 
 from agent.performers.config import ContainerConfig, PerformerConfig
-from agent.performers.container import OWNER_LABEL, open_engine
+from agent.performers.container import OWNER_LABEL, open_docker_engine
 from agent.performers.grpc import GrpcPerformer
-from agent.performers.restarts import open_launcher, supervised
+from agent.performers.restarts import open_launcher, supervise_performer
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
@@ -48,7 +48,7 @@ async def running(image: str, operator: Address = OPERATOR, **settings: Any) -> 
     async with (
         GrpcPerformer.open(config) as performer,
         open_launcher(config, operator) as launch,
-        supervised(launch, performer, config),
+        supervise_performer(launch, performer, config),
     ):
         yield performer
 
@@ -141,5 +141,5 @@ async def test_without_an_engine_the_agent_does_not_start(
     else:
         monkeypatch.setenv("DOCKER_HOST", host)
     with pytest.raises(ConfigError, match="No Docker engine"):
-        async with open_engine(ContainerConfig(image="any:tag"), OPERATOR):
+        async with open_docker_engine(ContainerConfig(image="any:tag"), OPERATOR):
             pass

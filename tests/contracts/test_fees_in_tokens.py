@@ -10,7 +10,7 @@ from fee_vaults import PRICES, create, open_vault, set_schedule
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract
-from hourglass.chain.fees.tokens import ERC20, Currency, balance_of, currency_of
+from hourglass.chain.fees.tokens import ERC20, Currency, balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.workflow.network_checks import PlannedRegistration
@@ -40,15 +40,15 @@ async def vault(world: ChainUnderTest, coin: Contract) -> FeeVault:
     """Charges in a coin of which the admin has some."""
     chain = world.chain
     assert isinstance(chain, EvmChain)
-    token = await create(chain, world.admin, coin.creation("COIN"))
-    await world.send(CallContract(token, coin.call("mint", str(world.admin.address), WEALTH)))
+    token = await create(chain, world.admin, coin.encode_creation_code("COIN"))
+    await world.send(CallContract(token, coin.encode_call("mint", str(world.admin.address), WEALTH)))
     opened = await open_vault(chain, world.admin)
     await set_schedule(opened, world.admin, replace(PRICES, token=token))
     return opened
 
 
 async def token_of(vault: FeeVault) -> Address:
-    token = (await vault.schedule()).token
+    token = (await vault.fee_schedule()).token
     assert token is not None
     return token
 
@@ -57,7 +57,7 @@ async def test_a_fee_in_a_token_is_approved_to_the_last_digit_and_taken(
     world: ChainUnderTest, vault: FeeVault
 ) -> None:
     chain, token = vault.chain, await token_of(vault)
-    assert await currency_of(chain, token) == Currency(token, "COIN", 18)
+    assert await read_currency(chain, token) == Currency(token, "COIN", 18)
     sender = TransactionSender(chain, world.admin)
 
     assert (await register(chain, sender, TWO_PHASES, max_fee="0.003")).fee == "0.003 COIN"

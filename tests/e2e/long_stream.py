@@ -31,7 +31,7 @@ from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_feed
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local, temporary_folder
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network, temporary_folder
 from hourglass.testing.nats_server import free_port
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
@@ -117,7 +117,7 @@ class Run:
 
     async def verify(self, place: Place, proof: StreamProof) -> None:
         try:
-            await place.chain.call_at(
+            await place.chain.call_at_block(
                 place.judge, build_update_call(place.judge, proof).data, await place.chain.head()
             )
             place.verified += 1
@@ -132,7 +132,7 @@ class Run:
         """A new table, with one reference timestamp on both chains, as EigenLayer's transporter brings it."""
         network = self.play.network
         first, second, deployment = network.anvil, network.second.anvil, network.deployment
-        data = load_contract("OperatorTable").call("publishTable", (str(deployment.avs), 1))
+        data = load_contract("OperatorTable").encode_call("publishTable", (str(deployment.avs), 1))
         call = {
             "from": str(self.play.admin.address),
             "to": str(deployment.operator_table),
@@ -145,7 +145,7 @@ class Run:
         for anvil in (first, second):
             await anvil.request("eth_sendTransaction", call | {"gas": hex(5_000_000)})
             await anvil.mine_at(at)
-        await first.mine_every(BLOCK_S)
+        await first.set_interval_mining(BLOCK_S)
         await second.set_automine(True)
 
     @property
@@ -190,10 +190,10 @@ async def running(
             for number, weight in enumerate(WEIGHTS, 1)
         )
         plan = NetworkPlan(operators, aggregators=2, chains=2, block_s=block_s, api_port=await free_port())
-        network = await stack.enter_async_context(start_local(plan))
+        network = await stack.enter_async_context(start_local_network(plan))
         config = load_network(network.network_file)
         home = await stack.enter_async_context(EvmChain.connect(config.chain))
-        other = await stack.enter_async_context(open_remote_deliveries(config.chains[0].settings()))
+        other = await stack.enter_async_context(open_remote_deliveries(config.chains[0].to_chain_config()))
         made = Run(LocalNetworkDriver(network, home, config), spec)
         await made.command("workflow", "register", spec)
         await asyncio.gather(

@@ -13,12 +13,12 @@ from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.port import ExecutionView
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.sending import quiet_payer
+from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.network import WEIGHTS
 from hourglass.devtools.bench.phase import WORKFLOW
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 
@@ -55,8 +55,8 @@ async def soak(seconds: float) -> None:
         spec = f"{file}:echo"
         plans = tuple(OperatorPlan(f"operator-{n + 1}", weight, (spec,)) for n, weight in enumerate(WEIGHTS))
         async with (
-            start_local(NetworkPlan(plans)) as network,
-            quiet_payer(load_network(network.network_file)) as payer,
+            start_local_network(NetworkPlan(plans)) as network,
+            open_silent_payer(load_network(network.network_file)) as payer,
         ):
             await payer.sender.send(RegisterWorkflow(load_workflow(spec).compile()))
             begun, count, early = time.monotonic(), 0, memory_mb(network)

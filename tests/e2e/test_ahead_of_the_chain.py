@@ -27,7 +27,7 @@ async def until_pace_is_known(play: LocalNetworkDriver) -> None:
 async def blocks_taken(play: LocalNetworkDriver, execution: ExecutionId) -> int:
     """From the start's block to that of the last phase."""
     head = await play.chain.head()
-    events = await play.chain.events_about(execution, BlockNumber(0), head.number)
+    events = await play.chain.execution_events(execution, BlockNumber(0), head.number)
     (start,) = (one.block for one in events if isinstance(one.event, WorkflowExecutionStarted))
     return max(one.block for one in events if isinstance(one.event, PhaseCompleted)) - start
 

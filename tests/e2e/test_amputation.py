@@ -22,7 +22,13 @@ from network_driver import NetworkDriver
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import LocalNetwork, LocalNode, NetworkPlan, OperatorPlan, start_local
+from hourglass.testing.local_network import (
+    LocalNetwork,
+    LocalNode,
+    NetworkPlan,
+    OperatorPlan,
+    start_local_network,
+)
 from hourglass.testing.node_processes import STOP_TIMEOUT_S
 from hourglass.testing.process_group import child_process_group
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
@@ -123,7 +129,8 @@ async def test_core_completes_all_five_phase_types(core: Core) -> None:
     nodes: list[LocalNode] = []
 
     async def take_over_nodes(network: LocalNetwork) -> None:
-        """Keep the nodes' keys and settings, but prevent `start_local` from starting them from the full tree."""
+        """Keep the nodes' keys and settings, but prevent `start_local_network` from starting them from the full
+        tree."""
         nodes.extend([*network.aggregators, *network.agents])
         network.aggregators.clear()
         network.agents.clear()
@@ -133,7 +140,7 @@ async def test_core_completes_all_five_phase_types(core: Core) -> None:
 
     async with AsyncExitStack() as stack:
         plan = NetworkPlan(operators, operator_sets=(1, 2, 3))
-        network = await stack.enter_async_context(start_local(plan, prepare=take_over_nodes))
+        network = await stack.enter_async_context(start_local_network(plan, prepare=take_over_nodes))
         for node in nodes:
             await stack.enter_async_context(running(core, node))
         # A new journal signs nothing that started in the same second as its agent.

@@ -19,7 +19,7 @@ from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.certificate.slots import Slot
 from hourglass.cli.config.loading import load_settings
-from hourglass.testing.deployment import republish
+from hourglass.testing.deployment import republish_operator_table
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.local_network import LocalNode
 from hourglass.workflow.execution import ExecutionStatus
@@ -76,14 +76,14 @@ async def test_cross_round_equivocation_is_slashed_only_for_a_committed_operator
     await network.anvil.fund(cheater.account.address, 10**18)
     committed = await run(*commit, "--key", str(key))
     assert committed.returncode == 0, committed.stderr
-    await republish(network.anvil, network.deployment, operator_set, {})
+    await republish_operator_table(network.anvil, network.deployment, operator_set, {})
 
     async def slashable() -> dict[str, bool]:
         listed = await run(
             "evidence", "commitments", f"{operator_set.avs}/{operator_set.number}", "-o", "json"
         )
         assert listed.returncode == 1, "some have not committed"
-        return {network.name_of(row["operator"]): row["slashable"] for row in json.loads(listed.stdout)}
+        return {network.operator_name(row["operator"]): row["slashable"] for row in json.loads(listed.stdout)}
 
     assert await slashable() == {agent.name: agent is cheater for agent in network.agents}
 
@@ -105,5 +105,5 @@ async def test_cross_round_equivocation_is_slashed_only_for_a_committed_operator
     (tmp_path / "evidence.json").write_text(json.dumps(evidence), "utf-8")
     judged = await run("evidence", "submit", "evidence.json")
     assert "guilty" in judged.stdout, judged.stderr
-    await republish(network.anvil, network.deployment, operator_set, {})
+    await republish_operator_table(network.anvil, network.deployment, operator_set, {})
     assert set(await slashable()) == {agent.name for agent in network.agents} - {cheater.name}

@@ -10,7 +10,7 @@ from fee_vaults import open_vault_of_network
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.create2 import address_of_creation, deploy_once
+from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.cli.common.network import load_network, load_paying_account
 from hourglass.cli.common.sending import create_sender
 from hourglass.extensions.insurance.contract import (
@@ -38,15 +38,15 @@ async def sell_as_the_first_version(network: Path) -> str:
     account = load_paying_account(config)
     async with EvmChain.connect(config.chain) as chain:
         sender = create_sender(chain, config, account)
-        code = first_version_contract().creation(str(chain.state_machine))
-        await deploy_once(chain, sender, code)
-        cover = EvmCover(chain, address_of_creation(code), first_version_contract())
+        code = first_version_contract().encode_creation_code(str(chain.state_machine))
+        await deploy_if_missing(chain, sender, code)
+        cover = EvmCover(chain, compute_create2_address(code), first_version_contract())
         workflow = await chain.latest_workflow(account.address, "covered")
         assert workflow is not None
         ether = 10**18
-        await sender.send(cover.call("offer", workflow.workflow_id, ether, 0, value_wei=2 * ether))
+        await sender.send(cover.build_call("offer", workflow.workflow_id, ether, 0, value_wei=2 * ether))
         execution = started_execution_id(await sender.send(ExecuteWorkflow(workflow.workflow_id, b"fail")))
-        await sender.send(cover.call("buy", 0, execution, ether))
+        await sender.send(cover.build_call("buy", 0, execution, ether))
         return "0x" + execution.hex()
 
 
@@ -100,14 +100,16 @@ async def offer_in_the_second_version(network: Path) -> None:
     account = load_paying_account(config)
     async with EvmChain.connect(config.chain) as chain:
         sender = create_sender(chain, config, account)
-        await deploy_once(chain, sender, second_version_contract().creation(str(chain.state_machine)))
+        await deploy_if_missing(
+            chain, sender, second_version_contract().encode_creation_code(str(chain.state_machine))
+        )
         cover, workflow = (
             await EvmCover.find_second_version(chain),
             await chain.latest_workflow(account.address, "covered"),
         )
         assert cover is not None
         assert workflow is not None
-        await sender.send(cover.call("offer", workflow.workflow_id, 10**18, 0, value_wei=2 * 10**18))
+        await sender.send(cover.build_call("offer", workflow.workflow_id, 10**18, 0, value_wei=2 * 10**18))
 
 
 def test_a_deposit_in_the_second_version_is_found_and_withdrawn(shell: Shell) -> None:

@@ -103,5 +103,5 @@ async def test_execution_completes_after_bus_is_wiped_mid_phase(
     play.network.nats.delete_store()
     for gate in gates(tmp_path):
         gate.touch()
-    await play.network.nats.up()
+    await play.network.nats.start_process()
     assert await play.until_ended(execution) is ExecutionStatus.COMPLETED

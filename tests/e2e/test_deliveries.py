@@ -26,7 +26,7 @@ from hourglass.extensions.delivery.contracts.port import Delivered
 from hourglass.monitoring.status_client import build_request
 from hourglass.project.workflow_files import load_workflow
 from hourglass.runtime.http_fetch import fetch
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
@@ -68,7 +68,7 @@ class Scene:
         await set_consumer(chain, self.deliveries.address, admin, workflow, PHASE, consumer)
 
     async def grant(self, role: bytes, account: Address) -> None:
-        data = self.play.chain.machine.call("grantRole", role, str(account))
+        data = self.play.chain.machine.encode_call("grantRole", role, str(account))
         sender = TransactionSender(self.play.chain, self.play.admin)
         await sender.send(CallContract(self.play.chain.state_machine, data))
 
@@ -127,7 +127,7 @@ async def scene() -> AsyncIterator[Scene]:
     async with AsyncExitStack() as stack:
         pace = {"solicit_s": 0.5, "turn_s": TURN_S, "resubmit_s": 0.5}
         plan = NetworkPlan((OperatorPlan("operator-1", 100, (SPEC, WAITS)),), aggregators=2, pace=pace)
-        network = await stack.enter_async_context(start_local(plan))
+        network = await stack.enter_async_context(start_local_network(plan))
         config = load_network(network.network_file)
         chain = await stack.enter_async_context(EvmChain.connect(config.chain))
         assert config.chain.deliveries is not None
@@ -138,7 +138,7 @@ async def scene() -> AsyncIterator[Scene]:
 
 
 async def test_two_aggregators_deliver_once_and_again_after_a_reorg(scene: Scene) -> None:
-    await scene.guard(scene.play.chain.machine.call("version"))
+    await scene.guard(scene.play.chain.machine.encode_call("version"))
     execution = await scene.executed()
     await scene.until_delivered(execution)
     await asyncio.sleep(4 * TURN_S)
@@ -152,7 +152,7 @@ async def test_two_aggregators_deliver_once_and_again_after_a_reorg(scene: Scene
 
 
 async def test_reverting_consumer_blocks_no_execution_and_receives_result_once_fixed(scene: Scene) -> None:
-    guard = await scene.guard(scene.play.chain.machine.call("pause"))
+    guard = await scene.guard(scene.play.chain.machine.encode_call("pause"))
     execution = await scene.executed()
 
     async def is_failing() -> bool:
@@ -180,7 +180,7 @@ async def test_reverting_consumer_blocks_no_execution_and_receives_result_once_f
 
 async def test_a_phase_waits_for_a_delivery_and_goes_on_at_once_after_it(scene: Scene) -> None:
     play = scene.play
-    guard = await scene.guard(play.chain.machine.call("grantRole", PAUSER, str(OPERATOR)), WAITS)
+    guard = await scene.guard(play.chain.machine.encode_call("grantRole", PAUSER, str(OPERATOR)), WAITS)
     execution = await scene.started("seen")
 
     async def is_refused() -> bool:
@@ -206,7 +206,7 @@ async def test_a_phase_waits_for_a_delivery_and_goes_on_at_once_after_it(scene: 
 async def test_aggregator_killed_before_delivery_delivers_once_after_restart(
     scene: Scene,
 ) -> None:
-    guard = await scene.guard(scene.play.chain.machine.call("grantRole", PAUSER, str(OPERATOR)))
+    guard = await scene.guard(scene.play.chain.machine.encode_call("grantRole", PAUSER, str(OPERATOR)))
     execution = await scene.executed()
     for node in scene.play.network.aggregators:
         await node.process.kill()
@@ -245,5 +245,5 @@ async def test_a_state_machine_that_delivers_nothing_yet_does_after_one_command_
         await node.process.stop(at_once=True)
         await node.process.start()
     anew = replace(scene, deliveries=EvmDeliveries(scene.play.chain, Address.parse(made["deliveries"])))
-    await anew.guard(scene.play.chain.machine.call("version"))
+    await anew.guard(scene.play.chain.machine.encode_call("version"))
     await anew.until_delivered(await anew.executed())

@@ -180,7 +180,7 @@ async def mailbox_with_terms(anvil: Anvil, world: Transported) -> tuple[Address,
 
 async def view(anvil: Anvil, contract: str, address: str, function: str, *arguments: object) -> Any:
     known = load_contract(contract)
-    call = {"to": address, "data": "0x" + known.call(function, *arguments).hex()}
+    call = {"to": address, "data": "0x" + known.encode_call(function, *arguments).hex()}
     (answer,) = known.decode_result(
         function, bytes.fromhex((await anvil.request("eth_call", call, "latest"))[2:])
     )

@@ -118,7 +118,9 @@ async def _deliver_results(network_file: Path) -> str:
     assert config.chain.deliveries is not None
     admin = load_account(config.key)
     async with EvmChain.connect(config.chain) as chain:
-        await set_schedule(await FeeVault.require(chain), admin, replace(PRICES, max_gas_price_wei=10**12))
+        await set_schedule(
+            await FeeVault.find_or_raise(chain), admin, replace(PRICES, max_gas_price_wei=10**12)
+        )
         workflow = await chain.latest_workflow(admin.address, "single")
         assert workflow is not None
         deliveries, taker = (

@@ -26,13 +26,19 @@ from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.cli.config.models import NodeType, load_settings_model
 from hourglass.cli.doctor.checks import run_checks
-from hourglass.cli.doctor.results import CheckStatus, grade
+from hourglass.cli.doctor.results import CheckStatus, compute_grade
 from hourglass.monitoring.status_client import fetch_readiness
 from hourglass.reasons import Reason
 from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import DeploymentScript, replace_key
-from hourglass.testing.local_network import LocalNetwork, LocalNode, NetworkPlan, OperatorPlan, start_local
+from hourglass.testing.local_network import (
+    LocalNetwork,
+    LocalNode,
+    NetworkPlan,
+    OperatorPlan,
+    start_local_network,
+)
 from hourglass.testing.nats_server import HOSTS, authorize_nodes, free_port
 from hourglass.testing.node_files import NodeFolder, OperatorSecrets
 from hourglass.workflow.identifiers import Address
@@ -86,7 +92,7 @@ async def watched(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Wat
     async with (
         open_pager() as pager,
         AsyncExitStack() as proxy,
-        start_local(NetworkPlan(operators, secured=True), prepare=prepare) as network,
+        start_local_network(NetworkPlan(operators, secured=True), prepare=prepare) as network,
     ):
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
@@ -133,7 +139,7 @@ async def until_both_are_content(node: LocalNode) -> None:
     kind = NodeType.aggregator if node.name.startswith("aggregator") else NodeType.agent
     model: Any = load_settings_model(kind)
     found = await run_checks(kind, model.model_validate(settings_of(node)))
-    assert grade(found).is_ready, found
+    assert compute_grade(found).is_ready, found
 
 
 async def test_a_server_that_stores_nothing_is_named_everywhere_until_it_is_restarted(
@@ -162,7 +168,7 @@ async def test_a_server_that_stores_nothing_is_named_everywhere_until_it_is_rest
     assert {one["level"] for one in lines if one.get("reason") == "bus_full"} == {"warning", "error"}
 
     await network.nats.stop()
-    await network.nats.up()
+    await network.nats.start_process()
     await play.until_ended(execution)
     for node in watched.nodes:
         await until_both_are_content(node)
@@ -204,7 +210,7 @@ async def test_an_expired_certificate_of_the_bus_is_to_be_renewed(watched: Watch
     place = Topology((Server(HOSTS, server.port),))
     ServerFiles.open(server.folder, place, datetime.now(UTC) - timedelta(days=400)).renew()
     await server.stop()
-    await server.up()
+    await server.start_process()
     for node in watched.nodes:
         await until_both_say(node, Reason.BUS_CERTIFICATE_EXPIRED, "hourglass bus renew")
     ServerFiles.open(server.folder, place, datetime.now(UTC)).renew()

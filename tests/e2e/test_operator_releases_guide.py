@@ -18,16 +18,16 @@ from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.registration import register
 from hourglass.chain.releases import open_releases
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.sending import quiet_payer
+from hourglass.cli.common.sending import open_silent_payer
 from hourglass.monitoring.status_client import fetch_status
 from hourglass.releases.bundle import Bundle
 from hourglass.runtime.http_fetch import Request, fetch
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 from messages.releases import ReleaseStatus, decode_release_state
-from messages.subjects import PHASES, agent_consumer
+from messages.subjects import PHASES, agent_consumer_name
 
 GUIDE = "docs/operators/releases.md"
 pytestmark = pytest.mark.timeout(400)  # Each command is a process of its own.
@@ -60,8 +60,8 @@ async def test_operator_reviews_approves_and_rejects_releases(tmp_path: Path) ->
 
     plan = NetworkPlan(plans, pace={"solicit_s": 0.5}, secured=True)
     async with (
-        start_local(plan, prepare=prepare) as network,
-        quiet_payer(load_network(network.network_file)) as payer,
+        start_local_network(plan, prepare=prepare) as network,
+        open_silent_payer(load_network(network.network_file)) as payer,
         NatsBus.connect(payer.network.bus) as bus,
     ):
         driver = LocalNetworkDriver(network, payer.chain, payer.network)
@@ -79,7 +79,9 @@ async def test_operator_reviews_approves_and_rejects_releases(tmp_path: Path) ->
 
         async def advertises(bundle: Bundle, status: ReleaseStatus) -> None:
             async def holds() -> bool:
-                consumer = await bus.consumer_state(PHASES.name, agent_consumer(reviewer.account.address))
+                consumer = await bus.consumer_state(
+                    PHASES.name, agent_consumer_name(reviewer.account.address)
+                )
                 return decode_release_state(consumer.notes, payer.address, bundle.digest).status is status
 
             await driver.until(status.value, holds)

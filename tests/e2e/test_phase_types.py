@@ -10,7 +10,7 @@ from local_network_driver import LocalNetworkDriver, Start, Witnessing
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
-from hourglass.certificate.ticks import TickScope, certificate
+from hourglass.certificate.ticks import TickScope, tick_to_certificate
 from hourglass.chain.calls import Trigger
 from hourglass.chain.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
@@ -89,9 +89,11 @@ async def _verify_on_chain(play: LocalNetworkDriver, execution: ExecutionId, hea
     verifier = load_contract("OperatorTable")
     for tick, message in heard.certified.items():
         scope = TickScope(message.slot, view.inputs_hash, table, view.consensus_threshold)
-        made = bn254.certificate_of(certificate(message.certified, scope, bn254.table_of(table).backend))
+        made = bn254.certificate_of(
+            tick_to_certificate(message.certified, scope, bn254.table_of(table).backend)
+        )
         assert message.certified.value[1:] == series.values[message.certified.tick]
-        data = verifier.call(
+        data = verifier.encode_call(
             "verifyCertificate", (str(view.operator_set.avs), view.operator_set.number), made.as_tuple()
         )
         answer = await play.network.anvil.request(

@@ -35,7 +35,7 @@ async def test_later_phases_commands_and_a_new_aggregator_have_the_bytes(
     await play.network.nats.kill()
     play.network.nats.delete_store()
     gate.touch()
-    await play.network.nats.up()
+    await play.network.nats.start_process()
     await aggregator.start()
     assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
     assert (await play.phase(execution, 1)).result_hash == keccak(LOUDER)

@@ -21,15 +21,15 @@ from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.schedule.declared import start_declared_schedules
-from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 from hourglass.workflow.occurrences import next_occurrence_after
-from hourglass.workflow.schedules import schedule
+from hourglass.workflow.schedules import build_schedule
 from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 from hourglass.workflow.triggers import chain_event
@@ -43,7 +43,7 @@ PAUSE = 4 if SECONDS > 600 else 1
 """A long run has longer pauses between faults and bursts."""
 REORG_BLOCKS = 4
 ETHER = 10**18
-LIMITS = Limits(100 * ETHER, 100 * 10**9)
+LIMITS = SpendingLimits(100 * ETHER, 100 * 10**9)
 EVENTS = int(os.environ.get("EVENTS", "25"))
 BURST = int(os.environ.get("BURST", "50"))
 
@@ -53,7 +53,7 @@ async def test_each_occurrence_starts_once_despite_aggregator_crashes_and_reorgs
     """Three schedules and a source of events; how many occurrences there were is printed (`pytest -s`)."""
     pace = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}
     plan = NetworkPlan((OperatorPlan("operator-1", 100, (SPEC, MOVED)),), aggregators=2, pace=pace)
-    async with start_local(plan) as network:
+    async with start_local_network(plan) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             play = LocalNetworkDriver(network, chain, config)
@@ -65,12 +65,16 @@ async def test_each_occurrence_starts_once_despite_aggregator_crashes_and_reorgs
             await register(sender, load_workflow(MOVED).compile())
             made, now = [], (await chain.head()).timestamp
             for when, overlap in (("5s", "start"), ("20s", "wait"), ("* * * * *", "start")):
-                wanted = schedule(when, payload=b"go", overlap=overlap, catch_up="1h")
-                await sender.send(schedules.create(me, "single", wanted, LIMITS, now, 100 * ETHER))
-                made.append(await schedules.newest_of(me))
+                wanted = build_schedule(when, payload=b"go", overlap=overlap, catch_up="1h")
+                await sender.send(
+                    schedules.build_create_timed_schedule_call(me, "single", wanted, LIMITS, now, 100 * ETHER)
+                )
+                made.append(await schedules.latest_schedule_of_owner(me))
             awaited = chain_event(emitter, "Moved(uint256)")
             assert isinstance(awaited, ChainEvent)
-            await sender.send(schedules.create_for_events(me, "moved", awaited, LIMITS, 100 * ETHER))
+            await sender.send(
+                schedules.build_create_event_schedule_call(me, "moved", awaited, LIMITS, 100 * ETHER)
+            )
             (for_events,) = await event_schedules(schedules)
             # No reorg is to reach the schedules themselves: what it drops nobody sends again.
             await network.anvil.mine(REORG_BLOCKS)
@@ -88,7 +92,7 @@ async def test_each_occurrence_starts_once_despite_aggregator_crashes_and_reorgs
             counts = []
             for address in made:
                 terms = (await schedules.view(address)).schedule
-                runs = await schedules.runs(address)
+                runs = await schedules.occurrence_outcomes(address)
                 assert {run.outcome for run in runs} == {"started"}
                 times = [run.at for run in runs]
                 expected = [next_occurrence_after(terms, since) for since in (now, *times[:-1])]
@@ -120,7 +124,9 @@ async def test_each_occurrence_starts_once_despite_aggregator_crashes_and_reorgs
             async def results() -> list[int]:
                 """Of all executions for events, in the order of these."""
                 found = []
-                for log in await logs(for_events.address, load_contract("EventSchedule").topic("Started")):
+                for log in await logs(
+                    for_events.address, load_contract("EventSchedule").event_topic("Started")
+                ):
                     match load_contract("EventSchedule").event(list(log.topics), log.data):
                         case _, {"executionId": execution_id}:
                             view = await chain.phase(ExecutionId(execution_id), PhaseIndex(0))
@@ -169,7 +175,7 @@ async def log_in_bursts(sender: TransactionSender, emitter: Address) -> None:
 
 async def test_each_event_starts_one_execution_and_a_forged_event_is_refused() -> None:
     plan = NetworkPlan((OperatorPlan("operator-1", 100, (MOVED,)),), aggregators=2, pace={"turn_s": 1.0})
-    async with start_local(plan) as network:
+    async with start_local_network(plan) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             play = LocalNetworkDriver(network, chain, config)
@@ -181,7 +187,7 @@ async def test_each_event_starts_one_execution_and_a_forged_event_is_refused() -
             await register(sender, load_workflow(MOVED).compile())
             wanted = chain_event(emitter, "Moved(uint256)")
             assert isinstance(wanted, ChainEvent)
-            await sender.send(schedules.create_for_events(me, "moved", wanted, LIMITS, ETHER))
+            await sender.send(schedules.build_create_event_schedule_call(me, "moved", wanted, LIMITS, ETHER))
             (made,) = await event_schedules(schedules)
 
             for number in range(EVENTS):
@@ -209,7 +215,7 @@ async def test_each_event_starts_one_execution_and_a_forged_event_is_refused() -
             stranger, left = network.anvil.accounts[5], await chain.balance(made.address)
             assert left < ETHER, "the aggregators are paid at once"
             false = StartingEvent(emitter, b"\5" * 32, 0, wanted.topics, (1_000).to_bytes(32, "big"))
-            ready = await schedules.prepare(Occurrence(made.address, 0, false), stranger.address)
+            ready = await schedules.prepare_start(Occurrence(made.address, 0, false), stranger.address)
             assert isinstance(ready, StartOccurrence), "the contract cannot know"
             receipt = await TransactionSender(chain, stranger).send(ready)
             (started,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
@@ -225,7 +231,7 @@ async def test_each_result_of_another_workflow_starts_one_execution_and_a_strang
     served = (f"{WORKFLOWS / 'after.py'}:oracle", f"{WORKFLOWS / 'after.py'}:desk")
     oracle, desk = map(load_workflow, served)
     plan = NetworkPlan((OperatorPlan("operator-1", 100, served),), pace={"turn_s": 1.0})
-    async with start_local(plan) as network:
+    async with start_local_network(plan) as network:
         config = load_network(network.network_file)
         (row,) = await start_declared_schedules(config, desk, "10")
         assert row["every"] == "result of oracle: update"
@@ -234,7 +240,9 @@ async def test_each_result_of_another_workflow_starts_one_execution_and_a_strang
             admin, stranger = (
                 TransactionSender(chain, one) for one in (play.admin, network.anvil.accounts[5])
             )
-            let_in = chain.machine.call("authorizeWorkflowCreator", str(stranger.account.address), True)
+            let_in = chain.machine.encode_call(
+                "authorizeWorkflowCreator", str(stranger.account.address), True
+            )
             await admin.send(CallContract(chain.state_machine, let_in))
             theirs = await register(stranger, oracle.compile())
             own = await register(admin, oracle.compile())

@@ -19,17 +19,17 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.schedule.declared import start_declared_schedules
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import EventSchedule, Occurrence, StartOccurrence
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, PhaseIndex
-from hourglass.workflow.schedules import schedule
+from hourglass.workflow.schedules import build_schedule
 from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 from hourglass.workflow.triggers import chain_event
@@ -39,7 +39,7 @@ AUDIT = f"{WORKFLOWS / 'audit.py'}:audit"
 ORACLE, DESK = (f"{WORKFLOWS / 'after.py'}:{name}" for name in ("oracle", "desk"))
 SINGLE = f"{WORKFLOWS / 'single.py'}:single"
 ETHER = 10**18
-LIMITS = Limits(ETHER, 100 * 10**9)
+LIMITS = SpendingLimits(ETHER, 100 * 10**9)
 MANY = 100_000
 
 
@@ -66,13 +66,15 @@ class Scene:
         assert isinstance(wanted, ChainEvent)
         return wanted
 
-    async def waiting(self, owner: TransactionSender, limits: Limits = LIMITS) -> EventSchedule:
+    async def waiting(self, owner: TransactionSender, limits: SpendingLimits = LIMITS) -> EventSchedule:
         """A schedule for these events."""
         creator = self.play.admin.address
-        call = self.schedules.create_for_events(creator, "moved", self.awaited, limits, ETHER // 100)
+        call = self.schedules.build_create_event_schedule_call(
+            creator, "moved", self.awaited, limits, ETHER // 100
+        )
         await owner.send(call)
         made = await self.schedules.get_overview(
-            await self.schedules.newest_of(owner.account.address, for_events=True)
+            await self.schedules.latest_schedule_of_owner(owner.account.address, for_events=True)
         )
         assert made.awaits is not None
         return made.awaits
@@ -87,7 +89,7 @@ class Scene:
         return [int.from_bytes(view.result, "big") for view in views if view is not None and view.result]
 
     async def start_as_stranger(self, which: EventSchedule, event: StartingEvent) -> WorkflowExecutionStarted:
-        ready = await self.schedules.prepare(
+        ready = await self.schedules.prepare_start(
             Occurrence(which.address, 0, event), self.stranger.account.address
         )
         assert isinstance(ready, StartOccurrence)
@@ -98,7 +100,7 @@ class Scene:
 @asynccontextmanager
 async def scene(*served: str) -> AsyncIterator[Scene]:
     plan = NetworkPlan((OperatorPlan("operator-1", 100, served),), aggregators=1, pace={"turn_s": 1.0})
-    async with start_local(plan) as network:
+    async with start_local_network(plan) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             assert config.chain.schedules is not None
@@ -138,7 +140,7 @@ async def test_after_trigger_ignores_third_party_results_and_accepts_trusted_sta
     async with scene(ORACLE, DESK) as on:
         config, creator = load_network(on.play.network.network_file), on.play.admin.address
         await start_declared_schedules(config, load_workflow(DESK), "10")
-        waits = await on.schedules.newest_of(creator, for_events=True)
+        waits = await on.schedules.latest_schedule_of_owner(creator, for_events=True)
         oracle = await on.chain.latest_workflow(creator, "oracle")
         deliveries = await open_deliveries(on.chain, config.chain)
         assert oracle is not None
@@ -205,8 +207,10 @@ async def test_100_000_empty_schedules_do_not_block_funded_schedules(
         for slot in (0, 1):
             where, length = f"0x{slot:064x}", f"0x{MANY:064x}"
             await on.chain.rpc.request("anvil_setStorageAt", str(on.schedules.address), where, length)
-        every = schedule("5s", payload=b"go", overlap="start")
-        await on.me.send(on.schedules.create(creator, "single", every, LIMITS, now, ETHER))
+        every = build_schedule("5s", payload=b"go", overlap="start")
+        await on.me.send(
+            on.schedules.build_create_timed_schedule_call(creator, "single", every, LIMITS, now, ETHER)
+        )
         waits = await on.waiting(on.me)
         await on.me.send(CallContract(on.emitter, numbers(1)))
 
@@ -224,7 +228,7 @@ async def test_non_paying_third_party_schedule_costs_an_aggregator_few_starts(
     deploy_released_schedules(monkeypatch)
     async with scene(SHORT) as on:
         # It may spend nothing, which only shows when it is to pay.
-        await on.waiting(on.stranger, Limits(1, LIMITS.max_gas_price_wei))
+        await on.waiting(on.stranger, SpendingLimits(1, LIMITS.max_gas_price_wei))
         await on.me.send(CallContract(on.emitter, numbers(0, 40)))
 
         async def are_started() -> bool:

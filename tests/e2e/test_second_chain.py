@@ -19,7 +19,7 @@ from hourglass.certificate.slots import report_slot
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import address_of_creation, deploy_once
+from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
@@ -36,7 +36,7 @@ from hourglass.extensions.delivery.status_client import fetch_remote_deliveries,
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.runtime.http_fetch import Request, fetch
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
 from hourglass.testing.second_chain import SecondChain
 from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -82,12 +82,12 @@ class TwoChains:
         admin, chain = self.play.network.deployment.admin, self.play.chain
         definition = load_workflow(spec).compile()
         trusted = str(self.remote.address), str(admin.address), definition.name
-        code = load_contract("PriceFeed").creation(*trusted, 2, "ETH / USD")
-        await deploy_once(self.remote.chain, TransactionSender(self.remote.chain, admin), code)
+        code = load_contract("PriceFeed").encode_creation_code(*trusted, 2, "ETH / USD")
+        await deploy_if_missing(self.remote.chain, TransactionSender(self.remote.chain, admin), code)
         # The feed rejects executions that started before its deployment, by the second chain's clock.
         if (lead_s := (await self.remote.chain.head()).timestamp - (await chain.head()).timestamp) > 0:
             await self.play.network.anvil.request("evm_increaseTime", lead_s)
-        there = Consumer(address_of_creation(code), chain_id=self.remote.chain_id)
+        there = Consumer(compute_create2_address(code), chain_id=self.remote.chain_id)
         first, *rest = definition.phases
         made = await register(
             chain,
@@ -126,10 +126,10 @@ async def two_chains() -> AsyncIterator[TwoChains]:
     operators = tuple(OperatorPlan(f"operator-{number}", 100, (SPEC, SETTLED)) for number in range(1, 4))
     async with AsyncExitStack() as stack:
         plan = NetworkPlan(operators, aggregators=2, pace=PACE, chains=2)
-        network = await stack.enter_async_context(start_local(plan))
+        network = await stack.enter_async_context(start_local_network(plan))
         config = load_network(network.network_file)
         chain = await stack.enter_async_context(EvmChain.connect(config.chain))
-        remote = await stack.enter_async_context(open_remote_deliveries(config.chains[0].settings()))
+        remote = await stack.enter_async_context(open_remote_deliveries(config.chains[0].to_chain_config()))
         made = TwoChains(LocalNetworkDriver(network, chain, config), remote)
         made.workflow, made.feed = await made.priced_by(SPEC)
         yield made
@@ -143,10 +143,10 @@ async def test_prices_arrive_on_the_second_chain_whatever_happens_to_it(
 
     # An aggregator is killed, and the chain is away for a while: nothing waits at home.
     await two_chains.play.network.aggregators[0].process.stop(at_once=True)
-    await two_chains.second.anvil.down(tmp_path / "state.json")
+    await two_chains.second.anvil.save_and_stop(tmp_path / "state.json")
     await two_chains.execute(1_300)
     await asyncio.sleep(1.0)
-    await two_chains.second.anvil.up(tmp_path / "state.json")
+    await two_chains.second.anvil.restart_from_state(tmp_path / "state.json")
     await two_chains.until(1_300)
     assert await two_chains.rounds() == 2, "each once"
 
@@ -155,7 +155,7 @@ async def test_released_contract_receives_finalized_result_after_outage_of_all_a
     two_chains: TwoChains,
 ) -> None:
     play, remote, network = two_chains.play, two_chains.remote, two_chains.play.network
-    terms = await EvmRemoteDeliveries(remote.chain, remote.address).terms()
+    terms = await EvmRemoteDeliveries(remote.chain, remote.address).read_config()
     (is_ecdsa,) = await remote.read("isEcdsa")
     trusted = terms.source_chain, str(terms.reports), str(terms.verifier), is_ecdsa
     operator_set = str(terms.operator_set.avs), terms.operator_set.number
@@ -164,7 +164,7 @@ async def test_released_contract_receives_finalized_result_after_outage_of_all_a
     )
     code = await remote.chain.code(released)
     await two_chains.second.anvil.request("anvil_setCode", str(remote.address), "0x" + code.hex())
-    assert (await remote.terms()).limits is None
+    assert (await remote.read_config()).limits is None
 
     await two_chains.name(confirmations=UNTIL_FINALIZED)
     execution = await two_chains.execute(1_234)
@@ -187,7 +187,7 @@ async def test_a_phase_waits_until_a_result_has_arrived_on_the_second_chain(
     two_chains: TwoChains, tmp_path: Path
 ) -> None:
     two_chains.workflow, two_chains.feed = await two_chains.priced_by(SETTLED)
-    await two_chains.second.anvil.down(tmp_path / "state.json")
+    await two_chains.second.anvil.save_and_stop(tmp_path / "state.json")
     execution = await two_chains.start(1_234)
     play = two_chains.play
 
@@ -198,7 +198,7 @@ async def test_a_phase_waits_until_a_result_has_arrived_on_the_second_chain(
     await play.until("the second phase", says_why)
     await asyncio.sleep(2.0)
     assert await says_why(), "nobody can tell yet"
-    await two_chains.second.anvil.up(tmp_path / "state.json")
+    await two_chains.second.anvil.restart_from_state(tmp_path / "state.json")
     assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
     assert await two_chains.answers() == 1_234
 
@@ -229,7 +229,7 @@ async def test_result_missing_from_source_chain_is_not_delivered_to_destination_
     for one in stopped:
         await one.stop(at_once=True)
     execution = await two_chains.start(666)
-    terms, timestamp = await two_chains.remote.terms(), await two_chains.remote.latest_table_timestamp()
+    terms, timestamp = await two_chains.remote.read_config(), await two_chains.remote.latest_table_timestamp()
     about = two_chains.remote.chain_id, execution, PhaseIndex(0)
     slot = report_slot(chain.chain_id, terms.reports, bytes(32), timestamp)
     result = (666).to_bytes(32, "big")
@@ -280,7 +280,7 @@ async def test_any_account_can_relay_a_report_when_aggregators_have_no_funds(two
         signed = await client.report(
             client.execution(priced, other), priced.phases[0], two_chains.remote.chain_id
         )
-    data = load_contract("RemoteDeliveries").call("deliver", *signed)
+    data = load_contract("RemoteDeliveries").encode_call("deliver", *signed)
     payer = TransactionSender(two_chains.remote.chain, two_chains.play.admin)
     await payer.send(CallContract(two_chains.remote.address, data))
     assert await two_chains.answers() == 779

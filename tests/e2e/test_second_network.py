@@ -12,7 +12,7 @@ from commands import PATIENCE_S, run
 
 from hourglass.cli.local.dev import network_plan, serve_example_prices
 from hourglass.project.contract_addresses import LOCAL_CHAIN, write_addresses
-from hourglass.testing.local_network import LocalNetwork, start_local
+from hourglass.testing.local_network import LocalNetwork, start_local_network
 from hourglass.workflow.identifiers import Address
 
 CHAIN_ID = 17_000
@@ -65,7 +65,7 @@ async def test_the_feed_on_another_chain_has_its_price(tmp_path: Path) -> None:
 
     async with serve_example_prices() as url:
         plan = replace(network_plan(url, (f"{project}/workflow.py",), 3, {}), chain_id=CHAIN_ID)
-        async with start_local(plan, prepare=prepare) as network:
+        async with start_local_network(plan, prepare=prepare) as network:
             for command in commands[1:]:
                 await follow(command)
             await network.anvil.increase_time(FIVE_MINUTES_S)

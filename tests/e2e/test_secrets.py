@@ -207,7 +207,7 @@ async def suffer(cast: Cast) -> None:
     await cast.play.until("a bus that is gone", told_by(cast.told, "bus connection lost"))
     await cast.play.until("a chain that errs", told_by(cast.aggregator, "chain watcher waits"))
     cast.endpoint.errs = False
-    await nats.up()
+    await nats.start_process()
     blows = ((cast.signer, signal.SIGABRT), (cast.told, signal.SIGSEGV), (cast.aggregator, signal.SIGABRT))
     for node, blow in blows:
         assert node.process is not None

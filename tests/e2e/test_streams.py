@@ -62,7 +62,7 @@ async def test_values_go_on_through_crashes_and_a_contract_takes_them(
                         await play.agent(2).start()
                     if len(seen) == 15:
                         break
-        update = CallContract(feed, contract.call("update", seen[-1].proof))
+        update = CallContract(feed, contract.encode_call("update", seen[-1].proof))
         await TransactionSender(play.chain, play.admin).send(update)
         _, answer, _, updated_at, _ = await play.chain.view(contract, feed, "latestRoundData")
         assert (answer, updated_at) == (seen[-1].value, seen[-1].time.timestamp())

@@ -20,10 +20,10 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.schedule.declared import start_declared_schedules
 from hourglass.common.keccak import keccak
-from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address
@@ -64,7 +64,7 @@ class Scene:
         sender = self.third_party
         return started_in(
             await sender.send(
-                await self.schedules.prepare(Occurrence(schedule, 0, event), sender.account.address)
+                await self.schedules.prepare_start(Occurrence(schedule, 0, event), sender.account.address)
             )
         )
 
@@ -95,7 +95,7 @@ class Scene:
 @asynccontextmanager
 async def scene(*names):
     plan = NetworkPlan((OperatorPlan("operator-1", 100, tuple(f"{FILE}:{name}" for name in names)),))
-    async with start_local(plan) as network:
+    async with start_local_network(plan) as network:
         config = load_network(network.network_file)
         async with (
             EvmChain.connect(config.chain) as chain,
@@ -111,11 +111,13 @@ async def test_forged_requests_get_no_fake_event_signed_and_block_no_phase():
         aggregator = at.network.aggregators[0].process
         await aggregator.kill()  # so that the forged requests are the first, and all answers are to them
 
-        awaited, limits = chain_event(token, "Moved(uint256)"), Limits(ETHER, 10**11)
+        awaited, limits = chain_event(token, "Moved(uint256)"), SpendingLimits(ETHER, 10**11)
         await at.creator.send(
-            at.schedules.create_for_events(at.creator.account.address, "moved", awaited, limits, ETHER)
+            at.schedules.build_create_event_schedule_call(
+                at.creator.account.address, "moved", awaited, limits, ETHER
+            )
         )
-        (schedule,) = await at.schedules.list_served(for_events=True)
+        (schedule,) = await at.schedules.list_served_schedules(for_events=True)
         invented = StartingEvent(token, b"\5" * 32, 0, (keccak(b"Moved(uint256)"),), bytes(32))
         started = await at.start_for(schedule.awaits.address, invented)
         requests = [await request_for(at.chain, started, certified) for certified in (None, ())]
@@ -137,7 +139,7 @@ async def test_after_trigger_does_not_give_third_party_execution_the_creators_au
         oracle = await at.register("oracle")
         for name in ("desk", "ledger"):
             await start_declared_schedules(at.config, load_workflow(f"{FILE}:{name}"), "1")
-        desks_schedule = (await at.schedules.list_served(for_events=True))[0].awaits.address
+        desks_schedule = (await at.schedules.list_served_schedules(for_events=True))[0].awaits.address
         await at.creator.send(ExecuteWorkflow(oracle, b"ETH/USD"))
         assert await at.results(3) == [500_100] * 3
 
@@ -147,7 +149,9 @@ async def test_after_trigger_does_not_give_third_party_execution_the_creators_au
         assert set(await at.answers(started, 1)) == {"start_unauthorized"}
         assert (await at.chain.phase(started.execution_id, 0)).status is PhaseStatus.ACTIVE
 
-        trust = load_contract("Deliveries").call("setStarter", str(at.third_party.account.address), True)
+        trust = load_contract("Deliveries").encode_call(
+            "setStarter", str(at.third_party.account.address), True
+        )
         await at.creator.send(CallContract(Address.parse(at.config.chain.deliveries), trust))
         assert (await at.results(6))[3:] == [20] * 3, "the creator can authorize the account"
 
@@ -158,7 +162,7 @@ async def result_event(at, upstream):
         at.chain.state_machine, (PHASE_COMPLETED_TOPIC, upstream.execution_id), 0, head
     )
     topics = log.topics + origin_topics(at.creator.account.address, "oracle", "quote")
-    index = (await at.chain.logs_of(log.tx_hash)).index(log)
+    index = (await at.chain.transaction_logs(log.tx_hash)).index(log)
     event = StartingEvent(log.emitter, log.tx_hash, index, topics, log.data)
     assert await find_starting_event(at.chain, event) is not None
     return event

@@ -30,9 +30,9 @@ from hourglass.workflow.phase_payload import PhasePayload
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import (
     Series,
-    decode_continuous,
+    decode_continuous_metadata,
     decode_series,
-    encode_continuous,
+    encode_continuous_metadata,
     encode_series,
 )
 from hourglass.workflow.trigger_conditions import TriggerConditionType, TriggerError
@@ -144,11 +144,14 @@ TARGETS = (
     Target("series", decode_series, (ValueError,), WORDS, _series(), encode_series, is_canonical=True),
     Target(
         "continuous_plan",
-        decode_continuous,
+        decode_continuous_metadata,
         (ValueError,),
         WORDS,
-        (encode_continuous(300, 12, "median"), encode_continuous(300, 0, "stake_weighted_median")),
-        lambda plan: encode_continuous(plan.interval_s, plan.updates, plan.reducer),
+        (
+            encode_continuous_metadata(300, 12, "median"),
+            encode_continuous_metadata(300, 0, "stake_weighted_median"),
+        ),
+        lambda plan: encode_continuous_metadata(plan.interval_s, plan.updates, plan.reducer),
         is_canonical=True,
     ),
     Target(

@@ -129,7 +129,7 @@ DEFINITION = WorkflowDefinition("w", (samples.phase(), samples.phase(dependencie
 LOGS = [_logged(*raw_event(MACHINE, event)) for event in EVENTS]
 TASK_LOGS = [
     _logged(
-        *MAILBOX.log(
+        *MAILBOX.encode_log(
             "TaskCreated",
             {
                 "creator": SOMEBODY,
@@ -191,9 +191,12 @@ def _target(name: str, ask: Callable[[EvmChain], Awaitable[Any]], *answers: byte
 TARGETS = (
     _target("block", lambda chain: chain.head(), _answers(BLOCK)),
     _target(
-        "event_logs", lambda chain: chain.events_of(HERE), *(_answers([one]) for one in LOGS), _answers(LOGS)
+        "event_logs",
+        lambda chain: chain.events_in_block(HERE),
+        *(_answers([one]) for one in LOGS),
+        _answers(LOGS),
     ),
-    _target("task_logs", lambda chain: _mailbox(chain).events_of(HERE), _answers(TASK_LOGS)),
+    _target("task_logs", lambda chain: _mailbox(chain).events_in_block(HERE), _answers(TASK_LOGS)),
     _target(
         "any_logs",
         lambda chain: chain.logs_matching(samples.MACHINE, (None,), BlockNumber(1), BlockNumber(2)),

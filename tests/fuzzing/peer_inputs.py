@@ -15,7 +15,7 @@ from fuzzing.forms import JSON, MSGPACK, TEXT, Form
 
 from agent.journal.interchange import JournalContents, decode_journal, encode_journal
 from agent.journal.port import JournalEntry
-from agent.signer.port import SignedBefore
+from agent.signer.port import SigningHistory
 from agent.signer.wire import (
     LENGTH_BYTES,
     ErrorResponse,
@@ -23,8 +23,8 @@ from agent.signer.wire import (
     HeartbeatResponse,
     IdentityRequest,
     IdentityResponse,
+    OperatorSetKey,
     RecallRequest,
-    SetKey,
     SignerRequest,
     SignerResponse,
     decode_request,
@@ -146,8 +146,8 @@ QUESTIONS: list[SignerRequest] = [
     ATTEST,
 ]
 ANSWERS: list[SignerResponse] = [
-    IdentityResponse(ME, (SetKey(samples.SET, b"\x01" * 64),)),
-    SignedBefore(samples.observation_message(0, 7), (samples.attestation(0, b"a"),)),
+    IdentityResponse(ME, (OperatorSetKey(samples.SET, b"\x01" * 64),)),
+    SigningHistory(samples.observation_message(0, 7), (samples.attestation(0, b"a"),)),
     HeartbeatResponse(True),
     samples.observation_message(0, 7),
     samples.attestation(0, b"a"),

@@ -11,7 +11,7 @@ from pathlib import Path
 from threading import Thread
 from typing import Any
 
-from hourglass.bus.port import ConsumerState, StoredMessage, matches_any
+from hourglass.bus.port import ConsumerState, StoredMessage, subject_matches_any
 from hourglass.testing.anvil import Anvil
 
 DATA = Path(__file__).parent / "data"
@@ -70,7 +70,7 @@ class StoredBus:
     async def read(self, stream: str, subjects: tuple[str, ...]) -> AsyncIterator[StoredMessage]:
         """In the order in which they came."""
         for at, subject, data in self._streams[stream]["messages"]:
-            if matches_any(subjects, subject):
+            if subject_matches_any(subjects, subject):
                 yield StoredMessage(subject, base64.b64decode(data), at)
 
     async def consumer_state(self, stream: str, durable: str) -> ConsumerState | None:

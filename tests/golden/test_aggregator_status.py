@@ -20,7 +20,7 @@ from aggregator.attempt.events import (
     TimerFired,
 )
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.snapshot import snapshot
+from aggregator.attempt.snapshot import build_attempt_status
 from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certificates import certify
@@ -72,7 +72,7 @@ class Session:
         self.hear(RefusalReceived(samples.refusal(number, code)))
 
     def told(self) -> bytes:
-        return json.dumps(snapshot(self.session), indent=1).encode()
+        return json.dumps(build_attempt_status(self.session), indent=1).encode()
 
 
 def test_an_attempt_that_is_signed_outvoted_refused_and_late(same: Same) -> None:

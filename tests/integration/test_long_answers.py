@@ -4,7 +4,7 @@ import asyncio
 
 from aiohttp import ClientSession
 
-from hourglass.devtools.bench.console import measure_loop_stalls, pages_of_largest, steps
+from hourglass.devtools.bench.console import largest_execution_pages, measure_loop_stalls, steps
 from hourglass.devtools.bench.largest_execution import add_largest_execution
 from hourglass.testing.network import memory_network
 
@@ -20,7 +20,7 @@ async def test_no_request_stops_the_node_for_long_though_64_phases_depend_on_all
         (node,) = network.aggregator_nodes
         execution = add_largest_execution(node, OPERATORS)
         home, longest, whole = f"http://127.0.0.1:{node.port}/", 0.0, 0.0
-        for address in pages_of_largest(execution).values():
+        for address in largest_execution_pages(execution).values():
             with measure_loop_stalls() as stops:
                 async with visitor.get(home + address) as answer:
                     assert answer.status == 200

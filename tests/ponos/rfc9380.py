@@ -78,7 +78,7 @@ def map_to_g1(element: int) -> G1Point:
 
 def sign_rfc9380(secret: SecretKey, message: bytes, backend: Backend, tag: bytes = HOURGLASS_TAG) -> G1Point:
     """scalar · H(message). Never for a certificate."""
-    return backend.g1_combine([hash_to_g1_rfc9380(message, tag, backend)], [secret.scalar])
+    return backend.g1_linear_combination([hash_to_g1_rfc9380(message, tag, backend)], [secret.scalar])
 
 
 def verify_rfc9380(

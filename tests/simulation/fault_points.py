@@ -13,9 +13,9 @@ from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan
 from hourglass.devtools.simulator.simulate import (
     SeedResult,
     run_scenario,
-    until_delivered,
-    until_ended,
     wait_for_schedules,
+    wait_until_delivered,
+    wait_until_ended,
 )
 
 EVENTS = 3
@@ -57,7 +57,7 @@ class FaultPointSweep:
 
         async def count(world: SimulatedNetwork) -> None:
             await _one_execution(world)
-            passed.update({node.name: dict(node.passed) for node in world.nodes})
+            passed.update({node.name: dict(node.crash_point_counts) for node in world.nodes})
 
         outcome = run_scenario(self.plan, self.seed, count)
         if not outcome.ok:
@@ -74,7 +74,7 @@ class FaultPointSweep:
         async def kill(world: SimulatedNetwork) -> None:
             nonlocal deaths
             (victim,) = (node for node in world.nodes if node.name == point.node)
-            await _one_execution(world, lambda: victim.arm(point.step, point.passage))
+            await _one_execution(world, lambda: victim.schedule_crash(point.step, point.passage))
             deaths = sum(node.crash_count for node in world.nodes)
 
         return run_scenario(self.plan, self.seed, kill), deaths
@@ -86,10 +86,10 @@ async def _one_execution(world: SimulatedNetwork, armed: Callable[[], None] | No
     if armed is not None:
         armed()
     if world.services is not None:
-        world.services.burst(EVENTS)
+        world.services.emit_event_burst(EVENTS)
     must_complete = [await world.execute()]
     if world.services is not None:
         await wait_for_schedules(world, world.services)
-    await until_ended(world)
-    await until_delivered(world)
-    world.checker.check_ended(must_complete)
+    await wait_until_ended(world)
+    await wait_until_delivered(world)
+    world.checker.check_final_state(must_complete)

@@ -10,7 +10,7 @@ import pytest
 from hourglass.devtools.simulator import workloads
 from hourglass.devtools.simulator.adversary.moves import Mutation, MutationKind, Mutator
 from hourglass.devtools.simulator.adversary.schema import (
-    Absent,
+    AbsentValue,
     Binary,
     Choice,
     Integer,
@@ -19,7 +19,7 @@ from hourglass.devtools.simulator.adversary.schema import (
     Row,
     Tables,
     Text,
-    layout_of,
+    layout_from_schema,
     message_layout,
 )
 from hourglass.devtools.simulator.plan import (
@@ -27,10 +27,10 @@ from hourglass.devtools.simulator.plan import (
     Plan,
     choose_byzantine_aggregators,
     choose_byzantine_operators,
-    stakes,
+    generate_stakes,
 )
 from hourglass.devtools.simulator.simulate import simulate
-from messages.fields import UINT32_FIELD, WORD, Shape, list_of, optional, row
+from messages.fields import UINT32_FIELD, WORD, FieldCodec, list_codec, optional_codec, record_codec
 from messages.types import TickCertificate
 from messages.wire import MESSAGE_CODECS, Message
 
@@ -51,7 +51,7 @@ def random_value(layout: Layout, random: Random) -> Any:
             return [random_value(member, random) for member in members]
         case Choice(options):
             return random_value(random.choice(options), random)
-        case Absent():
+        case AbsentValue():
             return None
 
 
@@ -69,7 +69,7 @@ def mutations(tables: Tables, kind: str) -> dict[Mutation, tuple[dict[str, Any],
     wanted, found = mutator.all_mutations(kind), {}
     for _ in range(MAX_DECKS * len(wanted)):
         data = random_message(tables, kind, random)
-        mutator.remember(data)
+        mutator.record_message(data)
         changed, plays = mutator.mutate(data)
         if len(plays) == 1:
             after = None if changed is None else msgpack.unpackb(changed)["b"]
@@ -101,8 +101,10 @@ def test_an_added_field_gets_every_move_at_every_depth() -> None:
     class WithReceipts(TickCertificate):
         receipts: tuple[tuple[int, bytes | None], ...] | None = None
 
-    receipts = optional(
-        list_of(row(lambda *parts: parts, tuple, block=UINT32_FIELD, proof=optional(WORD)), 4)
+    receipts = optional_codec(
+        list_codec(
+            record_codec(lambda *parts: parts, tuple, block=UINT32_FIELD, proof=optional_codec(WORD)), 4
+        )
     )
     tables = {
         "with_receipts": (WithReceipts, {**MESSAGE_CODECS["tick_certificate"][1], "receipts": receipts})
@@ -119,7 +121,7 @@ def test_an_added_field_gets_every_move_at_every_depth() -> None:
 
 
 def test_an_absent_optional_field_becomes_present() -> None:
-    tables = {"note": (object, {"number": UINT32_FIELD, "proofs": optional(list_of(WORD, 4))})}
+    tables = {"note": (object, {"number": UINT32_FIELD, "proofs": optional_codec(list_codec(WORD, 4))})}
     mutator, data = Mutator(tables, Random(0)), msgpack.packb({"v": 1, "t": "note", "b": {"number": 1}})
     results = [changed for changed, _ in (mutator.mutate(data) for _ in range(60)) if changed is not None]
     proofs = [msgpack.unpackb(changed)["b"].get("proofs") for changed in results]
@@ -129,7 +131,7 @@ def test_an_absent_optional_field_becomes_present() -> None:
 
 def test_an_unknown_schema_construct_is_an_error() -> None:
     with pytest.raises(ValueError, match="cannot mutate the schema"):
-        layout_of(Shape(bool, bool, {"type": "boolean"}))
+        layout_from_schema(FieldCodec(bool, bool, {"type": "boolean"}))
 
 
 def test_honest_quorums_finish_every_workload_under_the_adversary(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -141,7 +143,7 @@ def test_honest_quorums_finish_every_workload_under_the_adversary(monkeypatch: p
         seed
         for seed in range(0, 400, 4)  # these begin with the workflow that has all five phase types
         if choose_byzantine_aggregators(plan, seed)
-        and choose_byzantine_operators(plan, seed, stakes(plan, seed))
+        and choose_byzantine_operators(plan, seed, generate_stakes(plan, seed))
     )
     result = simulate(plan, seed)
     assert result.violations == ()

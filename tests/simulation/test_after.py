@@ -73,8 +73,8 @@ async def test_agents_refuse_an_event_for_a_nonexistent_result(data: bytes) -> N
 async def test_agents_refuse_a_long_result_with_altered_data_or_emitter() -> None:
     async with memory_network(desk) as network:
         event = AwaitedResult("oracle", "update").event(network.operators[0], network.chain.state_machine)
-        network.ledger.log(event.emitter, event.topics, encode_result_log_data(LONG))
-        (log,) = network.ledger.newest.logs
+        network.ledger.emit_log(event.emitter, event.topics, encode_result_log_data(LONG))
+        (log,) = network.ledger.latest_block.logs
         real = StartingEvent(log.emitter, log.tx_hash, 0, log.topics, log.data)
         for false in (
             replace(real, data=encode_result_log_data(LONG[:-1] + b"\x08")),

@@ -9,8 +9,8 @@ from agent.checks import AggregatorMessage, Rejection
 from agent.node_io import NodeIO
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.devtools.simulator import network as world
-from hourglass.devtools.simulator.network import SimulatedNetwork, account
-from hourglass.devtools.simulator.plan import Plan, stakes
+from hourglass.devtools.simulator.network import SimulatedNetwork, derive_account
+from hourglass.devtools.simulator.plan import Plan, generate_stakes
 from hourglass.devtools.simulator.simulate import SeedResult, run_scenario
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import MemoryChain
@@ -54,12 +54,12 @@ def played(story: Story = _nothing) -> tuple[SeedResult, list[int]]:
         while not network.checker.signed_speculatively and asyncio.get_running_loop().time() < deadline:
             await asyncio.sleep(0.01)
         await story(network)
-        while network.running():
+        while network.running_executions():
             await asyncio.sleep(1.0)
         await asyncio.sleep(3 * BLOCK_S)
-        one = network.ledger.newest.state.executions[execution]
+        one = network.ledger.latest_block.state.executions[execution]
         assert one.status is ExecutionStatus.COMPLETED
-        mined = [network.ledger.mined(number) for number in range(network.ledger.head.number + 1)]
+        mined = [network.ledger.get_block(number) for number in range(network.ledger.head.number + 1)]
         events = [
             logged for block in mined if block is not None for logged in (*block.events, *block.deliveries)
         ]
@@ -86,7 +86,7 @@ def test_one_block_takes_all_phases_and_the_consumer_acts_in_it() -> None:
 
 def test_table_update_during_speculation_costs_a_block_but_no_attempt() -> None:
     async def post(network: SimulatedNetwork) -> None:
-        for operator_set, tables in list(network.ledger.newest.state.tables.items()):
+        for operator_set, tables in list(network.ledger.latest_block.state.tables.items()):
             network.ledger.publish_table(operator_set, tables[-1].operators)
 
     result, blocks = played(post)
@@ -97,7 +97,7 @@ def test_table_update_during_speculation_costs_a_block_but_no_attempt() -> None:
 def test_after_a_reorg_the_same_certificates_are_taken_again() -> None:
     async def replace_block(network: SimulatedNetwork) -> None:
         await asyncio.sleep(1.5 * BLOCK_S)
-        assert not network.running()
+        assert not network.running_executions()
         network.ledger.reorg(1)
 
     result, blocks = played(replace_block)
@@ -122,7 +122,7 @@ def test_where_nobody_can_foretell_a_phase_it_takes_a_block_of_its_own(
     async def unknown(*_: object) -> None:
         return None
 
-    monkeypatch.setattr(MemoryChain, "phases_after", unknown)
+    monkeypatch.setattr(MemoryChain, "simulate_phases_after_results", unknown)
     result, blocks = played()
     assert blocks[:2] == [1, 2]
     assert result.counts.speculative == 0
@@ -140,8 +140,8 @@ def test_operators_of_earlier_releases_work_along_and_a_quorum_of_new_ones_is_en
         return await look(io, slot, message)
 
     monkeypatch.setattr(NodeIO, "read_snapshot", look_as_they_do)
-    weights = stakes(PLAN, AGREE_THEN_ACT)
+    weights = generate_stakes(PLAN, AGREE_THEN_ACT)
     lightest = sorted(range(PLAN.operators), key=lambda one: weights[one])
-    old.update(account(f"operator {index}").address for index in lightest[:earlier])
+    old.update(derive_account(f"operator {index}").address for index in lightest[:earlier])
     _, blocks = played()
     assert blocks[:2] == [1, blocks_later]

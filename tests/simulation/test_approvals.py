@@ -54,7 +54,7 @@ async def waiting(network: MemoryNetwork) -> ExecutionId:
 
 
 def approval(network: MemoryNetwork, execution: ExecutionId, secret: bytes) -> bytes:
-    started = network.ledger.newest.state.executions[execution].phase(PhaseIndex(0)).started
+    started = network.ledger.latest_block.state.executions[execution].phase(PhaseIndex(0)).started
     assert started is not None
     slot = phase_slot(network.chain.chain_id, network.chain.state_machine, started)
     return sign_digest(secret, approval_digest(slot))
@@ -74,7 +74,7 @@ async def test_status_shows_received_and_missing_approvals(network: MemoryNetwor
     told = await asyncio.to_thread(fetch_approvals, url, execution, "")
     (state,) = approval_states(claims.compile().phases[0], parse_approvals(told, 0))
     alice, bob = map(str, APPROVERS)
-    assert state.sentence({alice: "alice", bob: "bob"}) == "1 of 2 approvals: alice has approved; bob has not"
+    assert state.describe({alice: "alice", bob: "bob"}) == "1 of 2 approvals: alice has approved; bob has not"
     async with aiohttp.ClientSession() as session:
         async with session.get(f"{url}/console/executions/0x{execution.hex()}") as page:
             assert "1 of 2 approvals" in await page.text()

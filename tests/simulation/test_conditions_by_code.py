@@ -78,7 +78,7 @@ async def test_one_workflow_waits_for_any_token_and_an_async_function_may_give_t
         execution = await network.execute(mine)
         await refused(network, execution)
         for token in (other, mine):
-            network.ledger.log(Address(token), [keccak(PAID.encode())], bytes(32))
+            network.ledger.emit_log(Address(token), [keccak(PAID.encode())], bytes(32))
         assert await network.result(execution, receipt) == mine
 
 

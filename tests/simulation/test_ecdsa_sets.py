@@ -6,10 +6,10 @@ from dataclasses import replace
 from effort import PATIENCE
 
 from hourglass import Context, Series, Workflow, median
-from hourglass.certificate.certification import verify_any
+from hourglass.certificate.certification import verify_certificate_for_curve
 from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTable
 from hourglass.certificate.operator_table import OperatorTable
-from hourglass.certificate.ticks import TickScope, are_signed, certificate, has_quorum
+from hourglass.certificate.ticks import TickScope, has_quorum, tick_to_certificate, verify_tick_signatures
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Tick
@@ -54,18 +54,21 @@ async def test_one_workflow_runs_on_sets_of_both_curves_and_every_tick_has_a_cer
                     m for m in network._published_messages("PHASES") if isinstance(m, TickCertificate)
                 )
                 scope = TickScope(said.slot, view.inputs_hash, table, view.consensus_threshold)
-            made = certificate(one, scope, network.ledger.home.backend)
+            made = tick_to_certificate(one, scope, network.ledger.home.backend)
             assert isinstance(made, EcdsaCertificate)
-            assert sum(verify_any(made, scope.table, network.ledger.home.backend)) * 3 >= 2 * 1_000
+            assert (
+                sum(verify_certificate_for_curve(made, scope.table, network.ledger.home.backend)) * 3
+                >= 2 * 1_000
+            )
             assert has_quorum(one, scope)
-            assert are_signed((one,), scope, network.ledger.home.backend, bytes(16))
+            assert verify_tick_signatures((one,), scope, network.ledger.home.backend, bytes(16))
             for forged in (
                 replace(one, value=one.value + b"x"),
                 replace(one, signature=one.signature[:-65]),
                 replace(one, signature=one.signature[65:] + one.signature[:65]),
                 replace(one, signers=b"\x00"),
             ):
-                assert not are_signed((forged,), scope, network.ledger.home.backend, bytes(16))
+                assert not verify_tick_signatures((forged,), scope, network.ledger.home.backend, bytes(16))
             network.ledger.advance(INTERVAL_S)
         series: Series[int] = await network.result(execution, watch)
         assert dict(series.values) == {1: 101, 2: 102, 3: 103}

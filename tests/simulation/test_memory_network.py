@@ -86,7 +86,7 @@ async def test_phases_side_by_side_and_one_that_waits_for_both() -> None:
 
 async def completes_without_the_start_of(phase: Phase[int], monkeypatch: pytest.MonkeyPatch) -> None:
     """An endpoint leaves out the events of the block in which this phase starts, once."""
-    events_of = MemoryChain.events_of
+    events_of = MemoryChain.events_in_block
     left_out: list[Block] = []
 
     async def some_events(chain: MemoryChain, block: Block) -> tuple[LoggedEvent, ...]:
@@ -97,7 +97,7 @@ async def completes_without_the_start_of(phase: Phase[int], monkeypatch: pytest.
         left_out.append(block)
         return ()
 
-    monkeypatch.setattr(MemoryChain, "events_of", some_events)
+    monkeypatch.setattr(MemoryChain, "events_in_block", some_events)
     async with memory_network(HONEST) as network:
         execution = await network.execute(b"seven")
         async with asyncio.timeout(20 * PATIENCE):

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from hourglass.devtools.simulator.plan import ECONOMIC_ATTACKS, FaultKind, Plan, schedule
+from hourglass.devtools.simulator.plan import ECONOMIC_ATTACKS, FaultKind, Plan, schedule_faults
 from hourglass.devtools.simulator.simulate import MIN_FAULT_PERIOD_S, simulate
-from hourglass.extensions.schedules.contracts.port import NotStarted
+from hourglass.extensions.schedules.contracts.port import StartRejection
 from hourglass.extensions.schedules.contracts.restarts import EventRestarts
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain import delivery_rules
@@ -31,13 +31,15 @@ def test_economic_attacks_violate_no_invariant(seed: int) -> None:
 def test_an_event_that_was_started_too_early_and_never_again_is_noticed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    async def never(*_: Any) -> NotStarted:
-        return NotStarted(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
+    async def never(*_: Any) -> StartRejection:
+        return StartRejection(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
 
     early = plan(FaultKind.EARLY_START)
     # Once the execution has failed.
     seed = next(
-        one for one in count() if max(it.force for it in schedule(early, one, MIN_FAULT_PERIOD_S)) > 0.7
+        one
+        for one in count()
+        if max(it.force for it in schedule_faults(early, one, MIN_FAULT_PERIOD_S)) > 0.7
     )
     assert simulate(early, seed).ok
     monkeypatch.setattr(EventRestarts, "prepare_restart", never)
@@ -45,7 +47,7 @@ def test_an_event_that_was_started_too_early_and_never_again_is_noticed(
 
 
 def test_a_stranger_s_result_that_a_contract_acts_on_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(delivery_rules, "_check_for_receiver", lambda *_: None)
+    monkeypatch.setattr(delivery_rules, "_check_cre_receiver_rules", lambda *_: None)
     violations = simulate(plan(FaultKind.STRANGERS_RESULTS), 1).violations
     assert "A CRE receiver accepted the result of a third party's execution." in violations
 

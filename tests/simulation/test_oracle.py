@@ -14,9 +14,9 @@ from hourglass.certificate.slots import ContractKind
 from hourglass.devtools.simulator import workloads
 from hourglass.devtools.simulator.adversary import aggregator
 from hourglass.devtools.simulator.network import SimulatedNetwork
-from hourglass.devtools.simulator.oracle.signatures import Oracle, Signed, kind_of
+from hourglass.devtools.simulator.oracle.signatures import Oracle, Signed, signature_kind
 from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan, choose_byzantine_aggregators
-from hourglass.devtools.simulator.simulate import run_scenario, simulate, until_ended
+from hourglass.devtools.simulator.simulate import run_scenario, simulate, wait_until_ended
 from hourglass.workflow.identifiers import OperatorSetId, Round
 from messages.types import Attestation
 
@@ -54,7 +54,9 @@ def test_every_changed_field_of_every_kind_of_signature_is_rejected(monkeypatch:
 
     def judge_variants(oracle: Oracle, signed: Signed, journal_losses: int) -> None:
         judge(oracle, signed, journal_losses)
-        accepted[kind_of(signed)] |= {name for name, false in variants(signed) if oracle.check(false) is None}
+        accepted[signature_kind(signed)] |= {
+            name for name, false in variants(signed) if oracle.check(false) is None
+        }
 
     monkeypatch.setattr(Oracle, "check_and_record", judge_variants)
     monkeypatch.setattr(workloads, "WORKLOAD_PROBABILITY", 1.0)
@@ -76,9 +78,9 @@ def test_late_unfounded_and_conflicting_signatures_are_rejected(monkeypatch: pyt
             node.start()
         await asyncio.sleep(10)  # an aggregator that is still starting does not speculate
         await world.execute()
-        await until_ended(world)
+        await wait_until_ended(world)
         await asyncio.sleep(10)
-        speculative = next(signed for signed in seen if kind_of(signed) == "speculative attestation")
+        speculative = next(signed for signed in seen if signature_kind(signed) == "speculative attestation")
         assert isinstance(speculative, Attestation)
         assert oracle.check(speculative) == "the execution is not running"
 

@@ -11,7 +11,7 @@ from hourglass import ChainReadError, Context, ContractError, Workflow, always, 
 from hourglass.testing.fakes.chain.ledger import GENESIS_TIME
 from hourglass.testing.handlers import context_for
 from hourglass.testing.network import memory_network
-from hourglass.workflow.abi_signatures import event
+from hourglass.workflow.abi_signatures import parse_event_signature
 from hourglass.workflow.identifiers import Address
 
 TOKEN, ALICE, BOB = "0x" + "70" * 20, "0x" + "A1" * 20, "0x" + "b0" * 20
@@ -82,7 +82,7 @@ async def test_conditional_phase_reads_at_the_block_that_met_its_condition() -> 
         for _ in range(10):
             ledger.advance(95)
         assert ledger.head.timestamp < GENESIS_TIME + 1_000
-        ledger.log(Address.parse(TOKEN), event("Paid(uint256)").log([7])[0], b"")
+        ledger.emit_log(Address.parse(TOKEN), parse_event_signature("Paid(uint256)").encode_log([7])[0], b"")
         paid = ledger.head.number
         ledger.advance(100)
         due = ledger.head

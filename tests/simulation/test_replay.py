@@ -13,14 +13,14 @@ from hourglass.cli.executions.recorder import record
 from hourglass.replay.findings import ReplayedAttempt, ReplayFinding, ReplayVerdict
 from hourglass.replay.new_code import rerun
 from hourglass.replay.operator_results import ReplayTools
-from hourglass.replay.past_chain import PastChain
+from hourglass.replay.past_chain import HistoricalChain
 from hourglass.replay.recording import RecordedMessage, Recording
 from hourglass.replay.recording_file import decode_recording, encode_recording
 from hourglass.replay.replaying import replay, replay_definition
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import MemoryNetwork, memory_network
-from hourglass.workflow.abi_signatures import event
+from hourglass.workflow.abi_signatures import parse_event_signature
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.phases import PhaseType
@@ -31,7 +31,7 @@ def entropy(size: int) -> bytes:
     return b"\x5e" * size
 
 
-def running(workflow: Workflow, recording: Recording, past: PastChain | None = None) -> ReplayTools:
+def running(workflow: Workflow, recording: Recording, past: HistoricalChain | None = None) -> ReplayTools:
     """What runs the handlers of this code instead of the recorded ones."""
     performer = DirectPerformer({recording.workflow.definition_hash: workflow})
     return ReplayTools(recording.workflow, Handlers(performer, 10.0), BACKEND, entropy, past)
@@ -210,10 +210,10 @@ async def test_what_a_handler_read_from_the_chain_is_read_again_as_of_the_same_b
         execution = await network.execute()
         await until(network, lambda: network.status(execution, 1) is PhaseStatus.ACTIVE, "it waits")
         network.ledger.advance(100)
-        network.ledger.log(token, [event(paid).topic], (5).to_bytes(32, "big"))
+        network.ledger.emit_log(token, [parse_event_signature(paid).topic], (5).to_bytes(32, "big"))
         await network.ended(execution)
         recording = await record(network.chain, MemoryBus(network.hub), execution)
-        past = PastChain(network.chain)
+        past = HistoricalChain(network.chain)
         network.ledger.advance(100)
         again = await rerun(recording, workflow, running(workflow, recording, past))
         assert [one.verdict for one in again] == [ReplayVerdict.EXACT, ReplayVerdict.EXACT], again
@@ -237,7 +237,7 @@ async def test_a_long_event_is_read_again_from_the_chain_of_which_the_recording_
         (one,) = await replayed(network, execution)
         assert set(verdicts(one).values()) == {ReplayVerdict.EXACT}, one.findings
         recording = await record(network.chain, MemoryBus(network.hub), execution)
-        past = PastChain(network.chain)
+        past = HistoricalChain(network.chain)
         (again,) = await rerun(recording, workflow, running(workflow, recording, past))
         (offline,) = await rerun(recording, workflow, running(workflow, recording))
     assert (again.verdict, again.now) == (ReplayVerdict.EXACT, "16000")

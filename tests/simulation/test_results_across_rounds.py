@@ -6,8 +6,8 @@ import pytest
 
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.devtools.simulator import network as world
-from hourglass.devtools.simulator.network import SimulatedNetwork, account
-from hourglass.devtools.simulator.plan import Plan, stakes
+from hourglass.devtools.simulator.network import SimulatedNetwork, derive_account
+from hourglass.devtools.simulator.plan import Plan, generate_stakes
 from hourglass.devtools.simulator.simulate import run_scenario
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
@@ -39,9 +39,9 @@ async def start(network: SimulatedNetwork) -> ExecutionId:
 
 
 async def finish(network: SimulatedNetwork, execution: ExecutionId) -> None:
-    while network.running():
+    while network.running_executions():
         await asyncio.sleep(1.0)
-    assert network.ledger.newest.state.executions[execution].status is ExecutionStatus.COMPLETED
+    assert network.ledger.latest_block.state.executions[execution].status is ExecutionStatus.COMPLETED
 
 
 async def cannot_simulate(*_arguments: object, **_options: object) -> None:
@@ -58,8 +58,8 @@ def first_attempt(execution: ExecutionId, phase: int) -> ObservationSlot:
 def test_committed_operator_skips_round_0_after_losing_its_speculative_signature(
     monkeypatch: pytest.MonkeyPatch, is_committed: bool, rounds_signed: list[int]
 ) -> None:
-    monkeypatch.setattr(world, "_is_committed", lambda *_: is_committed)
-    weights = stakes(PLAN, AGREE_THEN_ACT)
+    monkeypatch.setattr(world, "_is_committed_to_judge", lambda *_: is_committed)
+    weights = generate_stakes(PLAN, AGREE_THEN_ACT)
 
     async def script(network: SimulatedNetwork) -> None:
         execution = await start(network)
@@ -70,7 +70,7 @@ def test_committed_operator_skips_round_0_after_losing_its_speculative_signature
         (leader,) = (node for node in network.aggregators if node.inner.phases.speculation.executions)
         leader.kill(1_000.0)
         # The other aggregator must wait for the phase to start, and then ask for round 0.
-        monkeypatch.setattr(MemoryChain, "phases_after", cannot_simulate)
+        monkeypatch.setattr(MemoryChain, "simulate_phases_after_results", cannot_simulate)
         agent.kill(1.0)
         agent.disk.restore(before=0.0)
         await finish(network, execution)
@@ -87,13 +87,16 @@ def test_coordination_completes_in_its_first_attempt_after_another_speculative_v
         for agent in network.agents:
             agent.handler_delay_s = 2.0
         execution = await start(network)
-        slot, phase = first_attempt(execution, 0), network.ledger.newest.state.executions[execution].phase(0)
+        slot, phase = (
+            first_attempt(execution, 0),
+            network.ledger.latest_block.state.executions[execution].phase(0),
+        )
         started = phase.started
         for index, agent in enumerate(network.agents):
             withheld = Attestation(
                 slot.in_round(FIRST_SPECULATIVE_ROUND),
                 started.operator_set,
-                account(f"operator {index}").address,
+                derive_account(f"operator {index}").address,
                 started.inputs_hash,
                 started.reference_timestamp,
                 b"a value that an aggregator withholds",

@@ -28,7 +28,7 @@ def test_every_result_takes_effect_there_once(seed: int) -> None:
 def test_operators_who_believed_the_aggregator_would_be_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     def believing(state: ContractState, consumers: Mapping[Any, Any], data: bytes) -> bytes:
         """`Reports`, if it did not look at the phase."""
-        chain_id, execution, index, _, result = load_contract("Reports").arguments("reportOf", data)
+        chain_id, execution, index, _, result = load_contract("Reports").decode_arguments("reportOf", data)
         return encode_report(state, consumers, chain_id, execution, index, result)
 
     monkeypatch.setattr(memory_chain, "call_report_of", believing)

@@ -5,7 +5,7 @@ import pytest
 from aggregator.sources.phases import PhaseSource
 from hourglass.devtools.simulator.network import AGGREGATOR_TIMING, BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.plan import Plan
-from hourglass.devtools.simulator.simulate import run_scenario, until_ended
+from hourglass.devtools.simulator.simulate import run_scenario, wait_until_ended
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.events import PhaseCompleted, PhaseStarted
 from hourglass.workflow.execution import ExecutionStatus
@@ -19,7 +19,7 @@ Phase = tuple[ExecutionId, PhaseIndex]
 
 
 def definition_of(world: SimulatedNetwork, phase: Phase) -> PhaseDefinition:
-    state = world.ledger.newest.state
+    state = world.ledger.latest_block.state
     return state.workflows[state.executions[phase[0]].workflow_id].definition.phases[phase[1]]
 
 
@@ -40,7 +40,7 @@ def durations(world: SimulatedNetwork) -> dict[Phase, int]:
     started: dict[Phase, int] = {}
     took: dict[Phase, int] = {}
     for number in range(world.ledger.head.number + 1):
-        block = world.ledger.mined(number)
+        block = world.ledger.get_block(number)
         for logged in () if block is None else block.events:
             match logged.event:
                 case PhaseStarted(which, index) if block is not None:
@@ -55,8 +55,8 @@ def durations(world: SimulatedNetwork) -> dict[Phase, int]:
 async def run_all(world: SimulatedNetwork) -> None:
     for _ in range(EXECUTIONS):
         await world.execute()
-    await until_ended(world)
-    states = world.ledger.newest.state.executions.values()
+    await wait_until_ended(world)
+    states = world.ledger.latest_block.state.executions.values()
     assert {one.status for one in states} == {ExecutionStatus.COMPLETED}
 
 

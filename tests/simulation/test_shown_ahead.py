@@ -113,7 +113,7 @@ async def test_phase_that_was_speculated_on_again_is_replayed_in_its_round() -> 
             while not ledger._pool:
                 await asyncio.sleep(0.01)
             pool, ledger._pool = ledger._pool, []
-            for operator_set, tables in list(ledger.newest.state.tables.items()):
+            for operator_set, tables in list(ledger.latest_block.state.tables.items()):
                 ledger.publish_table(operator_set, tables[-1].operators, after_s=1)
             ledger._pool = pool
             while (await network.chain.execution(execution)).status is ExecutionStatus.RUNNING:
@@ -121,7 +121,7 @@ async def test_phase_that_was_speculated_on_again_is_replayed_in_its_round() -> 
                     ledger.mine(BLOCK_S)
                 await asyncio.sleep(0.05)
         attempts = await replayed(network, execution)
-    assert [attempt.attempt.events.completed.round for attempt in attempts] == [
+    assert [attempt.attempt.events.completion_event.round for attempt in attempts] == [
         0,
         0,
         FIRST_SPECULATIVE_ROUND + 1,

@@ -6,8 +6,8 @@ import pytest
 
 from agent.node_io import NodeIO
 from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
-from hourglass.devtools.simulator.plan import ALL, FaultKind, Plan, schedule
-from hourglass.devtools.simulator.simulate import run_scenario, simulate, until_ended
+from hourglass.devtools.simulator.plan import ALL, FaultKind, Plan, schedule_faults
+from hourglass.devtools.simulator.simulate import run_scenario, simulate, wait_until_ended
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
 from hourglass.extensions.schedules.contracts.port import EventScan
 from hourglass.workflow.events import PhaseCompleted
@@ -28,13 +28,13 @@ def test_schedules_delay_no_phase(seed: int) -> None:
             for node in world.nodes:
                 node.start()
             if world.services is not None:
-                world.services.burst(BURST)
+                world.services.emit_event_burst(BURST)
             which = await world.execute()
-            await until_ended(world, [which])
-            state = world.ledger.newest.state
+            await wait_until_ended(world, [which])
+            state = world.ledger.latest_block.state
             assert len(state.executions) > BURST // 2 or not faults, "others run beside it"
             for number in range(world.ledger.head.number + 1):
-                mined = world.ledger.mined(number)
+                mined = world.ledger.get_block(number)
                 assert mined is not None
                 done = [one.event for one in mined.events if isinstance(one.event, PhaseCompleted)]
                 ours = [one for one in done if one.execution_id == which]
@@ -76,5 +76,5 @@ def test_a_command_from_before_there_were_schedules_repeats_the_same_story() -> 
     assert outcome.ok
     assert not outcome.counts.scheduled
     with_schedules = Plan(4, 2, 2, before.faults | CALM)
-    assert schedule(with_schedules, 3, 60.0) == schedule(before, 3, 60.0)
+    assert schedule_faults(with_schedules, 3, 60.0) == schedule_faults(before, 3, 60.0)
     assert simulate(with_schedules, 3).counts.scheduled

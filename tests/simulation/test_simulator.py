@@ -19,9 +19,9 @@ from hourglass.cli.app import app
 from hourglass.devtools.simulator.campaign import (
     MAX_SHRINK_RUNS,
     CampaignTotals,
+    minimize_faults,
+    render_report,
     replay_command,
-    report,
-    shrink,
     shrink_failure,
 )
 from hourglass.devtools.simulator.consumers import Consumers
@@ -35,9 +35,9 @@ from hourglass.devtools.simulator.plan import (
     FaultKind,
     InjectedFault,
     Plan,
-    schedule,
+    schedule_faults,
 )
-from hourglass.devtools.simulator.simulate import run_scenario, simulate, until_ended
+from hourglass.devtools.simulator.simulate import run_scenario, simulate, wait_until_ended
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Digest, Round
 
@@ -99,10 +99,10 @@ def test_reverting_or_missing_consumer_delays_no_phase(seed: int) -> None:
                 node.start()
             change(world.consumers)
             which = await world.execute()
-            await until_ended(world)
-            began = world.ledger.newest.state.execution_periods[which].started_at
+            await wait_until_ended(world)
+            began = world.ledger.latest_block.state.execution_periods[which].started_at
             for number in range(world.ledger.head.number + 1):
-                mined = world.ledger.mined(number)
+                mined = world.ledger.get_block(number)
                 assert mined is not None
                 done = [one for one in mined.events if isinstance(one.event, PhaseCompleted)]
                 found.extend(mined.header.timestamp - began for _ in done)
@@ -162,7 +162,7 @@ def test_leaving_a_fault_out_moves_no_other() -> None:
 
 
 def test_every_kind_of_fault_is_drawn() -> None:
-    drawn = {fault.kind for seed in range(200) for fault in schedule(Plan(), seed, 60.0)}
+    drawn = {fault.kind for seed in range(200) for fault in schedule_faults(Plan(), seed, 60.0)}
     assert drawn == ALL - PERMANENT_FAULTS
 
 
@@ -180,7 +180,7 @@ def test_shrinking_finds_exactly_the_faults_that_matter(numbers: set[int], data:
         runs += 1
         return needed <= set(chosen)
 
-    assert set(shrink(sorted(numbers), fails)) == needed
+    assert set(minimize_faults(sorted(numbers), fails)) == needed
     assert runs <= MAX_SHRINK_RUNS + 2
 
 
@@ -202,7 +202,7 @@ def test_a_broken_promise_is_shortened_and_told_with_the_command_that_repeats_it
     seed = next(seed for seed in range(10, 200) if not simulate(plan, seed).ok)
     short = shrink_failure(simulate(plan, seed))
     assert not short.ok
-    assert len(short.faults) < len(schedule(plan, seed, 60.0))
+    assert len(short.faults) < len(schedule_faults(plan, seed, 60.0))
     kinds = ",".join(kind.name.lower() for kind in plan.faults)
     numbers = "--seed", str(seed), "--operators", "4", "--phases", "4"
     code, said = command(*numbers, "--faults", kinds, "--report", str(tmp_path / "r"))
@@ -255,7 +255,7 @@ def test_the_command_runs_many_seeds_and_faults_by_name() -> None:
 def test_the_report_names_what_happened() -> None:
     tally = CampaignTotals()
     tally.add(simulate(SMALL, 3))
-    page = report(SMALL, tally)
+    page = render_report(SMALL, tally)
     assert "| seeds, starting at 3 | 1 |" in page
     assert "| seeds with invariant violations | 0 |" in page
 

@@ -9,7 +9,7 @@ from hourglass.chain.calls import Call
 from hourglass.devtools.simulator import network
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.plan import Plan
-from hourglass.devtools.simulator.simulate import run_scenario, simulate, until_ended
+from hourglass.devtools.simulator.simulate import run_scenario, simulate, wait_until_ended
 from hourglass.reasons import Reason
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.bus import read_participation
@@ -18,7 +18,7 @@ from hourglass.records.event_log import EventLog
 from hourglass.records.explanation import Explanation, explain_attempt
 from hourglass.records.scores import compute_scores
 from hourglass.records.sources import Sources
-from hourglass.records.standings import JudgedAttempt, ParticipationOutcome, judge_all
+from hourglass.records.standings import ClassifiedAttempt, ParticipationOutcome, classify_attempts
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
@@ -62,22 +62,22 @@ def test_an_operator_of_an_earlier_release_is_not_blamed_for_what_others_sign_ah
 
     async def one_execution(world: SimulatedNetwork) -> None:
         log, bus = EventLog(MemoryChain(world.ledger)), MemoryBus(world.hub)
-        (table,), *_ = world.ledger.newest.state.tables.values()
+        (table,), *_ = world.ledger.latest_block.state.tables.values()
         unable.add((max if is_needed else min)(table.operators, key=lambda one: one.weights).address)
         for node in world.nodes:
             node.start()
         await asyncio.sleep(4 * BLOCK_S)
         execution = await world.execute()
-        await until_ended(world)
+        await wait_until_ended(world)
         await log.read()
         attempts = [await read_attempt(log, one) for one in log.for_executions({execution}).attempts()]
         said = await read_participation(bus, attempts, log.now)
         # The bus counts from the simulation's beginning.
         heard = {message: at + world.started_at * 1_000 for message, at in said.items()}
-        judged.extend(zip(attempts, judge_all(attempts, heard, bytes), strict=True))
+        judged.extend(zip(attempts, classify_attempts(attempts, heard, bytes), strict=True))
         explained.extend([await explain_attempt(Sources(bus=bus), one) for one in attempts])
 
-    judged: list[tuple[PhaseAttempt, JudgedAttempt]] = []
+    judged: list[tuple[PhaseAttempt, ClassifiedAttempt]] = []
     explained: list[Explanation] = []
     make_earlier(monkeypatch, unable)
     assert run_scenario(Plan(operators=4, aggregators=1, faults=frozenset()), 1, one_execution).ok

@@ -16,7 +16,7 @@ from hourglass.devtools.simulator import network as world
 from hourglass.devtools.simulator import workflows
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.oracle import signatures
-from hourglass.devtools.simulator.plan import Plan, stakes
+from hourglass.devtools.simulator.plan import Plan, generate_stakes
 from hourglass.devtools.simulator.simulate import run_scenario
 from hourglass.devtools.simulator.workflows import ON_BN254, ON_ECDSA, noisy_observation, true_value
 from hourglass.testing.fakes.chain.chain import MemoryChain
@@ -86,10 +86,10 @@ def simulate(script: Script, seed: int = SEED, aggregators: int = 2) -> None:
 
 async def blocks_of(network: SimulatedNetwork, execution: ExecutionId) -> list[int]:
     """Wait for the execution, and return the block of each phase's result, counted from the first one's."""
-    while network.running():
+    while network.running_executions():
         await asyncio.sleep(BLOCK_S)
     await asyncio.sleep(BLOCK_S - asyncio.get_running_loop().time() % BLOCK_S + 0.001)
-    mined = [network.ledger.mined(number) for number in range(network.ledger.head.number + 1)]
+    mined = [network.ledger.get_block(number) for number in range(network.ledger.head.number + 1)]
     events = [logged for block in mined if block is not None for logged in block.events]
     own = [logged for logged in events if getattr(logged.event, "execution_id", None) == execution]
     assert all(logged.event.attempt == 1 for logged in own if isinstance(logged.event, PhaseStarted))
@@ -103,7 +103,9 @@ async def execute_across_a_new_table(network: SimulatedNetwork) -> list[int]:
     await asyncio.sleep(BLOCK_S - 0.1)
     ledger, (operator_set, _) = network.ledger, world.operator_sets()
     pool, ledger._pool = ledger._pool, []
-    ledger.publish_table(operator_set, ledger.newest.state.tables[operator_set][-1].operators, after_s=1)
+    ledger.publish_table(
+        operator_set, ledger.latest_block.state.tables[operator_set][-1].operators, after_s=1
+    )
     ledger._pool = pool
     return await blocks_of(network, execution)
 
@@ -137,7 +139,7 @@ def test_agents_that_ignore_the_round_of_a_request_cost_no_more_than_a_block_per
 
     async def script(network: SimulatedNetwork) -> None:
         (operator_set, _) = world.operator_sets()
-        members = network.ledger.newest.state.tables[operator_set][-1].operators
+        members = network.ledger.latest_block.state.tables[operator_set][-1].operators
         lightest = {member.address for member in sorted(members, key=lambda member: member.weights)[:earlier]}
 
         async def as_before(duty: Duty, message: AggregatorMessage) -> None:
@@ -201,7 +203,7 @@ def test_absent_operator_is_waited_for_once_per_execution(
     monkeypatch.setattr(world, "AGGREGATOR_TIMING", pace)
 
     async def script(network: SimulatedNetwork) -> None:
-        weights, loop = stakes(network.plan, SEED), asyncio.get_running_loop()
+        weights, loop = generate_stakes(network.plan, SEED), asyncio.get_running_loop()
         network.agents[weights.index(min(weights))].kill(1_000.0)
         network.ledger.base_fee_wei = 2 * 10**9
         execution = await network.execute()
@@ -218,12 +220,12 @@ def test_transient_rejection_of_a_simulation_is_logged_and_costs_one_block(
     monkeypatch: pytest.MonkeyPatch, logged: CapturingLogger
 ) -> None:
     use_sequence(monkeypatch, ["quick"] * 4)
-    phases_after, rejections = MemoryChain.phases_after, [None]
+    phases_after, rejections = MemoryChain.simulate_phases_after_results, [None]
 
     async def rejecting_once(chain: MemoryChain, *arguments: Any, **named: Any) -> Any:
         return rejections.pop() if rejections else await phases_after(chain, *arguments, **named)
 
-    monkeypatch.setattr(MemoryChain, "phases_after", rejecting_once)
+    monkeypatch.setattr(MemoryChain, "simulate_phases_after_results", rejecting_once)
 
     async def script(network: SimulatedNetwork) -> None:
         assert await blocks_of(network, await network.execute()) == [1, 2, 2, 2]
@@ -243,12 +245,12 @@ def test_lasting_rejection_is_logged_and_retried_with_backoff(
     monkeypatch: pytest.MonkeyPatch, logged: CapturingLogger, rejects_agents_only: bool, event: str
 ) -> None:
     use_sequence(monkeypatch, ["quick"] * 2)
-    phases_after = MemoryChain.phases_after
+    phases_after = MemoryChain.simulate_phases_after_results
 
     async def rejecting(chain: MemoryChain, *arguments: Any, before: Any = ()) -> Any:
         return await phases_after(chain, *arguments) if rejects_agents_only and not before else None
 
-    monkeypatch.setattr(MemoryChain, "phases_after", rejecting)
+    monkeypatch.setattr(MemoryChain, "simulate_phases_after_results", rejecting)
 
     async def script(network: SimulatedNetwork) -> None:
         for _ in range(3):

@@ -8,14 +8,14 @@ from dataclasses import dataclass
 import pytest
 
 from aggregator.sources.phases import PhaseSource
-from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, run_aggregator_on
+from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, run_aggregator_on_chain
 from hourglass.testing.chain_under_test import (
     FIRST,
     SECOND,
     THIRD_PARTY,
     ChainUnderTest,
-    chain_in_memory,
-    phase,
+    build_phase_definition,
+    open_memory_chain,
 )
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.virtual_time import run_simulated
@@ -26,7 +26,13 @@ from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 BLOCKS, BLOCK_S = 16_000_000, 2
 DAY = 86_400 // BLOCK_S
 WEEK_S = 7 * 86_400
-TWO = WorkflowDefinition("two", (phase("first", timeout_s=WEEK_S), phase("second", 0, timeout_s=WEEK_S)))
+TWO = WorkflowDefinition(
+    "two",
+    (
+        build_phase_definition("first", timeout_s=WEEK_S),
+        build_phase_definition("second", 0, timeout_s=WEEK_S),
+    ),
+)
 LATENCY_S = 0.05
 START_S = 5.0
 MOST_REQUESTS = 40
@@ -56,7 +62,7 @@ class OldChain:
 
 @asynccontextmanager
 async def old_chain() -> AsyncIterator[OldChain]:
-    async with chain_in_memory(LongLedger) as world:
+    async with open_memory_chain(LongLedger) as world:
         assert isinstance(world.chain, MemoryChain)
         ledger = world.chain.ledger
         assert isinstance(ledger, LongLedger)
@@ -64,19 +70,19 @@ async def old_chain() -> AsyncIterator[OldChain]:
 
         async def complete(execution: ExecutionId) -> None:
             for index in (FIRST, SECOND):
-                await world.send(await world.submission(execution, index, b"result"))
+                await world.send(await world.build_result_submission(execution, index, b"result"))
 
         for _ in range(6):
             await complete(await world.execute(workflow))
-            ledger.skip((BLOCKS - 6 * DAY) // 6, BLOCK_S)
+            ledger.skip_empty_blocks((BLOCKS - 6 * DAY) // 6, BLOCK_S)
         goes_on = await world.execute(workflow, b"goes on")
-        ledger.skip(4 * DAY, BLOCK_S)
+        ledger.skip_empty_blocks(4 * DAY, BLOCK_S)
         waits = await world.execute(workflow, b"waits")
-        ledger.skip(DAY, BLOCK_S)
-        await world.send(await world.submission(goes_on, FIRST, b"after five days"))
-        ledger.skip(DAY // 24, BLOCK_S)
+        ledger.skip_empty_blocks(DAY, BLOCK_S)
+        await world.send(await world.build_result_submission(goes_on, FIRST, b"after five days"))
+        ledger.skip_empty_blocks(DAY // 24, BLOCK_S)
         await complete(await world.execute(workflow, b"just now"))
-        ledger.skip(DAY // 24, BLOCK_S)
+        ledger.skip_empty_blocks(DAY // 24, BLOCK_S)
         assert ledger.head.number > 0.99 * BLOCKS
         yield OldChain(world, ledger, workflow, waits, goes_on)
 
@@ -86,7 +92,7 @@ def test_aggregator_handles_a_new_phase_first_and_then_older_open_phases(most_bl
     async def main() -> None:
         async with old_chain() as old:
             endpoint = CountingChain(old.ledger, max_block_range=most_blocks, latency_s=LATENCY_S)
-            async with run_aggregator_on(endpoint, THIRD_PARTY) as aggregator:
+            async with run_aggregator_on_chain(endpoint, THIRD_PARTY) as aggregator:
                 new = await old.world.execute(old.workflow, b"new")
                 async with asyncio.timeout(START_S):
                     await aggregator.wait_for_request(new, FIRST)
@@ -106,7 +112,7 @@ def test_what_is_known_in_the_end_is_what_a_whole_read_gives() -> None:
     async def main() -> None:
         async with old_chain() as old:
             endpoint = CountingChain(old.ledger)
-            async with run_aggregator_on(endpoint, THIRD_PARTY) as aggregator:
+            async with run_aggregator_on_chain(endpoint, THIRD_PARTY) as aggregator:
                 source = aggregator.node.phases.source
                 assert isinstance(source, PhaseSource)
                 await aggregator.wait_for_request(old.waits, FIRST)
@@ -125,8 +131,8 @@ def test_a_phase_that_opens_in_an_execution_from_before_the_start_is_worked_at_o
     async def main() -> None:
         async with old_chain() as old:
             endpoint = CountingChain(old.ledger, max_block_range=10, latency_s=LATENCY_S)
-            async with run_aggregator_on(endpoint, THIRD_PARTY) as aggregator:
-                await old.world.send(await old.world.submission(old.waits, FIRST, b"the first"))
+            async with run_aggregator_on_chain(endpoint, THIRD_PARTY) as aggregator:
+                await old.world.send(await old.world.build_result_submission(old.waits, FIRST, b"the first"))
                 async with asyncio.timeout(START_S):
                     await aggregator.wait_for_request(old.waits, SECOND)
                 for number in (1, 2):

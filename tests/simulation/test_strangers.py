@@ -47,7 +47,7 @@ async def test_unsponsored_execution_flood_stops_at_budget_and_creators_are_stil
             execution = await network.execute(b"own %d" % number)
             assert await network.result(execution, echo) == b"own %d" % number
         await asyncio.sleep(10 * FAST_TIMING_CONFIG["resubmit_s"])
-        executions = network.ledger.newest.state.executions.values()
+        executions = network.ledger.latest_block.state.executions.values()
         free = [one for one in executions if one.initiator == stranger.address]
         served = sum(one.status is ExecutionStatus.COMPLETED for one in free)
         assert 0 < served < len(free) == 60

@@ -8,12 +8,12 @@ import pytest
 from hourglass.devtools.simulator import workflows
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.plan import NONE, Plan
-from hourglass.devtools.simulator.simulate import run_scenario, until_ended
+from hourglass.devtools.simulator.simulate import run_scenario, wait_until_ended
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import Context
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Tick
-from hourglass.workflow.streams import Latest, decode_latest
+from hourglass.workflow.streams import Latest, decode_stream_result
 
 LENGTH_S = 400
 TICKS = LENGTH_S - 60
@@ -35,7 +35,7 @@ def _stream() -> Workflow:
 
 @pytest.fixture(autouse=True)
 def only_a_stream(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    monkeypatch.setattr(workflows, "_five_types", _stream)
+    monkeypatch.setattr(workflows, "_all_phase_types_workflow", _stream)
     workflows.main_workflows.cache_clear()
     yield
     workflows.main_workflows.cache_clear()
@@ -50,12 +50,12 @@ def streamed(faults: Callable[[SimulatedNetwork], Awaitable[None]]) -> Latest[by
             node.start()
         execution = await network.execute()
         await faults(network)
-        await until_ended(network, [execution])
+        await wait_until_ended(network, [execution])
         for number in range(network.ledger.head.number + 1):
-            mined = network.ledger.mined(number)
+            mined = network.ledger.get_block(number)
             assert mined is not None
             found.extend(
-                decode_latest(one.event.result)
+                decode_stream_result(one.event.result)
                 for one in mined.events
                 if isinstance(one.event, PhaseCompleted)
             )

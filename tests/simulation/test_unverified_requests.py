@@ -110,8 +110,8 @@ async def test_no_phase_beside_a_stream_is_signed_for_a_third_partys_start_of_an
         return 500_100
 
     async with memory_network(mixed) as network:
-        network.ledger.log(network.operators[0], (bytes(32),), b"")
-        (log,) = network.ledger.newest.logs
+        network.ledger.emit_log(network.operators[0], (bytes(32),), b"")
+        (log,) = network.ledger.latest_block.logs
         payload = encode_event_payload(StartingEvent(log.emitter, log.tx_hash, 0, log.topics, log.data))
         sender = TransactionSender(network.chain, new_account())
         started = started_in(await sender.send(ExecuteWorkflow(network.workflow_id, payload)))

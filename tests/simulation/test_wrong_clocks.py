@@ -9,7 +9,7 @@ from hourglass.devtools.simulator import workflows
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.node import SimulatedNode
 from hourglass.devtools.simulator.plan import NONE, Plan
-from hourglass.devtools.simulator.simulate import run_scenario, until_ended
+from hourglass.devtools.simulator.simulate import run_scenario, wait_until_ended
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.series import Series, decode_series
@@ -42,9 +42,9 @@ def series_with(clocks: Mapping[str, float], aggregators: int = 2) -> Series[byt
             node.clock_ahead_s = clocks.get(node.name, 0.0)
             node.start()
         execution = await network.execute()
-        await until_ended(network, [execution])
+        await wait_until_ended(network, [execution])
         for number in range(network.ledger.head.number + 1):
-            mined = network.ledger.mined(number)
+            mined = network.ledger.get_block(number)
             assert mined is not None
             for one in mined.events:
                 event = one.event

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from aiohttp import web
 from prometheus_client.metrics_core import Metric as Family
 
-from aggregator.extension import Core, Extension, Job
+from aggregator.extension import Extension, Job, NodeCore
 from aggregator.leader_rotation import RetryPolicy, RetryState
 from aggregator.metrics import GAUGE, define_metric
 from aggregator.work.base import Work
@@ -45,10 +45,10 @@ class MeasurePayloads(Work[Measurement]):
             execution_id = logged.event.execution_id
             self.pending.setdefault(execution_id, Measurement(execution_id, RetryState(self.now, BACKOFF)))
 
-    def due(self) -> Iterable[Measurement]:
+    def pending_items(self) -> Iterable[Measurement]:
         return self.pending.values()
 
-    async def do(self, measurement: Measurement) -> None:
+    async def process_item(self, measurement: Measurement) -> None:
         execution = await self.chain.execution(measurement.execution_id)
         del self.pending[measurement.execution_id]
         if execution is not None:
@@ -58,7 +58,7 @@ class MeasurePayloads(Work[Measurement]):
 class PayloadSizes(Extension):
     """The class is its own factory, because its constructor takes only the core."""
 
-    def __init__(self, core: Core) -> None:
+    def __init__(self, core: NodeCore) -> None:
         self._job = MeasurePayloads(
             name="payloads", turns=core.turns, stopping=core.stopping, chain=core.chain
         )

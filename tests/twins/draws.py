@@ -37,7 +37,7 @@ from hourglass.testing.chain_under_test import (
     NO_SET,
     OTHER_SET_ID,
     WEIGHTS,
-    phase,
+    build_phase_definition,
 )
 from hourglass.workflow.definition import (
     MAX_PAYLOAD_BYTES,
@@ -112,7 +112,7 @@ def phases(draw: st.DrawFn, name: str, after: tuple[int, ...]) -> PhaseDefinitio
         conditions = [*CONDITIONS, *(result_above(index, 5) for index in after)]
         more["condition"] = encode(draw(st.sampled_from(conditions)))
     least = (0,) if kind in (PhaseType.CONTINUOUS, PhaseType.CONDITIONAL) else ()
-    return phase(
+    return build_phase_definition(
         name,
         *after,
         kind=kind,

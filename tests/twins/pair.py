@@ -13,7 +13,7 @@ from typing import Any
 import aiohttp
 
 from hourglass.chain import decoding
-from hourglass.chain.calldata import calldata, value_of
+from hourglass.chain.calldata import call_value_wei, encode_calldata
 from hourglass.chain.calls import Account, Call, RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
@@ -21,12 +21,12 @@ from hourglass.chain.port import Block
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.errors import RevertedError
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import MEMBERS, THIRD_PARTY, operator_rows, registrations
+from hourglass.testing.chain_under_test import MEMBERS, THIRD_PARTY, operator_registrations, operator_rows
 from hourglass.testing.deployment import Deployment, deploy_local
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.logs import raw_log
-from hourglass.testing.fakes.chain.rules import MachineSettings
+from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.workflow.events import WorkflowEvent
 from hourglass.workflow.identifiers import (
     BlockNumber,
@@ -86,7 +86,9 @@ class Pair:
             real.state_machine,
             real.machine,
         )
-        home = MachineSettings(real.chain_id, real.state_machine, self.deployment.avs, self.admin.address)
+        home = StateMachineSettings(
+            real.chain_id, real.state_machine, self.deployment.avs, self.admin.address
+        )
         genesis_time = ChainTime(self.head.timestamp - self.head.number)
         ledger = Ledger(home, (THIRD_PARTY.address,), auto_mine=False, genesis_time=genesis_time)
         for _ in range(self.head.number):
@@ -101,13 +103,13 @@ class Pair:
         """Perform it on both, so much later. What they answer is the same."""
         time = ChainTime(self.now + gap_s)
         expected = await self._on_twin(call, account, gap_s)
-        data = calldata(self.real.machine, call)
+        data = encode_calldata(self.real.machine, call)
         output, logs = await self._mined(
-            time, [(account, str(self.real.state_machine), data, value_of(call))]
+            time, [(account, str(self.real.state_machine), data, call_value_wei(call))]
         )
         succeeded, bytes_ = output
         if succeeded:
-            events = decoding.events(self.real.machine, logs)
+            events = decoding.decode_events(self.real.machine, logs)
             actual = Answer(None, tuple(one.event for one in events))
         else:
             actual = Answer(_told(self.real.machine, bytes_))
@@ -119,11 +121,13 @@ class Pair:
     def _compare_raw(self, logs: list[dict[str, Any]]) -> None:
         """The block's events, byte for byte; without those that nobody folds."""
         machine = self.real.machine
-        folded = [decoding.log(one) for one in logs if decoding.event(machine, one) is not None]
-        assert folded == [raw_log(self.real.state_machine, one) for one in self.ledger.newest.events]
+        folded = [
+            decoding.decode_chain_log(one) for one in logs if decoding.decode_event(machine, one) is not None
+        ]
+        assert folded == [raw_log(self.real.state_machine, one) for one in self.ledger.latest_block.events]
 
     async def _on_twin(self, call: Call, account: Account, gap_s: int) -> Answer:
-        newest = self.ledger.newest
+        newest = self.ledger.latest_block
         header = Block(
             BlockNumber(newest.header.number + 1), b"", newest.header.hash, ChainTime(self.now + gap_s)
         )
@@ -147,7 +151,7 @@ class Pair:
 
     async def upgrade(self) -> None:
         """Replace the contract by itself: nothing may change."""
-        data = self.real.machine.call("upgradeToAndCall", str(self.deployment.implementation), b"")
+        data = self.real.machine.encode_call("upgradeToAndCall", str(self.deployment.implementation), b"")
         time = ChainTime(self.now + 1)
         (succeeded, _), _ = await self._mined(time, [(self.admin, str(self.real.state_machine), data, 0)])
         assert succeeded
@@ -158,10 +162,10 @@ class Pair:
     ) -> None:
         """Publish a set's table anew on both, its members weighing so much."""
         which = (str(operator_set.avs), operator_set.number)
-        calls = [self.table.call("configureOperatorSet", which, staleness_s)]
+        calls = [self.table.encode_call("configureOperatorSet", which, staleness_s)]
         for member, row in zip(MEMBERS[operator_set], weights, strict=True):
-            calls.append(self.table.call("setWeights", which, str(member.operator), list(row)))
-        calls.append(self.table.call("publishTable", which))
+            calls.append(self.table.encode_call("setWeights", which, str(member.operator), list(row)))
+        calls.append(self.table.encode_call("publishTable", which))
         to = str(self.deployment.operator_table)
         (succeeded, _), _ = await self._mined(
             ChainTime(self.now + 1), [(self.admin, to, data, 0) for data in calls]
@@ -206,9 +210,9 @@ class Pair:
         answers = await self._views(asked)
         for (function, arguments), view in zip(asked, answers, strict=True):
             if function == "getExecution":
-                assert decoding.execution(view) == await self.twin.execution(*arguments)
+                assert decoding.decode_execution(view) == await self.twin.execution(*arguments)
             else:
-                assert decoding.phase(view) == await self.twin.phase(*arguments), arguments
+                assert decoding.decode_phase(view) == await self.twin.phase(*arguments), arguments
 
     async def compare_workflow(self, workflow: WorkflowId) -> None:
         """A registered workflow is read alike, its options included."""
@@ -228,7 +232,10 @@ class Pair:
                 "jsonrpc": "2.0",
                 "id": number,
                 "method": "eth_call",
-                "params": [{"to": to, "data": "0x" + machine.call(function, *arguments).hex()}, "latest"],
+                "params": [
+                    {"to": to, "data": "0x" + machine.encode_call(function, *arguments).hex()},
+                    "latest",
+                ],
             }
             for number, (function, arguments) in enumerate(asked)
         ]
@@ -241,7 +248,7 @@ class Pair:
 
 
 def _told(machine: Contract, data: bytes) -> tuple[str, str]:
-    name, fields = machine.error(data)
+    name, fields = machine.decode_error(data)
     shown = ", ".join("0x" + one.hex() if isinstance(one, bytes) else str(one) for one in fields)
     return name, f"{name}({shown})"
 
@@ -259,7 +266,7 @@ def _comparable(answer: Answer, call: Call) -> object:
 async def open_pair() -> AsyncIterator[Pair]:
     """Deployed, with a table for each set."""
     async with Anvil.start() as anvil, aiohttp.ClientSession() as session:
-        deployment = await deploy_local(anvil, registrations(), [THIRD_PARTY.address])
+        deployment = await deploy_local(anvil, operator_registrations(), [THIRD_PARTY.address])
         await anvil.request("evm_setAutomine", False)
         await anvil.request("anvil_autoImpersonateAccount", True)
         machine, table = load_contract("WorkflowStateMachine"), load_contract("OperatorTable")

@@ -107,7 +107,7 @@ class Story:
         """From a workflow and a run of it on."""
         await self.pair.reset()
         for action in (Register(definition, True), Execute(0, by=Who.STRANGER), *told):
-            if self.pair.ledger.newest.state.paused and self.told >= self.pause_ends:
+            if self.pair.ledger.latest_block.state.paused and self.told >= self.pause_ends:
                 await self._call(SetPaused(False), Who.ADMIN)
             await self.do(action)
             await self.pair.compare(self.executions[-RECENT:])
@@ -149,7 +149,7 @@ class Story:
                 await self._work(action)
 
     async def _work(self, action: Work) -> None:
-        if not any(one.open_phases for one in self.pair.ledger.newest.state.executions.values()):
+        if not any(one.open_phases for one in self.pair.ledger.latest_block.state.executions.values()):
             # Nothing could come of it: the story goes on with another execution.
             await self.do(NEXT_RUN)
         action, (execution, index, view) = await self._suited(action)
@@ -187,7 +187,7 @@ class Story:
     def _suits(self, action: Work, target: Target) -> bool:
         """Could something come of it?"""
         which, index, view = target
-        execution = self.pair.ledger.newest.state.executions[which]
+        execution = self.pair.ledger.latest_block.state.executions[which]
         if view is None or execution.status is not ExecutionStatus.RUNNING:
             return False
         status, in_time = execution.phase(index).status, view.deadline >= self.pair.now
@@ -219,7 +219,7 @@ class Story:
 
     def _gap(self, when: When, execution: ExecutionId, view: PhaseView | None) -> int:
         left = view.deadline - self.pair.now if view is not None else 0
-        span = self.pair.ledger.newest.state.execution_periods.get(execution)
+        span = self.pair.ledger.latest_block.state.execution_periods.get(execution)
         end = (span.deadline or self.pair.now) - self.pair.now if span is not None else 0
         match when:
             case When.AT_THE_END if end > 0:
@@ -237,7 +237,9 @@ class Story:
         attempt = view.attempt if view is not None else Attempt(1)
         match data:
             case Data.FITTING if view is not None:
-                phase = self.pair.ledger.newest.state.workflows[view.workflow_id].definition.phases[index]
+                phase = self.pair.ledger.latest_block.state.workflows[view.workflow_id].definition.phases[
+                    index
+                ]
                 if not phase.trigger_condition:
                     return b""
                 condition = decode(phase.trigger_condition, phase.dependencies)
@@ -312,7 +314,7 @@ class Story:
 
     def _table(self, view: PhaseView, newest: bool) -> OperatorTable:
         """The one that the phase has pinned; else, or if it pinned none, the set's newest."""
-        state = self.pair.ledger.newest.state
+        state = self.pair.ledger.latest_block.state
         pinned = state.table(view.operator_set, view.reference_timestamp)
         table = state.tables[view.operator_set][-1] if newest or pinned is None else pinned
         return bn254.table_of(table)

@@ -7,7 +7,7 @@ import pytest
 from agent.performers.python import PythonPerformer
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
-from hourglass.testing.node_processes import start_failure
+from hourglass.testing.node_processes import startup_error
 from hourglass.workflow.value_codecs import BOOL, INTS
 
 
@@ -28,13 +28,13 @@ async def test_variable_exported_only_in_the_shell_is_explained(
 
 def test_local_node_that_fails_to_start_keeps_its_reason() -> None:
     cause = ConfigError(Reason.CODE_DOES_NOT_LOAD, "prices.py, line 5: KeyError: 'KEY'.")
-    error = start_failure("operator-1", '{"event": "handler"}\n' * 200 + f"Error: {cause}\n")
+    error = startup_error("operator-1", '{"event": "handler"}\n' * 200 + f"Error: {cause}\n")
     assert (error.reason, error.detail) == (cause.reason, f"operator-1 did not start: {cause.detail}")
 
 
 def test_local_node_that_crashes_is_quoted_in_whole_lines() -> None:
     line = '{"event": "starting"}'
-    assert set(start_failure("operator-1", f"{line}\n" * 200).detail.splitlines()[1:]) == {line}
+    assert set(startup_error("operator-1", f"{line}\n" * 200).detail.splitlines()[1:]) == {line}
 
 
 def test_returned_type_is_named_with_its_module() -> None:

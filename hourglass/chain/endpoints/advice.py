@@ -14,7 +14,7 @@ Advise = Callable[[Reason], str]
 
 
 @contextmanager
-def advised(advise: Advise) -> Iterator[None]:
+def with_error_advice(advise: Advise) -> Iterator[None]:
     """Replace the default remedy of any ChainError raised inside the `with` block."""
     try:
         yield
@@ -25,7 +25,7 @@ def advised(advise: Advise) -> Iterator[None]:
 
 
 @dataclass(frozen=True, slots=True)
-class AdvisedRequests:
+class ErrorAdviceRpc:
     """Wraps an RPC connection so that its errors carry the remedies returned by `advise`."""
 
     rpc: RpcConnection
@@ -38,5 +38,5 @@ class AdvisedRequests:
 
     async def request(self, method: str, *parameters: Any) -> Any:
         """Send a JSON-RPC request and return its result. Raises the same errors as `RpcConnection.request`."""
-        with advised(self.advise):
+        with with_error_advice(self.advise):
             return await self.rpc.request(method, *parameters)

@@ -51,7 +51,7 @@ def tally_votes(
     return tuple(winners), tuple(vote for vote in votes if vote.ballot != winners[0].ballot)
 
 
-def ballot_for(response: Any, voted: Callable[[Any], Any]) -> tuple[str, Any]:
+def canonicalize_response(response: Any, voted: Callable[[Any], Any]) -> tuple[str, Any]:
     """Return a response's canonical form for comparison (its ballot), and the response to use if that ballot wins.
 
     `voted` extracts the fields that all clients agree on. These normalized fields replace the endpoint's own, so that
@@ -90,7 +90,7 @@ def comparable_receipt(receipt: Any) -> dict[str, Any]:
 
 def with_median_fees(receipt: Any, votes: Sequence[Vote[V]]) -> Any:
     """Among the receipts that agree with `receipt`, return the one with the (lower) median rollup fee."""
-    ballot, _ = ballot_for(receipt, comparable_receipt)
+    ballot, _ = canonicalize_response(receipt, comparable_receipt)
     if ballot.startswith(MALFORMED):
         return receipt
     agreeing = sorted((vote.response for vote in votes if vote.ballot == ballot), key=rollup_fee)
@@ -105,7 +105,8 @@ def comparable_header(block: Any) -> dict[str, Any]:
 def comparable_simulation(blocks: Any) -> tuple[list[str | None], ...]:
     """Return each simulated call's return data, or None if it failed. Clients differ in revert data and gas.
 
-    Returning a tuple signals to `ballot_for` that the value is only for comparison, so callers get the full response.
+    Returning a tuple signals to `canonicalize_response` that the value is only for comparison, so callers get the
+    full response.
     """
     return tuple(
         [call["returnData"].lower() if int(call["status"], 16) else None for call in block["calls"]]

@@ -84,7 +84,7 @@ class RangeSize:
         self.blocks = self.max_blocks = max(MAX_RANGE, smaller)
 
 
-def wide_ranges() -> RangeSize:
+def sparse_search_range_size() -> RangeSize:
     """Return a `RangeSize` suited to searching many blocks for sparse events."""
     return RangeSize(MAX_RANGE, WIDEST_RANGE)
 

@@ -24,7 +24,7 @@ from hourglass.chain.endpoints.rpc import (
     parse_retry_after,
     require_result,
 )
-from hourglass.chain.endpoints.urls import masked, redact_secrets
+from hourglass.chain.endpoints.urls import mask_url, redact_secrets
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import truncate
@@ -92,7 +92,7 @@ class Rpc:
         except (OSError, TimeoutError, ValueError, RecursionError) as error:
             # The error is not chained, because the HTTP client's errors contain the full URL and possibly an API key.
             name = str(error) if isinstance(error, LibraryError) else type(error).__name__
-            detail = f"{masked(self.url)}: {name} on {method}."
+            detail = f"{mask_url(self.url)}: {name} on {method}."
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from None
         match response:
             case {"error": dict(rpc_error)}:
@@ -103,12 +103,12 @@ class Rpc:
                 message = redact_secrets(
                     self.url, _extract_message(http_response.body), self.session.headers.values()
                 )
-                detail = f"{masked(self.url)}: HTTP {http_response.status} on {method}{message and f': {message}'}."
+                detail = f"{mask_url(self.url)}: HTTP {http_response.status} on {method}{message and f': {message}'}."
                 if http_response.status == TOO_MANY_REQUESTS:
                     raise RateLimitedError(detail, parse_retry_after(http_response.retry_after))
                 raise ChainError(Reason.CHAIN_UNREACHABLE, detail)
             case _:
-                detail = f"{masked(self.url)} did not return valid JSON-RPC for {method}."
+                detail = f"{mask_url(self.url)} did not return valid JSON-RPC for {method}."
                 raise ChainError(Reason.CHAIN_UNREACHABLE, detail)
 
     async def close(self) -> None:
@@ -137,7 +137,7 @@ class Rpc:
             if self.session.headers:
                 # The redirect's target was not configured, so it must not receive the secret headers.
                 break
-        detail = f"{masked(self.url)} redirects to {masked(url)}. Configure that URL instead."
+        detail = f"{mask_url(self.url)} redirects to {mask_url(url)}. Configure that URL instead."
         raise ChainError(Reason.CHAIN_UNREACHABLE, detail)
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from hourglass.chain import decoding
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
-from hourglass.chain.endpoints.urls import masked
+from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -48,7 +48,7 @@ class BlockDelayTracker:
             self._late_s, self._late_at = missing_s - self._clock_offset_s, now
         self._newest, self._seen_at = newest, now
 
-    def late_s(self, now: float) -> float:
+    def block_delay_s(self, now: float) -> float:
         """Return a lower bound on how late the most recent block was reported, or 0 if that measurement has expired."""
         return self._late_s if now - self._late_at < LATE_BLOCK_EXPIRY_S else 0.0
 
@@ -64,11 +64,11 @@ async def check_lag(
     if age_s <= MIN_LAG_S:
         return
     if await is_development_node(rpc):
-        lags = late is not None and late.late_s(now) > MIN_LAG_S
+        lags = late is not None and late.block_delay_s(now) > MIN_LAG_S
     else:
         lags = age_s > max_lag.in_seconds(await _average_block_time_s(rpc, newest))
     if lags:
-        detail = f"{masked(rpc.url)}: the head block, {newest.number}, is {age_s:.0f} s old."
+        detail = f"{mask_url(rpc.url)}: the head block, {newest.number}, is {age_s:.0f} s old."
         raise ChainError(Reason.ENDPOINT_LAGS, detail)
 
 
@@ -85,7 +85,7 @@ async def _average_block_time_s(rpc: RpcConnection, newest: Block) -> float:
     """Return the average block time in seconds, or 0 if the endpoint does not have earlier blocks."""
     blocks = min(BLOCK_TIME_SAMPLE_BLOCKS, newest.number)
     try:
-        earlier = decoding.block(
+        earlier = decoding.decode_block(
             await rpc.request("eth_getBlockByNumber", hex(newest.number - blocks), False)
         )
     except (RpcRefusedError, *decoding.DECODING_ERRORS):

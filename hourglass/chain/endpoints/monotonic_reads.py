@@ -10,10 +10,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from hourglass.chain.endpoints.provider_errors import lacks_block
+from hourglass.chain.endpoints.provider_errors import is_missing_block_error
 from hourglass.chain.endpoints.rpc import RateLimitedError, RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import CachedRead
-from hourglass.chain.endpoints.urls import masked
+from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.loop_time import loop_time
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
@@ -121,7 +121,7 @@ class MonotonicReads:
                 if response is not None or loop_time() > deadline:
                     return response
             except RpcRefusedError as error:
-                if error.is_revert or not lacks_block(str(error)) or loop_time() > deadline:
+                if error.is_revert or not is_missing_block_error(str(error)) or loop_time() > deadline:
                     raise
             await asyncio.sleep(backoff)
             backoff, tries = min(2 * backoff, MAX_BACKOFF_S), tries + 1
@@ -144,7 +144,7 @@ class MonotonicReads:
         try:
             found = SeenBlock(int(response[number], 16), response[block_hash])
         except (TypeError, ValueError, LookupError) as error:
-            detail = f"{masked(self.url)} returned a response without a block."
+            detail = f"{mask_url(self.url)} returned a response without a block."
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
         if self._newest is not None and found.number < self._newest.number:
             self._older_since = self._older_since or loop_time()
@@ -178,5 +178,5 @@ class MonotonicReads:
         if method == RECEIPT and response is not None:
             self._mined.add(parameters[0])
             self._record_head(response, "blockNumber", "blockHash")
-            self._head_cache.forget()
+            self._head_cache.invalidate()
         return response

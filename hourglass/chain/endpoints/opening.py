@@ -8,7 +8,7 @@ from hourglass.chain.config import ConnectionConfig, EndpointConfig
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.new_blocks import HeadNotifier, Subscription
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
-from hourglass.chain.endpoints.urls import is_http, masked
+from hourglass.chain.endpoints.urls import is_http, mask_url
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.secrets.files import read_headers
@@ -22,14 +22,14 @@ async def open_endpoint(endpoint: EndpointConfig, timeout_s: float) -> AsyncIter
     Raises ConfigError(INVALID_CONFIG) if the endpoint needs web3.py and it is not installed, and
     ConfigError(KEY_UNUSABLE) if the headers cannot be read.
     """
-    headers = _headers(endpoint)
+    headers = _load_headers(endpoint)
     if is_http(endpoint.url):
         from hourglass.chain.endpoints.http import open_rpc
 
         async with open_rpc(endpoint.url, timeout_s, headers) as rpc:
             yield rpc
         return
-    require_web3(masked(endpoint.url))
+    require_web3(mask_url(endpoint.url))
     from hourglass.chain.endpoints.web3_provider import open_without_middleware
 
     async with open_without_middleware(endpoint.url, timeout_s, headers) as requests:
@@ -78,7 +78,7 @@ async def chain_id_of(rpc: RpcConnection) -> ChainId:
     try:
         return ChainId(int(str(await rpc.request("eth_chainId")), 16))
     except (RpcRefusedError, ValueError) as error:
-        detail = f"{masked(rpc.url)} returns no chain ID: {error}"
+        detail = f"{mask_url(rpc.url)} returns no chain ID: {error}"
         raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
 
 
@@ -86,7 +86,7 @@ def create_head_notifier(config: ConnectionConfig) -> HeadNotifier:
     """Create a notifier for new blocks from the WebSocket and IPC endpoints. Does not connect yet."""
     return HeadNotifier(
         [
-            _subscription(endpoint, config.request_timeout_s)
+            _new_heads_subscription(endpoint, config.request_timeout_s)
             for endpoint in config.endpoints
             if not is_http(endpoint.url)
         ]
@@ -102,12 +102,12 @@ def require_web3(needed_by: str) -> None:
         raise ConfigError(Reason.INVALID_CONFIG, detail) from error
 
 
-def _subscription(endpoint: EndpointConfig, timeout_s: float) -> Subscription:
-    from hourglass.chain.endpoints.web3_provider import new_heads
+def _new_heads_subscription(endpoint: EndpointConfig, timeout_s: float) -> Subscription:
+    from hourglass.chain.endpoints.web3_provider import subscribe_new_heads
 
-    return partial(new_heads, endpoint.url, timeout_s, _headers(endpoint))
+    return partial(subscribe_new_heads, endpoint.url, timeout_s, _load_headers(endpoint))
 
 
-def _headers(endpoint: EndpointConfig) -> dict[str, str]:
+def _load_headers(endpoint: EndpointConfig) -> dict[str, str]:
     headers = endpoint.headers
     return {} if headers is None else read_headers(headers.file, headers.env)

@@ -23,7 +23,7 @@ from typing import Any, TypeVar
 from hourglass.chain.endpoints.agreement import (
     MAX_HEAD_AGE_S,
     Vote,
-    ballot_for,
+    canonicalize_response,
     comparable_header,
     comparable_logs,
     comparable_receipt,
@@ -34,7 +34,7 @@ from hourglass.chain.endpoints.agreement import (
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.provider_errors import OUT_OF_GAS, is_already_known
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
-from hourglass.chain.endpoints.urls import masked
+from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.loop_time import loop_time
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
@@ -75,7 +75,7 @@ class Endpoint:
     @property
     def name(self) -> str:
         """The endpoint's URL with secrets removed."""
-        return masked(self.rpc.url)
+        return mask_url(self.rpc.url)
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,13 +139,15 @@ class EndpointPool:
                 return await self._broadcast(method, parameters)
             case _, (*_, block) if self.quorum > 1 and STATE_READS.get(method) == len(parameters):
                 if block == "latest":
-                    return await self._quorum_read_at_head(partial(_read_at, method, parameters[:-1]), str)
+                    return await self._quorum_read_at_head(
+                        partial(_pin_read_to_block, method, parameters[:-1]), str
+                    )
                 if block == "pending":
                     return await self._request_with_failover(method, parameters)
-                return await self._quorum_state(method, parameters)
+                return await self._quorum_read_state(method, parameters)
             case "eth_simulateV1", (simulation, "latest") if self.quorum > 1:
                 return await self._quorum_read_at_head(
-                    partial(_simulation_at, simulation), comparable_simulation
+                    partial(_pin_simulation_to_block, simulation), comparable_simulation
                 )
             case "eth_getTransactionReceipt", _ if self.quorum > 1:
                 return await self._quorum_read_or_none((method, *parameters), comparable_receipt)
@@ -156,7 +158,7 @@ class EndpointPool:
             case (("eth_maxPriorityFeePerGas" | "eth_gasPrice"), _) if self.quorum > 1:
                 return await self._median_price(method)
             case "eth_getBlockByNumber", ("finalized", *_) if self.quorum > 1:
-                return await self._quorum_finalized(parameters)
+                return await self._quorum_finalized_block(parameters)
             case "eth_getBlockByNumber", ("latest", *_):
                 await self._compare_heads()
                 if self.votes_on_head and self.quorum > 1:
@@ -186,7 +188,7 @@ class EndpointPool:
                     is_missing = True
                     continue
                 if self._current is not None and not self._is_healthy(self._current):
-                    self._activate(endpoint)
+                    self._activate_endpoint(endpoint)
                 return response
             except RpcRefusedError as error:
                 if error.is_revert:
@@ -212,10 +214,10 @@ class EndpointPool:
         if not healthy:
             return [min(self.members, key=lambda member: member.unhealthy_until)]
         if self._current not in healthy:
-            self._activate(healthy[0])
+            self._activate_endpoint(healthy[0])
         return sorted(healthy, key=lambda member: member is not self._current)
 
-    def _activate(self, endpoint: Endpoint) -> None:
+    def _activate_endpoint(self, endpoint: Endpoint) -> None:
         self._current = endpoint
         log.info("chain endpoint in use", endpoint=endpoint.name)
 
@@ -297,16 +299,18 @@ class EndpointPool:
         """Return the quorum's response at the highest block that a quorum shares, even if the endpoints are on two
         forks.
         """
-        heads = sorted(await self._heads(self._voters()), key=lambda head: -head.number)
+        heads = sorted(await self._fetch_heads(self._voting_endpoints()), key=lambda head: -head.number)
         # Query all endpoints, because others may have received the block since. An endpoint without it does not vote.
         voters = [head.endpoint for head in heads]
         count, refusals = len(heads), list[RpcRefusedError]()
         for head in {head.block: head for head in heads[self.quorum - 1 :]}.values():
-            count = await self._count_agreeing(head, heads)
+            count = await self._count_agreeing_endpoints(head, heads)
             if count < self.quorum:
                 continue
             request = request_at(head)
-            votes, refused = await self._votes(voters, partial(self._vote, request, voted=voted))
+            votes, refused = await self._collect_votes(
+                voters, partial(self._fetch_vote, request, voted=voted)
+            )
             if len(votes) >= self.quorum:
                 return self._resolve_votes(votes, f"{request[0]} at block {head.number}")
             if request[0] == "eth_simulateV1" and len(votes) + len(refused) >= self.quorum:
@@ -317,15 +321,15 @@ class EndpointPool:
 
     async def _quorum_head(self, options: Sequence[Any]) -> Any:
         """Return the highest block that a quorum of endpoints shares."""
-        heads = sorted(await self._heads(self._voters()), key=lambda head: -head.number)
+        heads = sorted(await self._fetch_heads(self._voting_endpoints()), key=lambda head: -head.number)
         for head in heads[self.quorum - 1 :]:
-            if await self._count_agreeing(head, heads) >= self.quorum:
+            if await self._count_agreeing_endpoints(head, heads) >= self.quorum:
                 request = "eth_getBlockByNumber", hex(head.number), *options
                 if (block := await self._quorum_read_or_none(request, comparable_header)) is not None:
                     return block
         raise self._no_quorum_error(min(len(heads), self.quorum - 1))
 
-    async def _count_agreeing(self, head: Head, heads: Sequence[Head]) -> int:
+    async def _count_agreeing_endpoints(self, head: Head, heads: Sequence[Head]) -> int:
         """Count the endpoints that have the block `head` and whose own head block is not much newer.
 
         All endpoints agree on old blocks. Without the age limit, a malicious endpoint could report an old block as its
@@ -337,7 +341,7 @@ class EndpointPool:
             return agreeing
 
         async def agrees(endpoint: Endpoint) -> bool | None:
-            found = await self._head(endpoint, hex(head.number))
+            found = await self._fetch_head(endpoint, hex(head.number))
             return True if found is not None and found.block == head.block else None
 
         others = [other.endpoint for other in heads if other.block != head.block]
@@ -349,35 +353,39 @@ class EndpointPool:
         Receipts need a quorum because agents read from them the events that start executions. Blocks need a quorum
         because agents use a block's hash to select the state that they read.
         """
-        votes = await self._collect_at_least(self.quorum, partial(self._vote, request, voted=voted))
+        votes = await self._collect_min_responses(
+            self.quorum, partial(self._fetch_vote, request, voted=voted)
+        )
         known = [vote for vote in votes if vote.response is not None]
         if len(known) < self.quorum:
             return None
         agreed = self._resolve_votes(known, f"{request[0]} of {request[1]}")
         return with_median_fees(agreed, known) if voted is comparable_receipt else agreed
 
-    async def _quorum_state(self, method: str, parameters: Sequence[Any]) -> Any:
+    async def _quorum_read_state(self, method: str, parameters: Sequence[Any]) -> Any:
         """Return the quorum's response at the requested block. An endpoint without that block does not vote."""
-        votes = await self._collect_at_least(self.quorum, partial(self._vote, (method, *parameters)))
+        votes = await self._collect_min_responses(
+            self.quorum, partial(self._fetch_vote, (method, *parameters))
+        )
         return self._resolve_votes(votes, f"{method} at block {parameters[-1]}")
 
     async def _quorum_logs(self, query: Any, last: str) -> Any:
         async def fetch(endpoint: Endpoint) -> Vote[Endpoint]:
             await self._require_block(endpoint, last)
             found = await self._query(endpoint, "eth_getLogs", query)
-            return Vote(endpoint, endpoint.name, *ballot_for(found, comparable_logs))
+            return Vote(endpoint, endpoint.name, *canonicalize_response(found, comparable_logs))
 
-        votes = await self._collect_at_least(self.quorum, fetch)
+        votes = await self._collect_min_responses(self.quorum, fetch)
         return self._resolve_votes(votes, f"eth_getLogs up to block {int(last, 16)}")
 
-    async def _quorum_finalized(self, parameters: Sequence[Any]) -> Any:
+    async def _quorum_finalized_block(self, parameters: Sequence[Any]) -> Any:
         """Return the highest block that a quorum reports as finalized. Only the block numbers are compared."""
 
         async def fetch(endpoint: Endpoint) -> tuple[int, Any] | None:
             block = await self._query(endpoint, "eth_getBlockByNumber", *parameters)
             return (int(str(block.get("number")), 16), block) if isinstance(block, dict) else None
 
-        responses: list[Any] = await self._collect_at_least(self.quorum, fetch)
+        responses: list[Any] = await self._collect_min_responses(self.quorum, fetch)
         return sorted(responses, key=lambda response: response[0])[-self.quorum][1]
 
     async def _median_price(self, method: str) -> str:
@@ -386,21 +394,21 @@ class EndpointPool:
         async def fetch(endpoint: Endpoint) -> int:
             return int(str(await self._query(endpoint, method)), 16)
 
-        advised = await self._collect_at_least(1, fetch)
+        advised = await self._collect_min_responses(1, fetch)
         return hex(sorted(advised)[(len(advised) - 1) // 2])
 
-    async def _collect_at_least(self, count: int, fetch: Callable[[Endpoint], Awaitable[T]]) -> list[T]:
+    async def _collect_min_responses(self, count: int, fetch: Callable[[Endpoint], Awaitable[T]]) -> list[T]:
         """Query the voting endpoints and return at least `count` responses.
 
         If too few endpoints respond and one returned a JSON-RPC error, that error is raised, so that the caller can
         retry with a smaller block range. Otherwise the error reports the missing quorum.
         """
-        responses, refusals = await self._votes(self._voters(), fetch)
+        responses, refusals = await self._collect_votes(self._voting_endpoints(), fetch)
         if len(responses) < count:
             raise refusals[0] if refusals else self._no_quorum_error(len(responses))
         return responses
 
-    def _voters(self) -> list[Endpoint]:
+    def _voting_endpoints(self) -> list[Endpoint]:
         """Return the endpoints that take part in a quorum vote.
 
         These are the healthy endpoints. If they are too few for a quorum, endpoints with temporary failures are
@@ -413,7 +421,7 @@ class EndpointPool:
             member for member in self.members if member in healthy or member.reason in RETRYABLE_RPC_REASONS
         ]
 
-    async def _vote(
+    async def _fetch_vote(
         self, request: tuple[Any, ...], endpoint: Endpoint, voted: FieldExtractor = str
     ) -> Vote[Endpoint]:
         """Return an endpoint's vote, which is either its response or a revert.
@@ -428,9 +436,9 @@ class EndpointPool:
             if any(words in str(error).lower() for words in OUT_OF_GAS):
                 return Vote(endpoint, endpoint.name, "out of gas", None, error)
             raise
-        return Vote(endpoint, endpoint.name, *ballot_for(response, voted))
+        return Vote(endpoint, endpoint.name, *canonicalize_response(response, voted))
 
-    async def _votes(
+    async def _collect_votes(
         self, endpoints: Sequence[Endpoint], fetch: Callable[[Endpoint], Awaitable[T]]
     ) -> tuple[list[T], list[RpcRefusedError]]:
         """Query the endpoints until a quorum responds. Returns the responses and the JSON-RPC errors."""
@@ -493,10 +501,10 @@ class EndpointPool:
 
     # ── Health checks ─────────────────────────────────────────────────────────────────────────────────
 
-    async def _heads(self, endpoints: Sequence[Endpoint]) -> list[Head]:
-        return await self._query_in_parallel(endpoints, self._head, min(self.quorum, len(endpoints)))
+    async def _fetch_heads(self, endpoints: Sequence[Endpoint]) -> list[Head]:
+        return await self._query_in_parallel(endpoints, self._fetch_head, min(self.quorum, len(endpoints)))
 
-    async def _head(self, endpoint: Endpoint, tag: str = "latest") -> Head | None:
+    async def _fetch_head(self, endpoint: Endpoint, tag: str = "latest") -> Head | None:
         try:
             block = await self._query(endpoint, "eth_getBlockByNumber", tag, False)
             if block is None and tag != "latest":
@@ -510,12 +518,12 @@ class EndpointPool:
             )
             return None
 
-    async def _checked_head(self, endpoint: Endpoint) -> Head | None:
+    async def _fetch_checked_head(self, endpoint: Endpoint) -> Head | None:
         try:
             await self._check_chain_id(endpoint)
         except ChainError:
             return None
-        return await self._head(endpoint)
+        return await self._fetch_head(endpoint)
 
     async def _compare_heads(self) -> None:
         """Mark endpoints as unhealthy if they lag too far behind the others or have switched to another chain.
@@ -527,7 +535,9 @@ class EndpointPool:
             return
         self._compare_at = loop_time() + HEAD_COMPARISON_INTERVAL_S
         healthy = [member for member in self.members if self._is_healthy(member)]
-        heads = await self._query_in_parallel(healthy, self._checked_head, min(self.quorum, len(healthy)))
+        heads = await self._query_in_parallel(
+            healthy, self._fetch_checked_head, min(self.quorum, len(healthy))
+        )
         # If only two endpoints respond, excluding one based on the other's head would break the quorum. A malicious
         # endpoint could repeat that indefinitely.
         if len(heads) < (3 if self.quorum > 1 and len(self.members) > 2 else 2):
@@ -567,7 +577,7 @@ class EndpointPool:
         log.info("chain endpoint is back", endpoint=endpoint.name)
 
 
-def _read_at(method: str, parameters: Sequence[Any], head: Head) -> tuple[Any, ...]:
+def _pin_read_to_block(method: str, parameters: Sequence[Any], head: Head) -> tuple[Any, ...]:
     """Build a request that reads state at the block `head`.
 
     The block is identified by hash (EIP-1898) if all endpoints support that for the method, and otherwise by number.
@@ -576,7 +586,7 @@ def _read_at(method: str, parameters: Sequence[Any], head: Head) -> tuple[Any, .
     return method, *parameters, {"blockHash": head.hash} if by_hash else hex(head.number)
 
 
-def _simulation_at(simulation: Any, head: Head) -> tuple[Any, ...]:
+def _pin_simulation_to_block(simulation: Any, head: Head) -> tuple[Any, ...]:
     """Build a simulation request with explicit timestamps. Clients choose different defaults, which changes results."""
     blocks = [
         {**block, "blockOverrides": {"time": hex(head.timestamp + number)}}

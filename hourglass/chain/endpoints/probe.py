@@ -9,7 +9,7 @@ from hourglass.chain.endpoints.lag import check_lag
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.opening import open_endpoint
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
-from hourglass.chain.endpoints.urls import is_http, masked
+from hourglass.chain.endpoints.urls import is_http, mask_url
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -49,16 +49,16 @@ async def probe_endpoint(
                 found = await rpc.request("eth_getBlockByNumber", "latest", False)
                 times.append(clock() - sent_at)
             announces = None if is_http(url) else await _supports_subscriptions(rpc)
-            head, lag = decoding.block(found), None
+            head, lag = decoding.decode_block(found), None
             try:
                 await check_lag(rpc, head, now, max_lag)
             except ChainError as error:
                 lag = error
             return ProbeResult(chain_id, head, min(times), announces, lag)
         except RpcRefusedError as error:
-            raise ChainError(Reason.ENDPOINT_REFUSED, f"{masked(url)}: {error}") from error
+            raise ChainError(Reason.ENDPOINT_REFUSED, f"{mask_url(url)}: {error}") from error
         except decoding.DECODING_ERRORS as error:
-            detail = f"{masked(url)} returned an invalid response: {type(error).__name__}."
+            detail = f"{mask_url(url)} returned an invalid response: {type(error).__name__}."
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
 
 

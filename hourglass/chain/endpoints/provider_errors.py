@@ -119,7 +119,7 @@ def is_already_known(message: str) -> bool:
     return any(fragment in lowered for fragment in ALREADY_KNOWN)
 
 
-def lacks_block(message: str) -> bool:
+def is_missing_block_error(message: str) -> bool:
     """Return True if the error says that the endpoint does not have the requested block."""
     return NO_SUCH_BLOCK.search(message.lower()) is not None
 

@@ -14,7 +14,7 @@ from hourglass.chain.endpoints.provider_errors import (
     REVERT_DATA,
     TOO_MANY_REQUESTS,
 )
-from hourglass.chain.endpoints.urls import masked, redact_secrets
+from hourglass.chain.endpoints.urls import mask_url, redact_secrets
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
@@ -24,7 +24,7 @@ class RpcConnection(Protocol):
 
     @property
     def url(self) -> str:
-        """The endpoint's URL. It may contain an API key, so pass it through `masked` before displaying it."""
+        """The endpoint's URL. It may contain an API key, so pass it through `mask_url` before displaying it."""
         ...
 
     async def request(self, method: str, *parameters: Any) -> Any:
@@ -71,7 +71,7 @@ def exception_for_rpc_error(
         rpc_error.is_revert or not _message_contains(rpc_error, RATE_LIMIT_MESSAGES)
     ):
         return rpc_error
-    return RateLimitedError(f"{masked(url)} on {method}: {message}")
+    return RateLimitedError(f"{mask_url(url)} on {method}: {message}")
 
 
 def parse_retry_after(retry_after: str) -> float:

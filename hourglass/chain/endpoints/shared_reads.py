@@ -71,7 +71,7 @@ class CachedRead(Generic[T]):
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     @property
-    def known(self) -> T | None:
+    def cached_value(self) -> T | None:
         """The cached result, or None if there is none or it has expired."""
         if self._cached is None or loop_time() >= self._cached[1]:
             return None
@@ -80,13 +80,13 @@ class CachedRead(Generic[T]):
     async def read(self) -> T:
         """Return the cached result, or fetch a new one. Exceptions propagate and are not cached."""
         async with self._lock:
-            if (known := self.known) is not None:
+            if (known := self.cached_value) is not None:
                 return known
             result = await self.fetch()
             self._cached = result, loop_time() + self.lasts_s
             return result
 
-    def forget(self) -> None:
+    def invalidate(self) -> None:
         """Clear the cached result, so that the next read fetches a new one."""
         self._cached = None
 

@@ -10,7 +10,7 @@ MIN_SECRET_LENGTH = 8
 IPC_SCHEME, IPC_SUFFIX = "ipc://", ".ipc"
 
 
-def masked(url: str) -> str:
+def mask_url(url: str) -> str:
     """Return only a URL's scheme, host and port, because the rest may contain API keys. IPC paths are shown in full."""
     if (socket := socket_path(url)) is not None:
         return f"{IPC_SCHEME}{socket}"

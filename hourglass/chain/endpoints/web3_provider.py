@@ -23,7 +23,7 @@ from hourglass.chain.endpoints.rpc import (
     parse_retry_after,
     require_result,
 )
-from hourglass.chain.endpoints.urls import IPC_SCHEME, masked, socket_path
+from hourglass.chain.endpoints.urls import IPC_SCHEME, mask_url, socket_path
 from hourglass.chain.transactions.plan import Transaction
 from hourglass.errors import ChainError, ConfigError, SignerError
 from hourglass.reasons import Reason
@@ -39,7 +39,7 @@ with preserve_recursion_limit():
     from web3.types import RPCEndpoint, RPCResponse
     from websockets.exceptions import ConnectionClosed, InvalidStatus, WebSocketException
 
-__all__ = ["AsyncWeb3", "Web3Account", "Web3Requests", "as_json", "new_heads", "open_web3"]
+__all__ = ["AsyncWeb3", "Web3Account", "Web3Requests", "as_json", "open_web3", "subscribe_new_heads"]
 
 TRANSPORT_ERRORS = (
     Web3Exception,
@@ -110,15 +110,15 @@ class Web3Requests:
         except Web3RPCError as error:
             refusal = (error.rpc_response or {}).get("error")
             if self._is_closed or not isinstance(refusal, Mapping):
-                raise self._unreachable(method, error) from None
+                raise self._unreachable_error(method, error) from None
             raise exception_for_rpc_error(self.url, method, refusal, self.headers) from None
         except TRANSPORT_ERRORS as error:
-            if _is_too_long(error):
+            if _is_response_too_large(error):
                 detail = f"the response is longer than {MAX_RESPONSE_BYTES} bytes"
                 raise RpcRefusedError({"message": detail}) from None
             if _is_request_error(error):
                 raise RpcRefusedError({"message": _describe_error(error)}) from None
-            raise self._unreachable(method, error) from None
+            raise self._unreachable_error(method, error) from None
 
     async def _send_with_retry(self, method: RPCEndpoint, parameters: list[Any]) -> Any:
         """Send a request, and retry if the connection was lost. All our requests are idempotent.
@@ -131,7 +131,7 @@ class Web3Requests:
         except TRANSPORT_ERRORS as error:
             if not self._is_closed:
                 raise
-            if not _is_too_long(error):
+            if not _is_response_too_large(error):
                 return await self._send(method, parameters)
         # An oversized response fails all pending requests. Retry them one at a time, so only the oversized one fails
         # again.
@@ -168,10 +168,10 @@ class Web3Requests:
         listener = self.w3.provider._message_listener_task
         return listener is None or listener.done()
 
-    def _unreachable(self, method: str, error: Exception) -> ChainError:
+    def _unreachable_error(self, method: str, error: Exception) -> ChainError:
         # The error is not chained, because provider errors contain the full URL and possibly an API key.
         description = _describe_error(error)
-        detail = f"{masked(self.url)}: {description} on {method}."
+        detail = f"{mask_url(self.url)}: {description} on {method}."
         if description == f"HTTP {TOO_MANY_REQUESTS}":
             headers = getattr(error, "headers", None) or {}
             return RateLimitedError(detail, parse_retry_after(headers.get("Retry-After", "")))
@@ -195,7 +195,7 @@ def as_json(result: Any) -> Any:
             return result
 
 
-def _is_too_long(error: Exception) -> bool:
+def _is_response_too_large(error: Exception) -> bool:
     """Return True if the error means that the response exceeded MAX_RESPONSE_BYTES."""
     if isinstance(error, ConnectionClosed):
         return error.sent is not None and error.sent.code == MESSAGE_TOO_BIG_CODE
@@ -277,7 +277,7 @@ async def open_without_middleware(
         await requests.close()
 
 
-async def new_heads(
+async def subscribe_new_heads(
     url: str, timeout_s: float, headers: Mapping[str, str] | None = None
 ) -> AsyncGenerator[BlockNumber, None]:
     """Subscribe to `newHeads` and yield each new block number. Raises ChainError if the subscription fails.
@@ -295,7 +295,7 @@ async def new_heads(
                 # web3.py leaves the number in hexadecimal if it does not recognize enough of the header's fields.
                 yield BlockNumber(int(as_json(notification["result"]["number"]), 16))
         except (*TRANSPORT_ERRORS, LookupError, TypeError) as error:
-            detail = f"{masked(url)}: {_describe_error(error)} on eth_subscribe."
+            detail = f"{mask_url(url)}: {_describe_error(error)} on eth_subscribe."
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from None
 
 
@@ -355,7 +355,7 @@ def _provider_for(url: str, timeout_s: float, headers: Mapping[str, str] | None 
         return _Ipc(socket, MAX_RESPONSE_BYTES, **persistent)
     raise ConfigError(
         Reason.INVALID_CONFIG,
-        f"{masked(url)} is not a valid endpoint. Use an http, https, ws or wss URL, or the path of an IPC socket.",
+        f"{mask_url(url)} is not a valid endpoint. Use an http, https, ws or wss URL, or the path of an IPC socket.",
     )
 
 
@@ -375,9 +375,9 @@ class Web3Account:
 
         Raises SignerError with reason SIGNER_REFUSED, SIGNER_UNREACHABLE or SIGNER_FALSE.
         """
-        from hourglass.chain.signature_checks import fields_of, sender_of
+        from hourglass.chain.signature_checks import recover_sender, transaction_fields
 
-        fields = fields_of(transaction)
+        fields = transaction_fields(transaction)
         numbers = {name: hex(value) for name, value in fields.items() if isinstance(value, int)}
         request = fields | numbers | {"from": str(self.address), "data": "0x" + transaction.data.hex()}
         del request["accessList"]
@@ -387,7 +387,7 @@ class Web3Account:
             signed = await async_combine_middleware(middleware, self.requests.w3, self._intercept_transaction)
             response = await signed(RPCEndpoint("eth_sendTransaction"), [request])
             raw = bytes.fromhex(str(response["result"]).removeprefix("0x"))
-            if sender_of(raw, transaction) != self.address:
+            if recover_sender(raw, transaction) != self.address:
                 raise ValueError("the transaction was signed by another account")
         except RpcRefusedError as error:
             raise SignerError(

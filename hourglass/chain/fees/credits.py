@@ -19,7 +19,7 @@ async def credited_wei(
     the state machine's current vault is looked up with `find_vault` and added to `vaults`.
     """
     vault = load_contract("FeeVault")
-    logs = [log for log in receipt["logs"] if log["topics"][:1] == ["0x" + vault.topic(CREDITED).hex()]]
+    logs = [log for log in receipt["logs"] if log["topics"][:1] == ["0x" + vault.event_topic(CREDITED).hex()]]
     if not logs:
         return 0
     if not {Address.parse(log["address"]) for log in logs} <= vaults:

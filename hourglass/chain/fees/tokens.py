@@ -70,7 +70,7 @@ class Currency:
 ETHER = Currency(None, "ETH", ETHER_DECIMALS)
 
 
-async def currency_of(chain: EvmChain, token: Address | None) -> Currency:
+async def read_currency(chain: EvmChain, token: Address | None) -> Currency:
     """Read a token's symbol and decimals. If they cannot be read, amounts are shown by address in the smallest unit."""
     if token is None:
         return ETHER
@@ -82,7 +82,7 @@ async def currency_of(chain: EvmChain, token: Address | None) -> Currency:
     return Currency(token, symbol, decimals)
 
 
-async def approvals(
+async def build_approval_calls(
     chain: EvmChain, token: Address, owner: Address, spender: Address, amount: int
 ) -> tuple[CallContract, ...]:
     """Return the calls that raise the owner's allowance for `spender` to `amount`, or none if it is high enough.
@@ -93,7 +93,7 @@ async def approvals(
     if allowed >= amount:
         return ()
     steps = (0, amount) if allowed else (amount,)
-    return tuple(CallContract(token, ERC20.call("approve", str(spender), step)) for step in steps)
+    return tuple(CallContract(token, ERC20.encode_call("approve", str(spender), step)) for step in steps)
 
 
 async def balance_of(chain: EvmChain, token: Address | None, account: Address) -> int:

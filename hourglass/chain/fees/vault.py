@@ -103,7 +103,7 @@ class FeeVault(DeployedContract):
         return None if address == ZERO_ADDRESS else cls(chain, address)
 
     @classmethod
-    async def require(cls, chain: EvmChain) -> "FeeVault":
+    async def find_or_raise(cls, chain: EvmChain) -> "FeeVault":
         """Return the state machine's fee vault. Raises ConfigError(NO_FEE_VAULT) if there is none."""
         found = await cls.find(chain)
         if found is None:
@@ -115,7 +115,7 @@ class FeeVault(DeployedContract):
 
     # ── Prices ────────────────────────────────────────────────────────────────────────────────────────
 
-    async def schedule(self) -> FeeSchedule:
+    async def fee_schedule(self) -> FeeSchedule:
         """Return the current fee schedule."""
         found = await self.read_one("schedule")
         token, workflow_fee, pricer, phase_fee, recipient, bps, max_gas_price, bounty, gas_rate = found
@@ -131,7 +131,7 @@ class FeeVault(DeployedContract):
             gas_rate,
         )
 
-    def set_schedule_call(self, schedule: FeeSchedule) -> CallContract:
+    def build_set_schedule_call(self, schedule: FeeSchedule) -> CallContract:
         """Build a call that sets the fee schedule for new executions. Requires the fee manager role."""
         fields = (
             schedule.token or ZERO_ADDRESS,
@@ -144,7 +144,7 @@ class FeeVault(DeployedContract):
             schedule.submitter_bounty,
             schedule.gas_rate,
         )
-        return self.call("setSchedule", fields)
+        return self.build_call("setSchedule", fields)
 
     async def quote(
         self, workflow: WorkflowId, initiator: Address, payload: bytes, phase_count: int
@@ -182,7 +182,7 @@ class FeeVault(DeployedContract):
         payer, token, _schedule, remaining, per_phase, amount = await self.read_one("escrowOf", execution)
         return Escrow(payer, _address_or_none(token), remaining, amount) if per_phase else None
 
-    async def pool(self, execution: ExecutionId, phase: PhaseIndex) -> RewardPool | None:
+    async def reward_pool(self, execution: ExecutionId, phase: PhaseIndex) -> RewardPool | None:
         """Return a phase's reward pool, or None if the phase is not settled."""
         settled, token, avs, number, timestamp, amount, paid, signed_weight = await self.read_one(
             "poolOf", execution, phase
@@ -199,7 +199,7 @@ class FeeVault(DeployedContract):
 
     async def signers(self, execution: ExecutionId, phase: PhaseIndex) -> tuple[Address, ...]:
         """Return the signing addresses of a settled ECDSA phase in ascending order. Empty for any other phase."""
-        topics = (self.contract.topic("PhaseSigned"), execution, phase.to_bytes(WORD_BYTES, "big"))
+        topics = (self.contract.event_topic("PhaseSigned"), execution, phase.to_bytes(WORD_BYTES, "big"))
         view, head = await self.chain.phase(execution, phase), await self.chain.head()
         # Older state machines do not record the block in which a phase started.
         first = view.started_block if view and view.started_block else await self.chain.start_block()
@@ -218,39 +218,39 @@ class FeeVault(DeployedContract):
 
     # ── Calls ─────────────────────────────────────────────────────────────────────────────────────────
 
-    def claim(
+    def build_claim_call(
         self, execution: ExecutionId, phase: PhaseIndex, table: OperatorTable, operator_index: int
     ) -> CallContract:
         """Build a call that credits an operator's share of a phase's reward, with a Merkle proof of its table entry."""
         info = table.operators[operator_index].info
         row = ((info.pubkey.x, info.pubkey.y), info.weights)
         proof = table.proof(operator_index)
-        return self.call("claim", execution, phase, operator_index, row, proof)
+        return self.build_call("claim", execution, phase, operator_index, row, proof)
 
-    def claim_as_signer(
+    def build_ecdsa_claim_call(
         self, execution: ExecutionId, phase: PhaseIndex, operator_index: int, signers: tuple[Address, ...]
     ) -> CallContract:
         """Build a reward claim for an ECDSA operator set. It needs the signer list, of which the vault stores only a
         hash.
         """
-        return self.call("claimAsSigner", execution, phase, operator_index, signers)
+        return self.build_call("claimAsSigner", execution, phase, operator_index, signers)
 
-    def withdraw(self, token: Address | None, to: Address | None) -> CallContract:
+    def build_withdraw_call(self, token: Address | None, to: Address | None) -> CallContract:
         """Build a call that withdraws the sender's entire credit, to the sender or to the account `to`."""
         if to is None:
-            return self.call("withdraw", token or ZERO_ADDRESS)
-        return self.call("withdrawTo", token or ZERO_ADDRESS, to)
+            return self.build_call("withdraw", token or ZERO_ADDRESS)
+        return self.build_call("withdrawTo", token or ZERO_ADDRESS, to)
 
-    def deposit(self, amount_wei: int, account: Address) -> CallContract:
+    def build_deposit_call(self, amount_wei: int, account: Address) -> CallContract:
         """Build a call that deposits ether into an account's credit."""
-        return self.call("depositTo", account, value_wei=amount_wei)
+        return self.build_call("depositTo", account, value_wei=amount_wei)
 
-    def allow(self, spender: Address, wei_per_day: int) -> CallContract:
+    def build_allow_call(self, spender: Address, wei_per_day: int) -> CallContract:
         """Build a call that lets `spender` use this much of the sender's ether credit per day.
 
         0 revokes the allowance.
         """
-        return self.call("allow", spender, wei_per_day)
+        return self.build_call("allow", spender, wei_per_day)
 
 
 def _address_or_none(address: Address) -> Address | None:

@@ -32,7 +32,7 @@ class Verifier:
 
     async def read(self, function: str, *arguments: Any) -> Any:
         """Call a view function and return its first return value. Raises ChainError."""
-        return_data = await self.call(self.abi.call(function, *arguments))
+        return_data = await self.call(self.abi.encode_call(function, *arguments))
         try:
             return self.abi.decode_result(function, return_data)[0]
         except ValueError as error:
@@ -93,6 +93,6 @@ def _g1_and_g2_keys_match(table: OperatorTable) -> bool:
         int.from_bytes(keccak(seed + index.to_bytes(WORD_BYTES, "big"))[:COEFFICIENT_BYTES], "big")
         for index in range(len(keys))
     ]
-    g1 = table.backend.g1_combine([g1 for g1, _ in keys], coefficients)
-    g2 = table.backend.g2_combine([g2 for _, g2 in keys], coefficients)
+    g1 = table.backend.g1_linear_combination([g1 for g1, _ in keys], coefficients)
+    g2 = table.backend.g2_linear_combination([g2 for _, g2 in keys], coefficients)
     return is_same_key(g1, g2, table.backend)

@@ -5,11 +5,11 @@ from dataclasses import replace
 from functools import partial
 
 from hourglass.chain.config import ConnectionConfig, EigenLayerConfig
-from hourglass.chain.endpoints.advice import AdvisedRequests
+from hourglass.chain.endpoints.advice import ErrorAdviceRpc
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint, open_endpoints
 from hourglass.chain.endpoints.rpc import RpcConnection
-from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, EigenLayerTables, open_tables
-from hourglass.chain.tables.roots import root_validity
+from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, EigenLayerTables, open_table_reader
+from hourglass.chain.tables.roots import read_root_validity
 from hourglass.chain.view_calls import ContractCalls
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.reasons import Reason
@@ -33,7 +33,7 @@ async def is_eigenlayer_verifier(calls: ContractCalls, verifier: Address) -> boo
     EigenLayer's verifier is recognized by its table updater contract, which stores table roots.
     """
     try:
-        return await root_validity(calls, verifier, ReferenceTimestamp(0)) is not None
+        return await read_root_validity(calls, verifier, ReferenceTimestamp(0)) is not None
     except ChainError as error:
         # Another verifier may have no table updater, or one that is not a contract.
         if isinstance(error, RevertedError) or error.reason is Reason.CONTRACT_MISSING:
@@ -50,7 +50,7 @@ async def uses_eigenlayer(calls: ContractCalls) -> bool:
     return True
 
 
-def default_tables(calls: ContractCalls) -> EigenLayerTables:
+def default_table_reader(calls: ContractCalls) -> EigenLayerTables:
     """Return the operator table reader to use when `chain.eigenlayer` is not set.
 
     Raises:
@@ -64,14 +64,14 @@ def default_tables(calls: ContractCalls) -> EigenLayerTables:
         error = ChainError(Reason.TABLE_UNAVAILABLE, detail)
         error.advice = SETTING_ADVICE
         raise error
-    return open_tables(EigenLayerConfig(), calls.chain_id, partial(_call_core, calls))
+    return open_table_reader(EigenLayerConfig(), calls.chain_id, partial(_call_core_contract, calls))
 
 
 async def require_table_source(calls: ContractCalls) -> None:
     """Raise ConfigError if operator tables cannot be read without `chain.eigenlayer`. May also raise ChainError."""
     if await uses_eigenlayer(calls):
         try:
-            default_tables(calls)
+            default_table_reader(calls)
         except ChainError as cause:
             error = ConfigError(Reason.INVALID_CONFIG, cause.detail)
             error.advice = cause.advice
@@ -82,12 +82,12 @@ async def open_core_endpoint(
     config: EigenLayerConfig, timeout_s: float, stack: AsyncExitStack
 ) -> RpcConnection | None:
     """Open the endpoints in `chain.eigenlayer`; return None if there are none. Raises ConfigError, ChainError."""
-    connection = config.connection(UNKNOWN_CHAIN, timeout_s)
+    connection = config.to_connection_config(UNKNOWN_CHAIN, timeout_s)
     if connection is None:
         return None
     if connection.fallback_rpc_urls:
         connection = connection.model_copy(update={"chain_id": await _first_chain_id(connection)})
-    return AdvisedRequests(await open_endpoints(connection, stack), _core_advice)
+    return ErrorAdviceRpc(await open_endpoints(connection, stack), _core_error_advice)
 
 
 async def _first_chain_id(connection: ConnectionConfig) -> ChainId:
@@ -96,21 +96,21 @@ async def _first_chain_id(connection: ConnectionConfig) -> ChainId:
     for endpoint in connection.endpoints:
         async with open_endpoint(endpoint, connection.request_timeout_s) as rpc:
             try:
-                return await chain_id_of(AdvisedRequests(rpc, _core_advice))
+                return await chain_id_of(ErrorAdviceRpc(rpc, _core_error_advice))
             except ChainError as error:
                 failures.append(error)
     raise failures[0]
 
 
-async def configured_tables(
+async def configured_table_reader(
     config: EigenLayerConfig, calls: ContractCalls, timeout_s: float, stack: AsyncExitStack
 ) -> EigenLayerTables:
     """Return the operator table reader configured by `chain.eigenlayer`. Raises ConfigError or ChainError."""
     core = replace(calls, rpc=await open_core_endpoint(config, timeout_s, stack) or calls.rpc)
-    return open_tables(config, await chain_id_of(core.rpc), partial(_call_core, core))
+    return open_table_reader(config, await chain_id_of(core.rpc), partial(_call_core_contract, core))
 
 
-def _core_advice(reason: Reason) -> str:
+def _core_error_advice(reason: Reason) -> str:
     if reason is Reason.RATE_LIMITED:
         return (
             "Raise the rate limit with the provider of `chain.eigenlayer.rpc_url`, or use another provider."
@@ -118,7 +118,9 @@ def _core_advice(reason: Reason) -> str:
     return reason.advice.replace("`chain.rpc_url`", "`chain.eigenlayer.rpc_url`")
 
 
-async def _call_core(core: ContractCalls, to: Address, data: bytes, block: BlockNumber | None) -> bytes:
+async def _call_core_contract(
+    core: ContractCalls, to: Address, data: bytes, block: BlockNumber | None
+) -> bytes:
     """Call an EigenLayer core contract.
 
     Raises ChainError(TABLE_UNAVAILABLE) if the endpoint lacks the block's state.

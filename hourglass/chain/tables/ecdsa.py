@@ -17,7 +17,7 @@ async def has_ecdsa_table(
     ask: CallVerifier, operator_set: OperatorSetId, timestamp: ReferenceTimestamp
 ) -> bool:
     """Return True if the ECDSA verifier has a table for the operator set at this timestamp. Raises ChainError."""
-    return bool(await _verifier(ask).read("isReferenceTimestampSet", operator_set, timestamp))
+    return bool(await _ecdsa_verifier(ask).read("isReferenceTimestampSet", operator_set, timestamp))
 
 
 async def read_ecdsa_table(
@@ -28,7 +28,7 @@ async def read_ecdsa_table(
     `holder_of` maps a key to its operator, for verifiers that store only keys, as EigenLayer's does. Raises ChainError
     with reason TABLE_UNAVAILABLE or TABLE_MISMATCH.
     """
-    verifier = _verifier(ask)
+    verifier = _ecdsa_verifier(ask)
     if holder_of is None:
         rows = await verifier.read("getOperatorTable", operator_set, timestamp)
     else:
@@ -53,5 +53,5 @@ async def read_ecdsa_table(
     return table
 
 
-def _verifier(ask: CallVerifier) -> Verifier:
+def _ecdsa_verifier(ask: CallVerifier) -> Verifier:
     return Verifier(ask, load_contract("EcdsaOperatorTable"), "The ECDSA verifier")

@@ -108,8 +108,10 @@ class EigenLayerTables:
         info = await verifier.read("getOperatorSetInfo", operator_set, timestamp)
         staleness = await verifier.read("maxOperatorTableStaleness", operator_set)
         updater = await verifier.read("operatorTableUpdater")
-        block = await _reference_block(_View(ask_updater, self.verifier, updater, None), timestamp, where)
-        operators = await self._operators(operator_set, block)
+        block = await _reference_block(
+            _ViewCaller(ask_updater, self.verifier, updater, None), timestamp, where
+        )
+        operators = await self._read_operators(operator_set, block)
         if not operators and info[1] == 0:
             detail = f"{where}, block {block}: no operator had both stake and a key."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
@@ -120,12 +122,12 @@ class EigenLayerTables:
         check_table(table, info)
         return table
 
-    async def holder_of(self, operator_set: OperatorSetId, key: Address) -> Address:
+    async def operator_for_key(self, operator_set: OperatorSetId, key: Address) -> Address:
         """Return the operator that registered this secp256k1 key. Raises ChainError(TABLE_MISMATCH) if there is none.
 
         Keys never change owner, so the lookup uses the latest block.
         """
-        registrar = _View(self.call_core, self.core, self.contracts.key_registrar, None)
+        registrar = _ViewCaller(self.call_core, self.core, self.contracts.key_registrar, None)
         operator: Address
         operator, _ = await self._call_registrar(
             registrar, "getOperatorFromSigningKey", operator_set, bytes(key)
@@ -134,27 +136,27 @@ class EigenLayerTables:
             raise ChainError(Reason.TABLE_MISMATCH, f"{operator_set}: the key {key} is not registered.")
         return operator
 
-    async def _operators(self, operator_set: OperatorSetId, block: BlockNumber) -> tuple[Operator, ...]:
-        registry = _View(self.call_core, self.core, self.contracts.cross_chain_registry, block)
+    async def _read_operators(self, operator_set: OperatorSetId, block: BlockNumber) -> tuple[Operator, ...]:
+        registry = _ViewCaller(self.call_core, self.core, self.contracts.cross_chain_registry, block)
         calculator = await registry.read_one("getOperatorTableCalculator", operator_set)
         if not any(calculator):
             detail = f"{operator_set} has no table calculator at block {block}, so EigenLayer transports no tables."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
-        weights = _View(self.call_core, self.core, calculator, block)
+        weights = _ViewCaller(self.call_core, self.core, calculator, block)
         members, rows = await weights.read_all("getOperatorSetWeights", operator_set)
         if len(members) != len(rows):
             detail = f"{calculator} lists {len(members)} members, but the weights of {len(rows)}."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
-        registrar = _View(self.call_core, self.core, self.contracts.key_registrar, block)
+        registrar = _ViewCaller(self.call_core, self.core, self.contracts.key_registrar, block)
         operators = await gather_or_cancel(
-            self._operator(registrar, operator_set, member, row)
+            self._read_operator(registrar, operator_set, member, row)
             for member, row in zip(members, rows, strict=True)
         )
         return tuple(operator for operator in operators if operator is not None)
 
-    async def _operator(
+    async def _read_operator(
         self,
-        registrar: "_View",
+        registrar: "_ViewCaller",
         operator_set: OperatorSetId,
         member: Address,
         weights: tuple[StakeWeight, ...],
@@ -176,7 +178,9 @@ class EigenLayerTables:
                 Reason.TABLE_MISMATCH, f"The key of operator {member} is invalid: {error.detail}"
             ) from error
 
-    async def _call_registrar(self, registrar: "_View", function: str, *arguments: Any) -> tuple[Any, ...]:
+    async def _call_registrar(
+        self, registrar: "_ViewCaller", function: str, *arguments: Any
+    ) -> tuple[Any, ...]:
         """Call the key registrar, with a concurrency limit and retries. Raises ChainError."""
         clock = asyncio.get_running_loop().time
         async with self._read_limit:
@@ -192,7 +196,7 @@ class EigenLayerTables:
 
 
 @dataclass(frozen=True, slots=True)
-class _View:
+class _ViewCaller:
     """Calls one contract's view functions at a fixed block."""
 
     call: CallAtBlock
@@ -208,7 +212,9 @@ class _View:
         """Call a view function and return all its return values. Raises ChainError."""
         where = "" if self.block is None else f" at block {self.block}"
         try:
-            return_data = await self.call(self.address, self.abi.call(function, *arguments), self.block)
+            return_data = await self.call(
+                self.address, self.abi.encode_call(function, *arguments), self.block
+            )
         except RevertedError as error:
             detail = f"{self.address} reverted on {function}{where}: {error.error_name}."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail) from error
@@ -219,7 +225,7 @@ class _View:
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail) from error
 
 
-async def _reference_block(updater: _View, timestamp: ReferenceTimestamp, where: str) -> BlockNumber:
+async def _reference_block(updater: _ViewCaller, timestamp: ReferenceTimestamp, where: str) -> BlockNumber:
     """Return the table's reference block. Raises ChainError if the table's root is disabled or missing."""
     if not await updater.read_one("isRootValidByTimestamp", timestamp):
         raise ChainError(Reason.TABLE_DISABLED, f"{where}.")
@@ -229,7 +235,7 @@ async def _reference_block(updater: _View, timestamp: ReferenceTimestamp, where:
     return BlockNumber(block)
 
 
-def open_tables(config: EigenLayerConfig, chain_id: ChainId, ask_core: CallAtBlock) -> EigenLayerTables:
+def open_table_reader(config: EigenLayerConfig, chain_id: ChainId, ask_core: CallAtBlock) -> EigenLayerTables:
     """Create an operator table reader from the configured addresses, or from the known addresses on `chain_id`.
 
     `chain_id` is the chain that holds the stake. Raises ConfigError(INVALID_CONFIG) if the addresses are unknown.

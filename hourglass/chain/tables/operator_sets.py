@@ -30,7 +30,7 @@ async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> 
 
     contract = load_contract("OperatorTable")
     verifier, newest, is_ecdsa = await _latest_table_info(chain, operator_set)
-    keys_end = await bn254_end(chain) if newest and not is_ecdsa else None
+    keys_end = await read_bn254_cutoff(chain) if newest and not is_ecdsa else None
     (staleness_s,) = await chain.view(contract, verifier, "maxOperatorTableStaleness", operator_set)
     if not newest:
         return OperatorSetState(operator_set, None, staleness_s, (), None)
@@ -64,7 +64,7 @@ async def require_valid_tables(chain: "EvmChain", workflow: "RegisteredWorkflow"
             )
 
 
-async def bn254_end(chain: "EvmChain") -> ChainTime | None:
+async def read_bn254_cutoff(chain: "EvmChain") -> ChainTime | None:
     """Return the last timestamp at which BN254 signatures are accepted, or None if no cutoff is set or supported."""
     try:
         (last_second,) = await chain.view(chain.machine, chain.state_machine, "bn254End")

@@ -19,10 +19,10 @@ class ContractViews(Protocol):
 
 async def root_is_disabled(chain: ContractViews, verifier: Address, timestamp: ReferenceTimestamp) -> bool:
     """Return True if EigenLayer has disabled the root of the operator table. Always False for local verifiers."""
-    return await root_validity(chain, verifier, timestamp) is False
+    return await read_root_validity(chain, verifier, timestamp) is False
 
 
-async def root_validity(
+async def read_root_validity(
     chain: ContractViews, verifier: Address, timestamp: ReferenceTimestamp
 ) -> bool | None:
     """Return whether the table updater considers the root valid, or None for a local verifier, which has no roots."""

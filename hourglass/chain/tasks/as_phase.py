@@ -37,7 +37,7 @@ _STATUS = {
 }
 
 
-def slot_of(chain_id: ChainId, mailbox: Address, task: TaskCreated) -> ObservationSlot:
+def task_signing_slot(chain_id: ChainId, mailbox: Address, task: TaskCreated) -> ObservationSlot:
     """Return the slot in which operators sign the task's result."""
     return task_slot(chain_id, mailbox, task.task_hash)
 
@@ -55,12 +55,12 @@ def as_phase_started(task: TaskCreated) -> PhaseStarted:
     )
 
 
-def definition_of(task: TaskView) -> PhaseDefinition:
+def task_to_phase_definition(task: TaskView) -> PhaseDefinition:
     """Return the phase definition that corresponds to the task."""
-    return task_phase(task.operator_set, task.deadline - task.created_at, task.threshold)
+    return build_task_phase_definition(task.operator_set, task.deadline - task.created_at, task.threshold)
 
 
-def task_phase(
+def build_task_phase_definition(
     operator_set: OperatorSetId, timeout_s: int, threshold: BasisPoints | None = None
 ) -> PhaseDefinition:
     """Build a task's phase definition. If `threshold` is None, any amount of stake is enough."""
@@ -77,7 +77,7 @@ def task_phase(
     )
 
 
-def view_of(task: TaskView) -> PhaseView:
+def task_to_phase_view(task: TaskView) -> PhaseView:
     """Convert a task's state to a `PhaseView`. It lists no aggregators, because tasks have no proposals."""
     execution_status, status = _STATUS[task.status]
     return PhaseView(

@@ -26,7 +26,7 @@ from hourglass.chain.tasks.values import (
 )
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.abi import decode_loosely
+from hourglass.workflow.abi import decode_leniently
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
@@ -91,9 +91,9 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
                 high = middle
         return BlockNumber(low)
 
-    def logged(self, log: Json, name: str, f: Json) -> LoggedTaskEvent | None:
+    def build_logged_event(self, log: Json, name: str, f: Json) -> LoggedTaskEvent | None:
         """Decode a `TaskCreated` or `TaskVerified` log. Returns None for other events."""
-        event = task_event(name, f)
+        event = build_task_event(name, f)
         return None if event is None else LoggedTaskEvent(*log_position(log), event)
 
     async def task(self, task_hash: TaskHash) -> TaskView | None:
@@ -108,7 +108,7 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
 
     async def cached_non_signers(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
         """Return the indices of the certificate's non-signers that the verifier has already cached."""
-        operator_set, verifier = await self._verifier(task_hash)
+        operator_set, verifier = await self._find_task_verifier(task_hash)
         abi, at = load_contract(VERIFIER), certificate.reference_timestamp
         non_signers = sorted(certificate.non_signer_indices)
         results = await gather_or_cancel(
@@ -117,13 +117,15 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
         )
         return frozenset(index for index, (is_stored,) in zip(non_signers, results, strict=True) if is_stored)
 
-    async def cache_non_signers_call(self, task_hash: TaskHash, certificate: Certificate) -> CacheNonSigners:
+    async def build_cache_non_signers_call(
+        self, task_hash: TaskHash, certificate: Certificate
+    ) -> CacheNonSigners:
         """Build a `verifyCertificate` call that makes the verifier cache the certificate's non-signers."""
-        operator_set, verifier = await self._verifier(task_hash)
-        data = load_contract(VERIFIER).call("verifyCertificate", operator_set, certificate.as_tuple())
+        operator_set, verifier = await self._find_task_verifier(task_hash)
+        data = load_contract(VERIFIER).encode_call("verifyCertificate", operator_set, certificate.as_tuple())
         return CacheNonSigners(verifier, data)
 
-    async def _verifier(self, task_hash: TaskHash) -> tuple[OperatorSetId, Address]:
+    async def _find_task_verifier(self, task_hash: TaskHash) -> tuple[OperatorSetId, Address]:
         """Return the task's operator set and the address of the mailbox's BN254 verifier."""
         task = await self.task(task_hash)
         if task is None:
@@ -161,7 +163,7 @@ async def open_mailbox(chain: EvmChain, config: ChainConfig) -> EvmTaskMailbox |
     return mailbox
 
 
-def task_event(name: str, fields: dict[str, Any]) -> TaskEvent | None:
+def build_task_event(name: str, fields: dict[str, Any]) -> TaskEvent | None:
     """Build a mailbox event from its name and decoded fields. Returns None for unused events."""
     match name:
         case "TaskCreated":
@@ -212,7 +214,7 @@ def _decode_task(head: Block, task_hash: TaskHash, task_info: Any) -> TaskView |
         payload=payload,
         result=result,
         curve=CurveType(curve),
-        threshold=_threshold(*consensus),
+        threshold=_decode_threshold(*consensus),
         hook=hook,
         fee_token=fee_token,
         avs_fee=fee,
@@ -221,8 +223,8 @@ def _decode_task(head: Block, task_hash: TaskHash, task_info: Any) -> TaskView |
     )
 
 
-def _threshold(consensus: int, value: bytes) -> BasisPoints | None:
+def _decode_threshold(consensus: int, value: bytes) -> BasisPoints | None:
     if consensus == NO_CONSENSUS:
         return None
-    (basis_points,) = decode_loosely(["uint16"], value)
+    (basis_points,) = decode_leniently(["uint16"], value)
     return BasisPoints(basis_points)

@@ -38,7 +38,7 @@ class TaskIndex:
                 if event.task_hash in self._created or not self.has_full_history:
                     self._verified[event.task_hash] = block
 
-    def add_earlier(self, events: Sequence[tuple[BlockNumber, TaskEvent]], is_last: bool = False) -> None:
+    def add_backfilled(self, events: Sequence[tuple[BlockNumber, TaskEvent]], is_last: bool = False) -> None:
         """Prepend backfilled events, given in chain order. `is_last` marks the end of the backfill."""
         created = {
             event.task_hash: (block, event) for block, event in events if isinstance(event, TaskCreated)
@@ -63,14 +63,14 @@ class TaskIndex:
     def open_tasks(self, chain_time: ChainTime) -> tuple[TaskCreated, ...]:
         """Return the tasks that have no result and have not expired, in order of creation."""
         self._prune(chain_time)
-        return tuple(task for task in self.unanswered if chain_time <= task.deadline)
+        return tuple(task for task in self.tasks_without_result if chain_time <= task.deadline)
 
     @property
-    def unanswered(self) -> tuple[TaskCreated, ...]:
+    def tasks_without_result(self) -> tuple[TaskCreated, ...]:
         """All tasks without a result, including expired ones, in order of creation."""
         return tuple(task for _, task in self._created.values() if task.task_hash not in self._verified)
 
-    def known(self, task_hash: TaskHash) -> bool:
+    def has_task(self, task_hash: TaskHash) -> bool:
         """Return True if the task is in the index, whether or not it is open."""
         return task_hash in self._created
 

@@ -55,7 +55,7 @@ class TaskMailbox(Protocol):
         """Return the `TaskCreated` and `TaskVerified` events in an inclusive block range, in order."""
         ...
 
-    async def events_of(self, block: Block) -> tuple[LoggedTaskEvent, ...]:
+    async def events_in_block(self, block: Block) -> tuple[LoggedTaskEvent, ...]:
         """Return the task events in the block with this hash. Raises ChainError if the endpoint lacks the block."""
         ...
 
@@ -67,6 +67,8 @@ class TaskMailbox(Protocol):
         """Return the certificate's non-signers that the verifier has cached, which need no proof. Raises ChainError."""
         ...
 
-    async def cache_non_signers_call(self, task_hash: TaskHash, certificate: Certificate) -> CacheNonSigners:
+    async def build_cache_non_signers_call(
+        self, task_hash: TaskHash, certificate: Certificate
+    ) -> CacheNonSigners:
         """Build the call that makes the verifier cache all of the certificate's non-signers. Raises ChainError."""
         ...

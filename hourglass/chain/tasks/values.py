@@ -1,6 +1,7 @@
 """Value types for the events and state of TaskMailbox tasks.
 
-The types mirror EigenLayer's `ITaskMailbox`. A task is executed as an IMMEDIATE phase, defined by `task_phase`.
+The types mirror EigenLayer's `ITaskMailbox`. A task is executed as an IMMEDIATE phase, defined by
+`build_task_phase_definition`.
 """
 
 from dataclasses import dataclass

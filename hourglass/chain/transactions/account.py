@@ -11,7 +11,7 @@ from hourglass.chain.calls import Account, SigningAccount
 from hourglass.chain.transactions.account_config import KeyConfig, Web3SignerConfig
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.secrets.files import decode_secret_text, read_key_file, read_password, remember_key
+from hourglass.secrets.files import decode_secret_text, read_key_file, read_password, register_secret_key
 from hourglass.secrets.slow_keystores import warn_if_slow
 from hourglass.workflow.identifiers import WORD_BYTES
 
@@ -31,7 +31,7 @@ def load_account(config: KeyConfig) -> SigningAccount:
             Reason.KEY_UNUSABLE, "The key settings specify no file. Set `file` or `web3signer`."
         )
     secret = _read_private_key(config.file, partial(read_password, config.password_file, config.password_env))
-    remember_key(config.file, secret)
+    register_secret_key(config.file, secret)
     try:
         return Account(address_of(secret), secret)
     except ValueError as error:

@@ -31,14 +31,14 @@ CALL_BYTES = 256
 """Maximum size in bytes of the ABI encoding around one batched call."""
 
 
-def simulated_limit(calldata: Sequence[bytes]) -> int:
+def simulation_gas_limit(calldata: Sequence[bytes]) -> int:
     """Return the gas limit per call when all these calls are simulated in one batch."""
     room = GAS_CAP - _base_gas(calldata) - len(calldata) * CALL_GAS
     # Each calling frame retains 1/64 of its gas (EIP-150).
     return room * 62 // 64 // len(calldata)
 
 
-def limits_for_proofs(calls: Sequence[SubmitPhaseResult], even_limit: int) -> list[int]:
+def gas_limits_with_proofs(calls: Sequence[SubmitPhaseResult], even_limit: int) -> list[int]:
     """Return the gas limit of each call in a simulated batch, allowing for non-signer proofs.
 
     The first call that proves a non-signer needs extra gas, because the verifier then caches that operator.
@@ -79,7 +79,7 @@ def build_batch(
             continue
         added_gas = gas_used * 64 // 63 + CALL_GAS + BYTE_GAS * len(calldata[index])
         added_floor_gas = FLOOR_GAS_PER_BYTE * (CALL_BYTES + len(calldata[index]))
-        if _with_margin(max(gas + added_gas, floor_gas + added_floor_gas)) > GAS_CAP:
+        if _add_gas_margin(max(gas + added_gas, floor_gas + added_floor_gas)) > GAS_CAP:
             # Stop here: later calls were simulated after this one, and may depend on its result or its cached
             # non-signers.
             break
@@ -88,7 +88,7 @@ def build_batch(
     if len(included) < 2:
         return None
     # The same margin is later added to the transaction's gas limit, so that it covers the calls' limits.
-    limits = tuple(_with_margin(used[index] or 0) for index in included)
+    limits = tuple(_add_gas_margin(used[index] or 0) for index in included)
     return Batch(tuple(calls[index] for index in included), limits, max(gas, floor_gas))
 
 
@@ -108,15 +108,15 @@ def receipt_for_call(receipt: Receipt, sent: Call | None, call: Call) -> Receipt
     return replace(
         receipt,
         succeeded=succeeded,
-        gas_used=_share(receipt.gas_used, sent, index),
-        data_fee_wei=_share(receipt.data_fee_wei, sent, index),
-        credited_wei=_share(receipt.credited_wei, sent, index),
-        events=_events_of(receipt.events, before) if succeeded else (),
+        gas_used=_proportional_share(receipt.gas_used, sent, index),
+        data_fee_wei=_proportional_share(receipt.data_fee_wei, sent, index),
+        credited_wei=_proportional_share(receipt.credited_wei, sent, index),
+        events=_submission_events(receipt.events, before) if succeeded else (),
         reverted=tuple(reverted_call for reverted_call in receipt.reverted if reverted_call.index == index),
     )
 
 
-def _events_of(events: Sequence[LoggedEvent], number: int) -> tuple[LoggedEvent, ...]:
+def _submission_events(events: Sequence[LoggedEvent], number: int) -> tuple[LoggedEvent, ...]:
     """Return the events of the successful submission at index `number`, or an empty tuple if they are missing.
 
     Each submission's events begin with a `PhaseCompleted` event.
@@ -127,7 +127,7 @@ def _events_of(events: Sequence[LoggedEvent], number: int) -> tuple[LoggedEvent,
     return tuple(events[starts[number] : [*starts[1:], len(events)][number]])
 
 
-def _share(total: int, batch: Batch, index: int) -> int:
+def _proportional_share(total: int, batch: Batch, index: int) -> int:
     """Return one call's share of a total, in proportion to its gas limit. The shares sum exactly to the total."""
     sums = (0, *accumulate(batch.gas_limits))
     return total * sums[index + 1] // sums[-1] - total * sums[index] // sums[-1]
@@ -137,5 +137,5 @@ def _base_gas(calldata: Sequence[bytes]) -> int:
     return TRANSACTION_GAS + BYTE_GAS * sum(map(len, calldata))
 
 
-def _with_margin(gas: int) -> int:
+def _add_gas_margin(gas: int) -> int:
     return gas * (100 + GAS_MARGIN_PERCENT) // 100

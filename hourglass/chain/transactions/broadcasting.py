@@ -9,7 +9,7 @@ from hourglass.chain.endpoints.provider_errors import parse_min_tip_wei
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.nonces import (
-    Abandoned,
+    NonceAbandoned,
     NonceAction,
     NonceTracker,
     SentTransaction,
@@ -17,14 +17,14 @@ from hourglass.chain.transactions.nonces import (
 )
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.pricing import (
-    Cause,
+    TransactionCause,
     bump_fees,
     cap_tip_to_refund,
     max_cost_wei,
     outbid_fees,
-    plan,
+    plan_transaction,
 )
-from hourglass.chain.transactions.spending import WEI_PER_GWEI, Spending
+from hourglass.chain.transactions.spending import WEI_PER_GWEI, SpendingLimits
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
@@ -43,7 +43,7 @@ class Broadcaster:
     chain: Chain
     account: SigningAccount
     nonces: NonceTracker
-    spending: Spending
+    spending: SpendingLimits
 
     async def estimate(self, call: Call, after_pool: bool = False) -> int:
         """Estimate the gas for a call. Raises RevertedError if the call, or every call in a batch, would revert."""
@@ -57,19 +57,23 @@ class Broadcaster:
         used = await self.chain.estimate_gas(call, self.account.address, after_pool=after_pool)
         return max(used, call.min_gas)
 
-    async def send_new(self, call: Call, gas: int, quote: FeeQuote, cause: Cause) -> TrackedNonce:
+    async def send_with_new_nonce(
+        self, call: Call, gas: int, quote: FeeQuote, cause: TransactionCause
+    ) -> TrackedNonce:
         """Send a call with the next nonce. Raises ChainError if it exceeds a spending limit or is rejected."""
         if call.is_reimbursable:
             quote = cap_tip_to_refund(quote)
         for _ in range(MAX_SKIPPED_NONCES):
-            fee_plan = plan(self.nonces.next, gas, quote, self.spending.max_fee_wei)
-            self.spending.require_new(call, cause, quote, max_cost_wei(fee_plan), self.nonces)
-            tracked = self.nonces.open_next(call, cause, loop_time())
+            fee_plan = plan_transaction(self.nonces.next_nonce, gas, quote, self.spending.max_fee_wei)
+            self.spending.require_budget_for_new_transaction(
+                call, cause, quote, max_cost_wei(fee_plan), self.nonces
+            )
+            tracked = self.nonces.allocate_nonce(call, cause, loop_time())
             try:
                 await self._send(tracked, call, fee_plan)
             except ChainError as error:
                 if not tracked.transactions:
-                    self.nonces.free(tracked)
+                    self.nonces.release_nonce(tracked)
                 min_tip = parse_min_tip_wei(error.detail)
                 if fee_plan.max_priority_fee_per_gas_wei < min_tip <= self.spending.max_fee_wei:
                     # An endpoint may suggest a lower priority fee than its own mempool accepts.
@@ -95,7 +99,7 @@ class Broadcaster:
         A call that would now revert is abandoned instead. A later check cancels the nonce if it blocks other
         transactions.
         """
-        call, gas = tracked.call, await self._gas_for(tracked)
+        call, gas = tracked.call, await self._estimate_resend_gas(tracked)
         if gas is None:
             return
         quote = await self.chain.fees()
@@ -114,7 +118,7 @@ class Broadcaster:
         fee_plan = (
             raise_fees(previous_plan, gas, quote, max_fee)
             if previous_plan
-            else plan(tracked.nonce, gas, quote, max_fee)
+            else plan_transaction(tracked.nonce, gas, quote, max_fee)
         )
         if fee_plan is None:
             tracked.since = loop_time()
@@ -124,14 +128,14 @@ class Broadcaster:
             detail = f"The transaction's fee is already at the limit of {self.spending.max_fee_gwei:g} gwei."
             raise ChainError(Reason.FEE_TOO_LOW, detail)
         extra_wei = max(0, max_cost_wei(fee_plan) - tracked.reserved_wei)
-        self.spending.require(quote, extra_wei, self.nonces.reserved_wei())
+        self.spending.require_within_limits(quote, extra_wei, self.nonces.reserved_wei())
         if call is not None:
             try:
                 self.spending.require_third_party_budget(
                     tracked.cause, extra_wei, self.nonces.reserved_wei(for_strangers=True)
                 )
             except ChainError as refusal:
-                tracked.call, tracked.outcome = None, Abandoned(refusal)
+                tracked.call, tracked.outcome = None, NonceAbandoned(refusal)
                 return
         log.info(
             "a nonce is cancelled" if call is None else "a transaction is replaced",
@@ -140,10 +144,10 @@ class Broadcaster:
         )
         await self._send(tracked, call, fee_plan)
 
-    async def _gas_for(self, tracked: TrackedNonce) -> int | None:
+    async def _estimate_resend_gas(self, tracked: TrackedNonce) -> int | None:
         """Estimate the gas for a nonce's call or cancellation. Returns None if the call would now revert."""
         try:
-            return await self.estimate(tracked.call or self._cancellation)
+            return await self.estimate(tracked.call or self._cancellation_call)
         except RevertedError as refusal:
             if tracked.call is None:
                 raise
@@ -153,7 +157,7 @@ class Broadcaster:
             # The call also reverts if its own transaction has just been mined.
             if is_permanent and await self.chain.mined_nonce(self.account.address) <= tracked.nonce:
                 log.info("a transaction is pointless by now", nonce=tracked.nonce, reason=refusal.reason.code)
-                tracked.call, tracked.outcome = None, Abandoned(refusal)
+                tracked.call, tracked.outcome = None, NonceAbandoned(refusal)
             return None
 
     async def recover_hashes(self, tracked: TrackedNonce) -> None:
@@ -201,9 +205,9 @@ class Broadcaster:
         tracked.sent_at = loop_time()
 
     async def _sign_and_send(self, call: Call | None, fee_plan: TransactionPlan) -> TxHash:
-        return await self.chain.send(call or self._cancellation, fee_plan, self.account)
+        return await self.chain.send(call or self._cancellation_call, fee_plan, self.account)
 
     @property
-    def _cancellation(self) -> Call:
+    def _cancellation_call(self) -> Call:
         """An empty call to the account itself, which consumes a nonce and has no other effect."""
         return CallContract(self.account.address, b"")

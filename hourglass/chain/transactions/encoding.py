@@ -18,12 +18,12 @@ MAX_SHORT_LENGTH = 55
 Item: TypeAlias = "int | bytes | tuple[Item, ...]"
 
 
-def rlp(item: Item) -> bytes:
+def rlp_encode(item: Item) -> bytes:
     """RLP-encode an item. Integers are encoded big-endian, without leading zeros."""
     if isinstance(item, tuple):
-        return _with_length(LIST, b"".join(map(rlp, item)))
+        return _add_length_prefix(LIST, b"".join(map(rlp_encode, item)))
     content = _minimal_bytes(item) if isinstance(item, int) else bytes(item)
-    return content if len(content) == 1 and content[0] < STRING else _with_length(STRING, content)
+    return content if len(content) == 1 and content[0] < STRING else _add_length_prefix(STRING, content)
 
 
 def signed_transaction(transaction: Transaction, secret: bytes) -> bytes:
@@ -40,12 +40,12 @@ def signed_transaction(transaction: Transaction, secret: bytes) -> bytes:
         transaction.data,
         (),  # no access list
     )
-    signature = sign_digest(secret, Digest(keccak(DYNAMIC_FEE + rlp(fields))))
+    signature = sign_digest(secret, Digest(keccak(DYNAMIC_FEE + rlp_encode(fields))))
     r, s = (int.from_bytes(signature[start : start + WORD_BYTES], "big") for start in (0, WORD_BYTES))
-    return DYNAMIC_FEE + rlp((*fields, signature[-1] - V_OFFSET, r, s))
+    return DYNAMIC_FEE + rlp_encode((*fields, signature[-1] - V_OFFSET, r, s))
 
 
-def _with_length(offset: int, content: bytes) -> bytes:
+def _add_length_prefix(offset: int, content: bytes) -> bytes:
     if len(content) <= MAX_SHORT_LENGTH:
         return bytes([offset + len(content)]) + content
     length = _minimal_bytes(len(content))
@@ -56,6 +56,6 @@ def _minimal_bytes(number: int) -> bytes:
     return number.to_bytes((number.bit_length() + 7) // 8, "big")
 
 
-def create_address(sender: Address, nonce: int) -> Address:
+def compute_create_address(sender: Address, nonce: int) -> Address:
     """Return the address of the contract that `sender` deploys with this nonce."""
-    return Address(keccak(rlp((bytes(sender), nonce)))[-ADDRESS_BYTES:])
+    return Address(keccak(rlp_encode((bytes(sender), nonce)))[-ADDRESS_BYTES:])

@@ -12,7 +12,7 @@ from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS, ran_out_of_gas
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.gas_cache import GasEstimateCache
-from hourglass.chain.view_calls import UNNAMED_ERROR, ContractCalls, as_bytes, as_number
+from hourglass.chain.view_calls import UNNAMED_ERROR, ContractCalls, parse_hex_bytes, parse_hex_quantity
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
@@ -49,19 +49,23 @@ class GasEstimates:
 
         If the endpoint has no pending state, the latest block is used.
         """
-        from hourglass.chain.calldata import calldata, receiver_of, value_of
+        from hourglass.chain.calldata import call_target, call_value_wei, encode_calldata
         from hourglass.chain.calls import CallContract, SubmitPhaseResult, Trigger
         from hourglass.chain.transactions.batches import standalone_gas
 
         at = "pending" if after_pool else "latest"
-        outcomes = await self._outcomes([call], sender, at) if isinstance(call, SubmitPhaseResult) else None
+        outcomes = (
+            await self._simulate_gas_per_call([call], sender, at)
+            if isinstance(call, SubmitPhaseResult)
+            else None
+        )
         if outcomes is not None and outcomes[0] is not None:
-            return standalone_gas(calldata(self.calls.machine, call), outcomes[0])
+            return standalone_gas(encode_calldata(self.calls.machine, call), outcomes[0])
         transaction = {
             "from": str(sender),
-            "to": str(receiver_of(call, self.calls.state_machine)),
-            "data": "0x" + calldata(self.calls.machine, call).hex(),
-            "value": hex(value_of(call)),
+            "to": str(call_target(call, self.calls.state_machine)),
+            "data": "0x" + encode_calldata(self.calls.machine, call).hex(),
+            "value": hex(call_value_wei(call)),
             "gas": hex(GAS_CAP),
         }
         simulated = None
@@ -71,14 +75,14 @@ class GasEstimates:
                 simulated = await self.calls.rpc.request("eth_createAccessList", transaction, at)
         match simulated:
             case {"gasUsed": str(used), **others} if not others.get("error"):
-                return self.calls.decode(as_number, used)
+                return self.calls.decode(parse_hex_quantity, used)
             case _:
                 return await self._estimate_with_rpc(transaction, at)
 
     async def _estimate_with_rpc(self, transaction: dict[str, str], at: str) -> int:
         try:
             return self.calls.decode(
-                as_number, await self.calls.rpc.request("eth_estimateGas", transaction, at)
+                parse_hex_quantity, await self.calls.rpc.request("eth_estimateGas", transaction, at)
             )
         except RpcRefusedError as error:
             if at == "pending" and not error.is_revert:
@@ -96,7 +100,9 @@ class GasEstimates:
         """
         generous = transaction | {"gas": hex(MAX_SIMULATION_GAS)}
         try:
-            return self.calls.decode(as_number, await self.calls.rpc.request("eth_estimateGas", generous, at))
+            return self.calls.decode(
+                parse_hex_quantity, await self.calls.rpc.request("eth_estimateGas", generous, at)
+            )
         except RpcRefusedError:
             pass
         try:
@@ -117,10 +123,10 @@ class GasEstimates:
         with suppress(RpcRefusedError):
             match await self.calls.rpc.request("eth_createAccessList", transaction, at):
                 case {"gasUsed": str(used), "error": str()}:
-                    return ran_out_of_gas(self.calls.decode(as_number, used))
+                    return ran_out_of_gas(self.calls.decode(parse_hex_quantity, used))
         return False
 
-    async def batch(self, calls: "Sequence[SubmitPhaseResult]", sender: Address) -> "Batch | None":
+    async def build_batch(self, calls: "Sequence[SubmitPhaseResult]", sender: Address) -> "Batch | None":
         """Build a batch from the calls that would succeed together, after pending transactions if any is contested.
 
         The simulation is skipped if recent estimates for similar calls are cached.
@@ -130,10 +136,10 @@ class GasEstimates:
         outcomes: Sequence[int | None] | None = self.cache.lookup(calls, loop_time())
         if outcomes is None:
             at = "pending" if any(call.is_contested for call in calls) else "latest"
-            outcomes = await self._outcomes(calls, sender, at)
+            outcomes = await self._simulate_gas_per_call(calls, sender, at)
         return None if outcomes is None else build_batch(calls, [call.calldata for call in calls], outcomes)
 
-    async def _outcomes(
+    async def _simulate_gas_per_call(
         self, calls: "Sequence[SubmitPhaseResult]", sender: Address, at: str
     ) -> list[int | None] | None:
         """Simulate the calls as one batch, and return each call's gas, or None for a call that reverts.
@@ -141,17 +147,17 @@ class GasEstimates:
         Returns None if the state machine has no `batch` function or the endpoint rejects the request, for example
         because it has no pending state or a lower gas cap.
         """
-        from hourglass.chain.transactions.batches import limits_for_proofs, simulated_limit
+        from hourglass.chain.transactions.batches import gas_limits_with_proofs, simulation_gas_limit
 
         if self._supports_batches is None:
-            self._supports_batches = await self._has_batches()
+            self._supports_batches = await self._supports_batching()
         if not self._supports_batches:
             return None
         data = [call.calldata for call in calls]
-        limit = simulated_limit(data)
+        limit = simulation_gas_limit(data)
         even = [limit] * len(data)
         found = await self._simulate_batch(data, even, sender, at)
-        if found is not None and None in found and (uneven := limits_for_proofs(calls, limit)) != even:
+        if found is not None and None in found and (uneven := gas_limits_with_proofs(calls, limit)) != even:
             # Caching non-signers may have needed more than an equal share of the gas.
             again = await self._simulate_batch(data, uneven, sender, at)
             if again is not None and again.count(None) < found.count(None):
@@ -176,11 +182,11 @@ class GasEstimates:
         except RpcRefusedError:
             return None
         (outcomes,) = self.calls.decode(
-            lambda encoded: self.calls.machine.decode_result("batch", as_bytes(encoded)), response
+            lambda encoded: self.calls.machine.decode_result("batch", parse_hex_bytes(encoded)), response
         )
         return [used if succeeded else None for succeeded, used in outcomes]
 
-    async def _has_batches(self) -> bool:
+    async def _supports_batching(self) -> bool:
         try:
             await self.calls.read("batch", [])
         except RevertedError as error:

@@ -56,9 +56,9 @@ class GasEstimateCache:
                 kind = _cache_key(call)
                 found[kind] = max(as_first, found.get(kind, 0))
         for kind, gas in found.items():
-            self._latest.put_newest(kind, (now, gas))
+            self._latest.put_most_recent(kind, (now, gas))
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Clear the cache. Called when a transaction that was expected to succeed reverts."""
         self._latest.clear()
 

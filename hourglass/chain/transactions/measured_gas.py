@@ -14,32 +14,32 @@ from hourglass.certificate.certification import AnyCertificate
 from hourglass.chain.transactions.storage_costs import AMSTERDAM, StoragePrices
 
 
-class Cost(NamedTuple):
+class GasCost(NamedTuple):
     """The cost of a call or part of a call: gas at standard storage prices, and the number of new storage slots."""
 
     gas: int
     new_slots: int
 
-    def at(self, prices: StoragePrices) -> int:
+    def gas_at_prices(self, prices: StoragePrices) -> int:
         """Return the gas on a chain with these storage prices."""
-        return prices.gas(self.gas, self.new_slots)
+        return prices.adjust_gas(self.gas, self.new_slots)
 
 
-EXECUTE = Cost(135_947, 2)
+EXECUTE = GasCost(135_947, 2)
 """Cost of starting an execution. Snapshot entry: "executeWorkflow, one root phase, no payload"."""
-SUBMIT = Cost(247_778, 1)
+SUBMIT = GasCost(247_778, 1)
 """Cost of submitting a result. Snapshot entry: "submitPhaseResult, last phase, all signed"."""
-START = Cost(41_468, 1)
+START = GasCost(41_468, 1)
 """The gas cost of each additional phase that a result starts.
 
 The figure is the extra cost of a submission that starts 63 phases, divided by 63.
 """
-NON_SIGNER = Cost(104_738, 4)
+NON_SIGNER = GasCost(104_738, 4)
 """The extra gas cost of a certificate for each non-signer that the verifier has not cached yet."""
-NON_SIGNER_LIMIT = NON_SIGNER.at(AMSTERDAM) * 11 // 10
+NON_SIGNER_LIMIT = NON_SIGNER.gas_at_prices(AMSTERDAM) * 11 // 10
 """Enough gas for an uncached non-signer on any chain. The extra 10% covers the longer Merkle proofs of large tables."""
 ECDSA_SIGNATURE_BYTES = 65
-ECDSA_SUBMIT = Cost(95_188, 1)
+ECDSA_SUBMIT = GasCost(95_188, 1)
 """Cost of submitting a result for an ECDSA operator set, excluding the cost per signer."""
 ECDSA_SIGNER = 37_500
 """The gas cost of each signer of an ECDSA certificate, with EigenLayer's verifier.
@@ -48,9 +48,9 @@ The figure does not come from contracts/snapshots/gas.json, which measures the c
 """
 ECDSA_SEARCH = 470
 """Gas per ECDSA signer and set member, because EigenLayer's verifier searches all members for each signer."""
-STORE_HASHES = Cost(40_338, 0)
+STORE_HASHES = GasCost(40_338, 0)
 """Cost of a `storeHashesOnly` call, as measured by `hourglass bench gas`."""
-SETTLE = Cost(66_200, 1)
+SETTLE = GasCost(66_200, 1)
 """The extra gas cost of submitting a result when the phase's fees must also be settled.
 
 The figure comes from `hourglass bench gas`, which measures a submission with and without fees.
@@ -59,10 +59,10 @@ The figure comes from `hourglass bench gas`, which measures a submission with an
 
 def non_signer_gas(new_slot_gas: int) -> int:
     """Return the gas for one uncached non-signer, given the chain's cost of a new storage slot."""
-    return NON_SIGNER.at(StoragePrices(new_slot_gas, code_byte=0))
+    return NON_SIGNER.gas_at_prices(StoragePrices(new_slot_gas, code_byte=0))
 
 
-def certificate_allowance(certificate: AnyCertificate, members: int) -> int:
+def max_certificate_gas(certificate: AnyCertificate, members: int) -> int:
     """Return an upper bound on the verification gas that depends on the size of the operator set.
 
     For a BLS certificate, this is the gas for its non-signers at the Amsterdam fork's prices. For an ECDSA certificate,
@@ -81,10 +81,12 @@ def submission_gas(prices: StoragePrices, starts: int, settles: bool, ecdsa_sign
     `ecdsa_signers` is the number of ECDSA signers, or 0 for a BLS certificate.
     """
     searched = ecdsa_signers * (ECDSA_SIGNER + ecdsa_signers * ECDSA_SEARCH)
-    verified = ECDSA_SUBMIT.at(prices) + searched if ecdsa_signers else SUBMIT.at(prices)
-    return verified + starts * START.at(prices) + (SETTLE.at(prices) if settles else 0)
+    verified = (
+        ECDSA_SUBMIT.gas_at_prices(prices) + searched if ecdsa_signers else SUBMIT.gas_at_prices(prices)
+    )
+    return verified + starts * START.gas_at_prices(prices) + (SETTLE.gas_at_prices(prices) if settles else 0)
 
 
 def execution_gas(prices: StoragePrices, roots: int) -> int:
     """Return the approximate gas for starting an execution with `roots` phases that have no dependencies."""
-    return EXECUTE.at(prices) + max(0, roots - 1) * START.at(prices)
+    return EXECUTE.gas_at_prices(prices) + max(0, roots - 1) * START.gas_at_prices(prices)

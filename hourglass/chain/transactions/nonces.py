@@ -14,7 +14,7 @@ from enum import Enum, auto
 from hourglass.chain.calls import Batch, Call, Receipt, SubmitPhaseResult, SubmitTaskResult
 from hourglass.chain.transactions.batches import includes_call, receipt_for_call
 from hourglass.chain.transactions.plan import TransactionPlan
-from hourglass.chain.transactions.pricing import Cause, max_cost_wei
+from hourglass.chain.transactions.pricing import TransactionCause, max_cost_wei
 from hourglass.errors import ChainError
 from hourglass.workflow.identifiers import TxHash
 
@@ -43,7 +43,7 @@ class SentTransaction:
 
 
 @dataclass(frozen=True, slots=True)
-class Mined:
+class NonceMined:
     """A nonce's outcome: one of our transactions with this nonce was mined."""
 
     transaction: SentTransaction
@@ -51,18 +51,18 @@ class Mined:
 
 
 @dataclass(frozen=True, slots=True)
-class Replaced:
+class NonceReplaced:
     """A nonce's outcome: another sender with the same key consumed the nonce."""
 
 
 @dataclass(frozen=True, slots=True)
-class Abandoned:
+class NonceAbandoned:
     """A nonce's outcome: its call would now revert or exceed a spending limit. The transaction may still be mined."""
 
     refusal: ChainError
 
 
-Outcome = Mined | Replaced | Abandoned
+Outcome = NonceMined | NonceReplaced | NonceAbandoned
 
 
 @dataclass(slots=True)
@@ -74,7 +74,7 @@ class TrackedNonce:
     """The call to be mined, or None if the nonce only has to be consumed to unblock later nonces."""
     since: float
     """The time at which the current fees were set, or at which the nonce was first tracked."""
-    cause: Cause = Cause.CREATOR
+    cause: TransactionCause = TransactionCause.CREATOR
     purposes: frozenset[Hashable] = frozenset()
     """Keys that identify what this nonce's calls do, such as completing a specific phase.
 
@@ -108,7 +108,7 @@ class TrackedNonce:
 
         False for an abandoned call, whose transaction may still be pending.
         """
-        return isinstance(self.outcome, Mined | Replaced)
+        return isinstance(self.outcome, NonceMined | NonceReplaced)
 
     @property
     def reserved_wei(self) -> int:
@@ -163,14 +163,14 @@ class NonceTracker:
 
     # ── Nonces reported by the chain ──────────────────────────────────────────────────────────────────
 
-    def observe(self, mined: int, pending: int, now: float) -> bool:
+    def record_account_nonces(self, mined: int, pending: int, now: float) -> bool:
         """Record that all nonces below `mined` are mined, and that those below `pending` are in the mempool.
 
         Returns False, ignoring the values, if they are implausible: too far apart, or far below earlier reads. Behind a
         load balancer, a wrong value from one node is soon corrected by another, so a drop is accepted only after
         `settle_s`.
         """
-        ours = max(self.end, self._startup_nonce or 0)
+        ours = max(self.open_nonce_limit, self._startup_nonce or 0)
         is_far = ours - mined > MAX_PENDING_NONCES
         if is_far or self.mined - mined > MAX_NONCE_ROLLBACK:
             if self._inconsistent_since is None:
@@ -197,7 +197,7 @@ class NonceTracker:
         self._startup_nonce, self.mined = None, 0
 
     @property
-    def previous_run_end(self) -> int:
+    def nonce_after_previous_run(self) -> int:
         """The first nonce after a previous run's pending transactions, or 0 if all of those are mined."""
         return (
             self._startup_nonce if self._startup_nonce is not None and self.mined < self._startup_nonce else 0
@@ -206,22 +206,22 @@ class NonceTracker:
     # ── Sent transactions ─────────────────────────────────────────────────────────────────────────────
 
     @property
-    def end(self) -> int:
+    def open_nonce_limit(self) -> int:
         """One more than the highest open nonce, or 0 if no nonce is open."""
         return max(self.open, default=-1) + 1
 
     @property
-    def next(self) -> int:
+    def next_nonce(self) -> int:
         """The next unused nonce."""
-        return max(self.pending, self.end)
+        return max(self.pending, self.open_nonce_limit)
 
-    def open_next(self, call: Call, cause: Cause, now: float) -> TrackedNonce:
+    def allocate_nonce(self, call: Call, cause: TransactionCause, now: float) -> TrackedNonce:
         """Allocate the next nonce to a new call."""
-        nonce = self.next
-        self.open[nonce] = tracked = TrackedNonce(nonce, call, now, cause, _purposes(call))
+        nonce = self.next_nonce
+        self.open[nonce] = tracked = TrackedNonce(nonce, call, now, cause, _deduplication_keys(call))
         return tracked
 
-    def free(self, tracked: TrackedNonce) -> None:
+    def release_nonce(self, tracked: TrackedNonce) -> None:
         """Release a nonce with which nothing was sent."""
         self.open.pop(tracked.nonce, None)
 
@@ -229,7 +229,7 @@ class NonceTracker:
         self, tracked: TrackedNonce, transaction: SentTransaction, receipt: Receipt, now: float
     ) -> None:
         """Record that one of the nonce's transactions was mined."""
-        tracked.outcome, tracked.mined_at = Mined(transaction, receipt), now
+        tracked.outcome, tracked.mined_at = NonceMined(transaction, receipt), now
         self.open.pop(tracked.nonce, None)
         self._mined[tracked.nonce] = tracked
         while len(self._mined) > MAX_REMEMBERED_NONCES:
@@ -237,7 +237,7 @@ class NonceTracker:
 
     def mark_replaced(self, tracked: TrackedNonce) -> None:
         """Record that another sender's transaction consumed the nonce."""
-        tracked.outcome = Replaced()
+        tracked.outcome = NonceReplaced()
         self.open.pop(tracked.nonce, None)
 
     def reserved_wei(self, for_strangers: bool = False) -> int:
@@ -246,7 +246,7 @@ class NonceTracker:
         return sum(
             tracked.reserved_wei
             for tracked in self.open.values()
-            if not for_strangers or tracked.cause is not Cause.CREATOR
+            if not for_strangers or tracked.cause is not TransactionCause.CREATOR
         )
 
     # ── Duplicate detection ───────────────────────────────────────────────────────────────────────────
@@ -257,16 +257,16 @@ class NonceTracker:
         The nonce is either pending, or mined with a receipt that no caller has received yet. A call that can succeed
         more than once is not shared between concurrent callers: each caller gets its own transaction.
         """
-        for tracked in self._successes(call):
+        for tracked in self._successful_nonces(call):
             # If the receipt was already returned, the caller wants a new transaction.
             if not tracked.reported:
                 return tracked
-        for tracked in _with_same_purpose(self.open, call):
+        for tracked in _nonces_with_equivalent_call(self.open, call):
             if not tracked.waiters or call.is_single_use:
                 return tracked
         return None
 
-    def just_mined(self, call: Call, now: float) -> TrackedNonce | None:
+    def find_recently_mined(self, call: Call, now: float) -> TrackedNonce | None:
         """Return the nonce of a recently mined transaction that already submitted this result, or None.
 
         The sender needs this check because an endpoint that is one block behind would still simulate the submission
@@ -274,14 +274,14 @@ class NonceTracker:
         """
         if not isinstance(call, SubmitPhaseResult | SubmitTaskResult):
             return None
-        tracked = next(self._successes(call), None)
+        tracked = next(self._successful_nonces(call), None)
         return tracked if tracked is not None and now - tracked.mined_at < self.settle_s else None
 
-    def _successes(self, call: Call) -> Iterator[TrackedNonce]:
+    def _successful_nonces(self, call: Call) -> Iterator[TrackedNonce]:
         """Iterate over the mined nonces in which this call succeeded."""
-        for tracked in _with_same_purpose(self._mined, call):
+        for tracked in _nonces_with_equivalent_call(self._mined, call):
             match tracked.outcome:
-                case Mined(SentTransaction(sent), receipt) if (
+                case NonceMined(SentTransaction(sent), receipt) if (
                     includes_call(sent, call) and receipt_for_call(receipt, sent, call).succeeded
                 ):
                     yield tracked
@@ -293,7 +293,7 @@ class NonceTracker:
         """
         recent = now - 10 * self.fee_bump_after_s
         self._deferred = [entry for entry in self._deferred if entry[1] > recent][-MAX_REMEMBERED_NONCES:]
-        purposes = _purposes(call)
+        purposes = _deduplication_keys(call)
         since = next((since for entry, since in self._deferred if entry == purposes), None)
         if since is None:
             self._deferred.append((purposes, now))
@@ -302,7 +302,9 @@ class NonceTracker:
 
     # ── Pending actions ───────────────────────────────────────────────────────────────────────────────
 
-    def due(self, now: float, awaited_below: int = 0) -> list[tuple[TrackedNonce, NonceAction]]:
+    def nonces_needing_action(
+        self, now: float, awaited_below: int = 0
+    ) -> list[tuple[TrackedNonce, NonceAction]]:
         """Return the nonces that need action, lowest first.
 
         A pending nonce is resent only if a caller waits for it or for a later nonce, or if it is below `awaited_below`.
@@ -310,7 +312,10 @@ class NonceTracker:
         self._track_unmined(awaited_below, now)
         awaited = max((entry.nonce + 1 for entry in self.open.values() if entry.waiters), default=0)
         awaited = max(awaited, awaited_below)
-        found = ((self.open[nonce], self._due(self.open[nonce], now, awaited)) for nonce in sorted(self.open))
+        found = (
+            (self.open[nonce], self._required_action(self.open[nonce], now, awaited))
+            for nonce in sorted(self.open)
+        )
         return [(tracked, action) for tracked, action in found if action is not None]
 
     def _track_unmined(self, until: int, now: float) -> None:
@@ -322,11 +327,11 @@ class NonceTracker:
             tracked = self._mined.pop(nonce)
             tracked.outcome, tracked.since, tracked.used_since = None, now, None
             self.open[nonce] = tracked
-        for nonce in range(self.mined, max(until, self.end)):
+        for nonce in range(self.mined, max(until, self.open_nonce_limit)):
             if nonce not in self.open:
                 self.open[nonce] = TrackedNonce(nonce, None, now)
 
-    def _due(self, tracked: TrackedNonce, now: float, awaited: int) -> NonceAction | None:
+    def _required_action(self, tracked: TrackedNonce, now: float, awaited: int) -> NonceAction | None:
         if tracked.nonce < self.mined:
             if tracked.used_since is None:
                 tracked.used_since = now
@@ -346,17 +351,17 @@ class NonceTracker:
         return None
 
 
-def _with_same_purpose(nonces: dict[int, TrackedNonce], call: Call) -> Iterator[TrackedNonce]:
+def _nonces_with_equivalent_call(nonces: dict[int, TrackedNonce], call: Call) -> Iterator[TrackedNonce]:
     """Iterate over the tracked nonces whose transactions have the same effect as this call."""
-    purposes = _purposes(call)
+    purposes = _deduplication_keys(call)
     return (tracked for tracked in nonces.values() if not purposes.isdisjoint(tracked.purposes))
 
 
-def _purposes(call: Call) -> frozenset[Hashable]:
+def _deduplication_keys(call: Call) -> frozenset[Hashable]:
     """Return keys that identify a call's effects. Different certificates for the same phase have the same key."""
     match call:
         case Batch():
-            return frozenset().union(*map(_purposes, call.calls))
+            return frozenset().union(*map(_deduplication_keys, call.calls))
         case SubmitPhaseResult():
             return frozenset([(call.execution_id, call.phase_index)])
         case SubmitTaskResult():

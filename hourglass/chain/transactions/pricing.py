@@ -20,7 +20,7 @@ Within these bounds, the reimbursed fee depends on the base fee. See contracts/s
 """
 
 
-class Cause(Enum):
+class TransactionCause(Enum):
     """The party that caused a transaction, which determines which spending limits apply."""
 
     CREATOR = "creator"
@@ -31,7 +31,7 @@ class Cause(Enum):
     """A third party that has paid nothing."""
 
 
-def plan(nonce: int, gas_estimate: int, quote: FeeQuote, max_fee_wei: int) -> TransactionPlan:
+def plan_transaction(nonce: int, gas_estimate: int, quote: FeeQuote, max_fee_wei: int) -> TransactionPlan:
     """Compute the initial gas limit and fees for a call. The fee per gas never exceeds `max_fee_wei`."""
     priority = min(quote.priority_fee_wei, max_fee_wei)
     return TransactionPlan(
@@ -65,7 +65,7 @@ def bump_fees(
     before: TransactionPlan, gas_estimate: int, quote: FeeQuote, max_fee_wei: int
 ) -> TransactionPlan | None:
     """Compute higher fees to replace a transaction. Returns None if `max_fee_wei` rules out a valid replacement."""
-    fresh = plan(before.nonce, gas_estimate, quote, max_fee_wei)
+    fresh = plan_transaction(before.nonce, gas_estimate, quote, max_fee_wei)
     priority = max(
         _raise_fee(before.max_priority_fee_per_gas_wei, BUMP_PERMILLE), fresh.max_priority_fee_per_gas_wei
     )
@@ -86,7 +86,7 @@ def outbid_fees(
 
     The previous maximum fee is doubled, up to `max_fee_wei`. Returns None if the cap leaves no room.
     """
-    fresh = plan(before.nonce, gas_estimate, quote, max_fee_wei)
+    fresh = plan_transaction(before.nonce, gas_estimate, quote, max_fee_wei)
     fee = min(max(2 * before.max_fee_per_gas_wei, fresh.max_fee_per_gas_wei), max_fee_wei)
     if fee <= max(before.max_fee_per_gas_wei, before.max_priority_fee_per_gas_wei):
         return None

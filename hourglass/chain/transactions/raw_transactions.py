@@ -12,7 +12,7 @@ from hourglass.chain import decoding
 from hourglass.chain.endpoints.provider_errors import is_already_known
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
-from hourglass.chain.view_calls import ContractCalls, as_bytes, as_number
+from hourglass.chain.view_calls import ContractCalls, parse_hex_bytes, parse_hex_quantity
 from hourglass.common.keccak import keccak
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, RevertedError, SignerError
@@ -40,7 +40,9 @@ class TransactionSubmitter:
 
     async def next_nonce(self, address: Address) -> int:
         """Return the account's next nonce, counting pending transactions."""
-        return await self.calls.request_decoded(as_number, "eth_getTransactionCount", str(address), "pending")
+        return await self.calls.request_decoded(
+            parse_hex_quantity, "eth_getTransactionCount", str(address), "pending"
+        )
 
     async def mined_nonce(self, address: Address) -> int:
         """Return the account's next nonce, counting only mined transactions.
@@ -49,8 +51,8 @@ class TransactionSubmitter:
         cancellations or replacements.
         """
         _, mined = await asyncio.gather(
-            self.calls.check_id(),
-            self.calls.request_decoded(as_number, "eth_getTransactionCount", str(address), "latest"),
+            self.calls.check_chain_id(),
+            self.calls.request_decoded(parse_hex_quantity, "eth_getTransactionCount", str(address), "latest"),
         )
         return mined
 
@@ -64,32 +66,34 @@ class TransactionSubmitter:
         )
         if advised is None:
             # A legacy gas price is the sum of the base fee and the priority fee.
-            advised = max(0, await self.calls.request_decoded(as_number, "eth_gasPrice") - base)
+            advised = max(0, await self.calls.request_decoded(parse_hex_quantity, "eth_gasPrice") - base)
         return FeeQuote(base, advised)
 
-    async def new_slot_gas(self) -> int:
+    async def new_storage_slot_gas(self) -> int:
         """Return the gas cost of writing a new storage slot, or the standard cost if the endpoint cannot report it."""
-        from hourglass.chain.transactions.storage_costs import guess_storage_prices
+        from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 
-        return (await guess_storage_prices(self.calls.rpc)).slot
+        return (await read_storage_prices_or_default(self.calls.rpc)).slot
 
     async def _priority_fee(self) -> int | None:
         """Return the endpoint's suggested priority fee, or None if it does not support the method."""
         try:
-            return self.calls.decode(as_number, await self.calls.rpc.request("eth_maxPriorityFeePerGas"))
+            return self.calls.decode(
+                parse_hex_quantity, await self.calls.rpc.request("eth_maxPriorityFeePerGas")
+            )
         except RpcRefusedError:
             return None
 
     async def send(self, call: "Call", plan: "TransactionPlan", account: "SigningAccount") -> TxHash:
         """Sign and broadcast one transaction. If the endpoint does not respond, the transaction is treated as sent."""
-        from hourglass.chain.calldata import calldata, receiver_of, value_of
+        from hourglass.chain.calldata import call_target, call_value_wei, encode_calldata
         from hourglass.chain.transactions.plan import Transaction
 
-        data = calldata(self.calls.machine, call)
-        to = receiver_of(call, self.calls.state_machine)
+        data = encode_calldata(self.calls.machine, call)
+        to = call_target(call, self.calls.state_machine)
         try:
             raw = await account.sign_transaction(
-                Transaction(self.calls.chain_id, to, data, value_of(call), plan)
+                Transaction(self.calls.chain_id, to, data, call_value_wei(call), plan)
             )
         except SignerError as error:
             raise ChainError(error.reason, error.detail) from error
@@ -120,12 +124,14 @@ class TransactionSubmitter:
 
     async def _read_receipt(self, tx_hash: TxHash) -> "Receipt | None":
         from hourglass.chain.fees.credits import credited_wei
-        from hourglass.chain.receipts import receipt_of
+        from hourglass.chain.receipts import decode_receipt
 
         found = await self.calls.request("eth_getTransactionReceipt", "0x" + tx_hash.hex())
         if found is None:
             return None
-        receipt = self.calls.decode(partial(receipt_of, self.calls.machine, self.calls.state_machine), found)
+        receipt = self.calls.decode(
+            partial(decode_receipt, self.calls.machine, self.calls.state_machine), found
+        )
         try:
             credited = await credited_wei(found, self._vaults, self._fee_vault)
         except (RevertedError, *decoding.DECODING_ERRORS):
@@ -143,9 +149,9 @@ class TransactionSubmitter:
         return (
             None
             if found is None
-            else self.calls.decode(lambda transaction: as_bytes(transaction["input"]), found)
+            else self.calls.decode(lambda transaction: parse_hex_bytes(transaction["input"]), found)
         )
 
 
 def _base_fee(block: dict[str, Any]) -> int:
-    return as_number(block.get("baseFeePerGas", "0x0"))
+    return parse_hex_quantity(block.get("baseFeePerGas", "0x0"))

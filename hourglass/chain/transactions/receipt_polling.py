@@ -33,7 +33,7 @@ class TransactionMonitor:
     _receipt_reads: CoalescedReads[int, None] = field(default_factory=CoalescedReads, init=False)
     """In-flight receipt reads, by nonce."""
 
-    async def outcome(self, tracked: TrackedNonce) -> Outcome:
+    async def wait_for_outcome(self, tracked: TrackedNonce) -> Outcome:
         """Wait for the outcome of a nonce's call and return it."""
         nonces = self.broadcaster.nonces
         # Most transactions take about as long as the previous one, so polling much earlier wastes requests.
@@ -55,13 +55,13 @@ class TransactionMonitor:
             await asyncio.sleep(delay)
             delay = min(delay * RECEIPT_POLL_GROWTH, nonces.poll_interval_s)
 
-    async def await_previous_run(self) -> None:
+    async def wait_for_previous_run_transactions(self) -> None:
         """Wait until all pending transactions of a previous run are mined or cancelled."""
         nonces, account = self.broadcaster.nonces, self.broadcaster.account
         log.info("transactions of an earlier run are under way", account=str(account.address))
-        while nonces.previous_run_end:
-            await self.check_nonces(nonces.previous_run_end)
-            if nonces.previous_run_end:
+        while nonces.nonce_after_previous_run:
+            await self.check_nonces(nonces.nonce_after_previous_run)
+            if nonces.nonce_after_previous_run:
                 await asyncio.sleep(nonces.poll_interval_s)
 
     async def check_nonces(self, awaited_below: int = 0) -> None:
@@ -75,7 +75,7 @@ class TransactionMonitor:
             self.last_error = ""
             try:
                 await self.read_nonces()
-                await self._act(nonces.due(loop_time(), awaited_below))
+                await self._perform_nonce_actions(nonces.nonces_needing_action(loop_time(), awaited_below))
             except ChainError as error:
                 self.last_error = str(error)
             finally:
@@ -88,22 +88,22 @@ class TransactionMonitor:
         """
         chain, address = self.broadcaster.chain, self.broadcaster.account.address
         mined, pending = await asyncio.gather(chain.mined_nonce(address), chain.next_nonce(address))
-        if not self.broadcaster.nonces.observe(mined, pending, loop_time()):
+        if not self.broadcaster.nonces.record_account_nonces(mined, pending, loop_time()):
             detail = (
                 f"The endpoint reports implausible nonces for {address}: {mined} mined and {pending} including "
                 "pending transactions."
             )
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail)
 
-    async def settle(self) -> None:
+    async def resolve_consumed_nonces(self) -> None:
         """Resolve consumed nonces that no caller waits for, to release the budget that they reserve."""
-        due = self.broadcaster.nonces.due(loop_time())
+        due = self.broadcaster.nonces.nonces_needing_action(loop_time())
         used = (NonceAction.USED, NonceAction.SETTLED)
-        await self._act(
+        await self._perform_nonce_actions(
             [(tracked, action) for tracked, action in due if action in used and not tracked.waiters]
         )
 
-    async def _act(self, due: Sequence[tuple[TrackedNonce, NonceAction]]) -> None:
+    async def _perform_nonce_actions(self, due: Sequence[tuple[TrackedNonce, NonceAction]]) -> None:
         """Take the due action for each nonce. An error for one nonce does not affect the others."""
         for tracked, action in due:
             try:
@@ -127,7 +127,7 @@ class TransactionMonitor:
             if receipt is not None and not tracked.is_consumed:
                 if not tracked.is_counted:
                     self._mining_s = loop_time() - tracked.sent_at
-                self.broadcaster.spending.count(tracked, transaction, receipt)
+                self.broadcaster.spending.record_cost(tracked, transaction, receipt)
                 self.broadcaster.nonces.mark_mined(tracked, transaction, receipt, loop_time())
             if tracked.is_consumed:
                 return

@@ -19,15 +19,15 @@ from hourglass.chain.port import Chain
 from hourglass.chain.transactions.batches import MAX_BATCH_CALLS, includes_call, receipt_for_call
 from hourglass.chain.transactions.broadcasting import Broadcaster
 from hourglass.chain.transactions.nonces import (
-    Abandoned,
-    Mined,
+    NonceAbandoned,
+    NonceMined,
+    NonceReplaced,
     NonceTracker,
-    Replaced,
     TrackedNonce,
 )
-from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.receipt_polling import TransactionMonitor
-from hourglass.chain.transactions.spending import Budget, Spending
+from hourglass.chain.transactions.spending import Budget, SpendingLimits
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 
@@ -73,13 +73,13 @@ class TransactionSender:
     timeout_s: float = 120.0
     nonces: NonceTracker = field(default_factory=NonceTracker)
     """Tracks the transactions sent with each nonce, and decides when to resend them."""
-    spending: Spending = field(default_factory=Spending)
+    spending: SpendingLimits = field(default_factory=SpendingLimits)
     """Enforces spending limits and tracks the total cost."""
     _broadcaster: Broadcaster = field(init=False)
     """Prices, signs and sends transactions, their replacements and cancellations."""
     _monitor: TransactionMonitor = field(init=False)
     """Polls for receipts, and resends or cancels transactions when due."""
-    _pending_batches: dict[Cause, _PendingBatch] = field(default_factory=dict, init=False)
+    _pending_batches: dict[TransactionCause, _PendingBatch] = field(default_factory=dict, init=False)
     """The results queued for the next batch, by cause. Sponsored and third-party results never share a transaction,
     because each has its own spending limit.
     """
@@ -106,19 +106,19 @@ class TransactionSender:
             account,
             timeout_s=config.transaction_timeout_s,
             nonces=NonceTracker(fee_bump_after_s=config.transaction_patience_s),
-            spending=Spending(
+            spending=SpendingLimits(
                 max_fee_gwei=config.max_fee_gwei,
-                budget=Budget(_in_wei(config.budget_ether_per_day)),
-                third_party_budget=Budget(_in_wei(strangers_ether_per_day)),
+                budget=Budget(_to_wei(config.budget_ether_per_day)),
+                third_party_budget=Budget(_to_wei(strangers_ether_per_day)),
             ),
         )
 
     @property
     def budget_left_wei(self) -> int | None:
         """The remaining 24-hour budget in wei, or None if there is no limit."""
-        return self.spending.left_wei(self.nonces.reserved_wei())
+        return self.spending.remaining_budget_wei(self.nonces.reserved_wei())
 
-    async def send(self, call: Call, cause: Cause = Cause.CREATOR) -> Receipt:
+    async def send(self, call: Call, cause: TransactionCause = TransactionCause.CREATOR) -> Receipt:
         """Simulate a call, send it, and wait for its receipt.
 
         Raises:
@@ -137,43 +137,43 @@ class TransactionSender:
             )
             raise ChainError(Reason.TRANSACTION_FAILED, detail.rstrip()) from error
 
-    async def _send(self, call: Call, cause: Cause) -> Receipt:
+    async def _send(self, call: Call, cause: TransactionCause) -> Receipt:
         while True:
-            self.spending.require_not_capped(cause)
+            self.spending.require_third_party_cap_not_reached(cause)
             if isinstance(call, SubmitPhaseResult):
-                tracked = await self._send_in_group(call, cause)
+                tracked = await self._enqueue_for_batch(call, cause)
             else:
                 async with self._lock:
-                    (tracked,) = await self._send_together([call], cause)
+                    (tracked,) = await self._send_batched([call], cause)
             if isinstance(tracked, ChainError):
                 if tracked.reason in SPENDING_LIMIT_REASONS:
                     # Abandoned transactions reserve part of the budget until their nonces are consumed, so resolve
                     # them.
-                    await self._monitor.check_nonces(self.nonces.end)
+                    await self._monitor.check_nonces(self.nonces.open_nonce_limit)
                 raise tracked
             if tracked is None:
-                await self._monitor.await_previous_run()
+                await self._monitor.wait_for_previous_run_transactions()
                 continue
             reported = tracked.reported
             tracked.waiters += 1
             try:
-                outcome = await self._monitor.outcome(tracked)
+                outcome = await self._monitor.wait_for_outcome(tracked)
             finally:
                 tracked.waiters -= 1
             match outcome:
-                case Mined(_, receipt) if receipt == reported and not call.is_single_use:
+                case NonceMined(_, receipt) if receipt == reported and not call.is_single_use:
                     # There was no reorg, only a lagging endpoint. This receipt belongs to an earlier request, so send
                     # the call again.
                     await asyncio.sleep(self.nonces.poll_interval_s)
-                case Mined(transaction, receipt) if includes_call(transaction.call, call):
+                case NonceMined(transaction, receipt) if includes_call(transaction.call, call):
                     tracked.reported = receipt
                     return await self._require_success(
                         call, receipt_for_call(receipt, transaction.call, call)
                     )
-                case Mined() | Replaced():
+                case NonceMined() | NonceReplaced():
                     # Simulate again, because the call may no longer be needed, then send it with the next nonce.
                     continue
-                case Abandoned(refusal):
+                case NonceAbandoned(refusal):
                     raise refusal
                 case other:
                     assert_never(other)
@@ -196,12 +196,12 @@ class TransactionSender:
         refusal.was_mined = True
         raise refusal
 
-    async def _send_in_group(self, call: Call, cause: Cause) -> SendResult:
+    async def _enqueue_for_batch(self, call: Call, cause: TransactionCause) -> SendResult:
         """Add a call to the next batch and return the result of sending it. A batch with no waiters is cancelled."""
         group = self._pending_batches.get(cause)
         if group is None or len(group.calls) >= MAX_BATCH_CALLS:
             group = self._pending_batches[cause] = _PendingBatch()
-            group.task = asyncio.create_task(self._send_group(group, cause))
+            group.task = asyncio.create_task(self._send_pending_batch(group, cause))
         if call not in group.calls:
             group.calls.append(call)
         index = group.calls.index(call)
@@ -214,16 +214,16 @@ class TransactionSender:
                 self._close_batch(group, cause)
                 group.task.cancel()
 
-    async def _send_group(self, group: _PendingBatch, cause: Cause) -> list[SendResult]:
+    async def _send_pending_batch(self, group: _PendingBatch, cause: TransactionCause) -> list[SendResult]:
         async with self._lock:
             self._close_batch(group, cause)
-            return await self._send_together(group.calls, cause)
+            return await self._send_batched(group.calls, cause)
 
-    def _close_batch(self, group: _PendingBatch, cause: Cause) -> None:
+    def _close_batch(self, group: _PendingBatch, cause: TransactionCause) -> None:
         if self._pending_batches.get(cause) is group:
             del self._pending_batches[cause]
 
-    async def _send_together(self, calls: Sequence[Call], cause: Cause) -> list[SendResult]:
+    async def _send_batched(self, calls: Sequence[Call], cause: TransactionCause) -> list[SendResult]:
         """Send the calls, batched where possible, and return the result for each. The caller must hold the lock.
 
         Raises ChainError if the account's nonces cannot be read.
@@ -233,17 +233,19 @@ class TransactionSender:
         (batch, simulated), quote, _ = await asyncio.gather(
             self._simulate_batch(calls), self._fees.read(), self._monitor.read_nonces()
         )
-        await self._monitor.settle()
+        await self._monitor.resolve_consumed_nonces()
         shared: SendResult = None
-        if batch is not None and not self.nonces.previous_run_end:
-            shared = await self._capture_error(self._broadcaster.send_new(batch, batch.gas, quote, cause))
+        if batch is not None and not self.nonces.nonce_after_previous_run:
+            shared = await self._capture_error(
+                self._broadcaster.send_with_new_nonce(batch, batch.gas, quote, cause)
+            )
             if isinstance(shared, ChainError) and shared.reason in SPENDING_LIMIT_REASONS:
                 # The batch exceeds a spending limit, but individual calls may not.
                 batch, simulated = None, [await self._simulate(call) for call in calls]
         return [
             shared
             if batch is not None and includes_call(batch, call)
-            else await self._capture_error(self._send_alone(call, gas, quote, cause))
+            else await self._capture_error(self._send_unbatched(call, gas, quote, cause))
             for call, gas in zip(calls, simulated, strict=True)
         ]
 
@@ -252,29 +254,29 @@ class TransactionSender:
         try:
             return await sending
         except ChainError as error:
-            self._fees.forget()
+            self._fees.invalidate()
             if error.reason is Reason.INSUFFICIENT_FUNDS:
                 error.detail = f"The account is {self.account.address}. {error.detail}"
             return error
 
-    async def _send_alone(
-        self, call: Call, simulated: int | RevertedError, quote: FeeQuote, cause: Cause
+    async def _send_unbatched(
+        self, call: Call, simulated: int | RevertedError, quote: FeeQuote, cause: TransactionCause
     ) -> TrackedNonce | None:
         tracked = self.nonces.find(call)
         if tracked is not None:
             # Reuse the nonce, because with another nonce the call could be mined twice.
-            if not isinstance(tracked.outcome, Mined):
+            if not isinstance(tracked.outcome, NonceMined):
                 if isinstance(simulated, RevertedError):
                     # Check against mined state, because the revert may be caused by the call's own pending transaction.
                     await self.chain.estimate_gas(call, self.account.address)
                 tracked.outcome = None
-                if cause is Cause.CREATOR:
+                if cause is TransactionCause.CREATOR:
                     tracked.cause = cause
                 if not includes_call(tracked.call, call):
                     tracked.call = call
                 self.nonces.next_poll_at = loop_time()
             return tracked
-        if self.nonces.previous_run_end:
+        if self.nonces.nonce_after_previous_run:
             await self.chain.estimate_gas(call, self.account.address)
             return None
         if isinstance(simulated, RevertedError):
@@ -282,8 +284,8 @@ class TransactionSender:
                 simulated.is_foretold = True
                 raise simulated
             simulated = await self._broadcaster.estimate(call)
-        just_mined = self.nonces.just_mined(call, loop_time())
-        return just_mined or await self._broadcaster.send_new(call, simulated, quote, cause)
+        just_mined = self.nonces.find_recently_mined(call, loop_time())
+        return just_mined or await self._broadcaster.send_with_new_nonce(call, simulated, quote, cause)
 
     async def _simulate_batch(self, calls: Sequence[Call]) -> tuple[Batch | None, list[int | RevertedError]]:
         """Simulate the calls. Return a batch of those that can share a transaction, and each call's gas or revert."""
@@ -293,10 +295,10 @@ class TransactionSender:
             for call in calls
             if isinstance(call, SubmitPhaseResult)
             and self.nonces.find(call) is None
-            and self.nonces.just_mined(call, loop_time()) is None
+            and self.nonces.find_recently_mined(call, loop_time()) is None
         ]
         if len(new) > 1:
-            batch = await self.chain.batch(sorted(new, key=attrgetter("place")), self.account.address)
+            batch = await self.chain.build_batch(sorted(new, key=attrgetter("place")), self.account.address)
         alone = [call for call in calls if batch is None or not includes_call(batch, call)]
         found = iter(await asyncio.gather(*map(self._simulate, alone)))
         return batch, [
@@ -316,5 +318,5 @@ class TransactionSender:
             return refusal
 
 
-def _in_wei(ether: float | None) -> int | None:
+def _to_wei(ether: float | None) -> int | None:
     return None if ether is None else int(ether * WEI_PER_ETHER)

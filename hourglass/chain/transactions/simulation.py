@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.chain.calldata import calldata, receiver_of, value_of
+from hourglass.chain.calldata import call_target, call_value_wei, encode_calldata
 from hourglass.chain.calls import Call
 from hourglass.chain.client import EvmChain
-from hourglass.chain.contract_errors import reason_of
+from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.decoding import DECODING_ERRORS, format_contract_error
 from hourglass.chain.gas_limits import ran_out_of_gas
 from hourglass.chain.simulated_block import simulate_block
@@ -36,9 +36,9 @@ async def simulate(
     transactions = [
         {
             "from": str(sender),
-            "to": str(receiver_of(call, chain.state_machine)),
-            "input": "0x" + calldata(chain.machine, call).hex(),
-            "value": hex(value_of(call)),
+            "to": str(call_target(call, chain.state_machine)),
+            "input": "0x" + encode_calldata(chain.machine, call).hex(),
+            "value": hex(call_value_wei(call)),
         }
         for call in calls
     ]
@@ -55,9 +55,9 @@ def _decode_outcome(chain: EvmChain, outcome: dict[str, Any]) -> SimulatedCall:
         return SimulatedCall(gas_used, None)
     error = outcome.get("error") or {}
     data = error.get("data") or outcome.get("returnData") or "0x"
-    name, fields = chain.machine.error(bytes.fromhex(data[2:]))
+    name, fields = chain.machine.decode_error(bytes.fromhex(data[2:]))
     detail = format_contract_error(name, fields) if name else str(error.get("message", "no reason given"))
-    reason = reason_of(name, fields)
+    reason = reason_for_contract_error(name, fields)
     if not name and ran_out_of_gas(gas_used):
         reason = Reason.TOO_MUCH_GAS
     return SimulatedCall(gas_used, RevertedError(reason, name or "unknown", detail))

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from hourglass.chain.calls import Call, FeeQuote, Receipt
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.nonces import NonceTracker, SentTransaction, TrackedNonce
-from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
@@ -54,7 +54,7 @@ class Budget:
                 at, cost = self._earlier[-1][0], cost + self._earlier.pop()[1]
             self._earlier.append((at, cost))
 
-    def allows(self, wei: int, reserved_wei: int, now: float, percent: int = 100) -> bool:
+    def can_afford(self, wei: int, reserved_wei: int, now: float, percent: int = 100) -> bool:
         """Return True if `wei` plus the spent and reserved amounts stays within `percent` of the limit."""
         if self.limit_wei is None:
             return True
@@ -70,7 +70,7 @@ class Budget:
 
 
 @dataclass(slots=True, kw_only=True)
-class Spending:
+class SpendingLimits:
     """One account's spending limits and totals, tracked in memory."""
 
     max_fee_gwei: float = 500.0
@@ -85,7 +85,7 @@ class Spending:
     """Total cost of this process's mined transactions, in wei."""
     credited_wei: int = field(default=0, init=False)
     """Total ether that the fee vault credited to the account in this process's transactions, in wei."""
-    _capped_until: dict[Cause, float] = field(default_factory=dict, init=False)
+    _capped_until: dict[TransactionCause, float] = field(default_factory=dict, init=False)
 
     @property
     def max_fee_wei(self) -> int:
@@ -97,19 +97,25 @@ class Spending:
         """Wei spent on third-party transactions in the last 24 hours. Always 0 if there is no limit."""
         return self.third_party_budget.used_wei(loop_time())
 
-    def left_wei(self, reserved_wei: int) -> int | None:
+    def remaining_budget_wei(self, reserved_wei: int) -> int | None:
         """Return the remaining 24-hour budget after subtracting `reserved_wei`, or None if there is no limit."""
         if self.budget.limit_wei is None:
             return None
         return self.budget.limit_wei - self.budget.used_wei(loop_time()) - reserved_wei
 
-    def require_new(self, call: Call, cause: Cause, quote: FeeQuote, wei: int, nonces: NonceTracker) -> None:
+    def require_budget_for_new_transaction(
+        self, call: Call, cause: TransactionCause, quote: FeeQuote, wei: int, nonces: NonceTracker
+    ) -> None:
         """Raise ChainError if a new transaction costing up to `wei` would exceed the fee cap or a spending limit."""
-        self.require(quote, wei, nonces.reserved_wei(), REFUNDED_PERCENT if call.is_reimbursable else 100)
-        percent = UNPAID_PERCENT if cause is Cause.STRANGER else 100
+        self.require_within_limits(
+            quote, wei, nonces.reserved_wei(), REFUNDED_PERCENT if call.is_reimbursable else 100
+        )
+        percent = UNPAID_PERCENT if cause is TransactionCause.STRANGER else 100
         self.require_third_party_budget(cause, wei, nonces.reserved_wei(for_strangers=True), percent)
 
-    def require(self, quote: FeeQuote, more_wei: int, reserved_wei: int, percent: int = 100) -> None:
+    def require_within_limits(
+        self, quote: FeeQuote, more_wei: int, reserved_wei: int, percent: int = 100
+    ) -> None:
         """Raise ChainError if the base fee exceeds the fee cap, or `more_wei` would exceed `percent` of the budget."""
         if quote.base_fee_wei > self.max_fee_wei:
             detail = (
@@ -117,19 +123,19 @@ class Spending:
                 f"{self.max_fee_gwei:g}."
             )
             raise ChainError(Reason.FEE_TOO_LOW, detail)
-        if not self.budget.allows(more_wei, reserved_wei, loop_time(), percent):
+        if not self.budget.can_afford(more_wei, reserved_wei, loop_time(), percent):
             raise ChainError(
                 Reason.SPEND_CAPPED,
                 f"The transaction could cost {more_wei} wei more, which exceeds the remaining budget.",
             )
 
     def require_third_party_budget(
-        self, cause: Cause, more_wei: int, reserved_wei: int, percent: int = 100
+        self, cause: TransactionCause, more_wei: int, reserved_wei: int, percent: int = 100
     ) -> None:
         """Raise ChainError(STRANGERS_CAPPED) if a third-party transaction would exceed the third-party budget."""
-        if cause is Cause.CREATOR or not more_wei:
+        if cause is TransactionCause.CREATOR or not more_wei:
             return
-        if not self.third_party_budget.allows(more_wei, reserved_wei, loop_time(), percent):
+        if not self.third_party_budget.can_afford(more_wei, reserved_wei, loop_time(), percent):
             self._capped_until[cause] = loop_time() + CAPPED_COOLDOWN_S
             raise ChainError(
                 Reason.STRANGERS_CAPPED,
@@ -137,16 +143,16 @@ class Spending:
                 "budget.",
             )
 
-    def require_not_capped(self, cause: Cause) -> None:
+    def require_third_party_cap_not_reached(self, cause: TransactionCause) -> None:
         """Raise ChainError(STRANGERS_CAPPED) if a transaction with this cause recently hit the third-party limit."""
         if loop_time() < self._capped_until.get(cause, 0.0):
             raise ChainError(Reason.STRANGERS_CAPPED)
 
-    def count(self, tracked: TrackedNonce, transaction: SentTransaction, receipt: Receipt) -> None:
+    def record_cost(self, tracked: TrackedNonce, transaction: SentTransaction, receipt: Receipt) -> None:
         """Add a mined transaction's cost to the budgets and totals."""
         call = transaction.call
         is_reimbursed = call is not None and call.is_reimbursed_in_full and receipt.succeeded
-        lost_wei = 0 if tracked.cause is Cause.CREATOR or is_reimbursed else receipt.net_cost_wei
+        lost_wei = 0 if tracked.cause is TransactionCause.CREATOR or is_reimbursed else receipt.net_cost_wei
         self.budget.spend(tracked.nonce, receipt.net_cost_wei, loop_time())
         self.third_party_budget.spend(tracked.nonce, lost_wei, loop_time())
         if not tracked.is_counted:

@@ -6,7 +6,7 @@ Hard forks change these prices, and chains adopt forks at different times.
 from dataclasses import dataclass
 
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
-from hourglass.chain.endpoints.urls import masked
+from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -41,11 +41,11 @@ class StoragePrices:
         """The maximum gas per transaction. It is higher on chains that meter storage separately."""
         return MAX_SIMULATION_GAS if self.is_metered_separately else GAS_CAP
 
-    def gas(self, usual: int, new_slots: int) -> int:
+    def adjust_gas(self, usual: int, new_slots: int) -> int:
         """Convert a call's gas at standard prices (`usual`) to this chain's prices, given its number of new slots."""
         return usual + new_slots * (self.slot - STANDARD_SLOT_GAS)
 
-    def limit(self, usual: int, code_bytes: int = 0) -> int:
+    def adjust_gas_limit(self, usual: int, code_bytes: int = 0) -> int:
         """Scale a gas limit from standard prices to this chain's, add deployment gas, and cap it at `gas_cap`."""
         return min(usual * self.slot // STANDARD_SLOT_GAS + code_bytes * self.code_byte, self.gas_cap)
 
@@ -66,14 +66,14 @@ async def read_storage_prices(rpc: RpcConnection) -> StoragePrices:
             int.from_bytes(found[at : at + WORD_BYTES], "big") for at in range(0, len(found), WORD_BYTES)
         )
     except RpcRefusedError as error:
-        raise ChainError(Reason.ENDPOINT_REFUSED, f"{masked(rpc.url)} on eth_call: {error}") from error
+        raise ChainError(Reason.ENDPOINT_REFUSED, f"{mask_url(rpc.url)} on eth_call: {error}") from error
     except (TypeError, ValueError) as error:
-        detail = f"{masked(rpc.url)} returned an invalid response to the storage price probe."
+        detail = f"{mask_url(rpc.url)} returned an invalid response to the storage price probe."
         raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
     return StoragePrices(slot - SSTORE_OVERHEAD_GAS, (code_deploy_gas - empty_deploy_gas) // CODE_BYTES)
 
 
-async def guess_storage_prices(rpc: RpcConnection) -> StoragePrices:
+async def read_storage_prices_or_default(rpc: RpcConnection) -> StoragePrices:
     """Measure the storage prices, falling back to the standard prices on error. Suitable for rough estimates."""
     try:
         return await read_storage_prices(rpc)
@@ -84,25 +84,27 @@ async def guess_storage_prices(rpc: RpcConnection) -> StoragePrices:
 # ── The probe: creation code that measures its own gas ────────────────────────────────────────────────
 
 
-def _push(number: int, size: int = 1) -> bytes:
+def _encode_push(number: int, size: int = 1) -> bytes:
     return bytes([0x5F + size]) + number.to_bytes(size, "big")
 
 
-def _deploy(size: int) -> bytes:
+def _deployment_code(size: int) -> bytes:
     """Return EVM code that deploys a contract of `size` zero bytes."""
-    code = _push(size, 2) + _push(0) + RETURN
+    code = _encode_push(size, 2) + _encode_push(0) + RETURN
     free = 3 * WORD_BYTES
     begins = free + WORD_BYTES - len(code)
-    kept = _push(int.from_bytes(code, "big"), len(code)) + _push(free) + MSTORE
-    return kept + _push(len(code)) + _push(begins) + _push(0) + CREATE + POP
+    kept = _encode_push(int.from_bytes(code, "big"), len(code)) + _encode_push(free) + MSTORE
+    return kept + _encode_push(len(code)) + _encode_push(begins) + _encode_push(0) + CREATE + POP
 
 
 def _probe_code() -> bytes:
     """Return EVM code that reports the gas of three steps: an SSTORE, an empty deployment and a sized deployment."""
     trial = b""
-    for at, step in enumerate((_push(1) + _push(0) + SSTORE, _deploy(0), _deploy(CODE_BYTES))):
-        trial += GAS + step + GAS + SWAP1 + SUB + _push(at * WORD_BYTES) + MSTORE
-    return trial + _push(3 * WORD_BYTES) + _push(0) + RETURN
+    for at, step in enumerate(
+        (_encode_push(1) + _encode_push(0) + SSTORE, _deployment_code(0), _deployment_code(CODE_BYTES))
+    ):
+        trial += GAS + step + GAS + SWAP1 + SUB + _encode_push(at * WORD_BYTES) + MSTORE
+    return trial + _encode_push(3 * WORD_BYTES) + _encode_push(0) + RETURN
 
 
 SSTORE_OVERHEAD_GAS = 3 + 3 + 2

@@ -21,7 +21,7 @@ from hourglass.chain.transactions.plan import Transaction
 from hourglass.common.keccak import keccak
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
-from hourglass.secrets.files import client_tls
+from hourglass.secrets.files import build_client_tls_context
 from hourglass.secrets.redaction import truncate
 from hourglass.workflow.identifiers import Address, Digest
 
@@ -50,35 +50,39 @@ class Web3SignerAccount:
     @classmethod
     def from_config(cls, config: Web3SignerConfig) -> "Web3SignerAccount":
         """Create the account without contacting the server. Raises ConfigError(KEY_UNUSABLE) for bad TLS files."""
-        return cls(Address.parse(config.address), config.url, config.timeout_s, _tls(config))
+        return cls(Address.parse(config.address), config.url, config.timeout_s, _tls_context(config))
 
     async def check_signer(self) -> None:
         """Check that the server has this account and can sign a test digest. Raises SignerError."""
         # Import now, so that the slow import does not delay the first transaction.
         import hourglass.chain.signature_checks  # noqa: F401
 
-        accounts = await self._rpc("eth_accounts", [])
+        accounts = await self._call_rpc("eth_accounts", [])
         if not isinstance(accounts, list) or str(self.address).lower() not in {
             str(account).lower() for account in accounts
         }:
-            raise self._error(Reason.SIGNER_REFUSED, "the signer has no such account")
+            raise self._signer_error(Reason.SIGNER_REFUSED, "the signer has no such account")
         await self._sign(PROOF)
 
     async def sign_transaction(self, transaction: Transaction) -> bytes:
         """Sign a transaction remotely, verify its fields and signer, and return it raw. Raises SignerError."""
         # Imported lazily, because the import takes half a second.
-        from hourglass.chain.signature_checks import sender_of
+        from hourglass.chain.signature_checks import recover_sender
 
-        body = await self._rpc("eth_signTransaction", [_parameters(self.address, transaction)])
+        body = await self._call_rpc(
+            "eth_signTransaction", [_transaction_parameters(self.address, transaction)]
+        )
         try:
-            raw = _bytes(body)
-            sender = sender_of(raw, transaction)
+            raw = _parse_hex(body)
+            sender = recover_sender(raw, transaction)
         except ValueError as error:
-            raise self._error(
+            raise self._signer_error(
                 Reason.SIGNER_FALSE, f"invalid response to eth_signTransaction: {error}"
             ) from error
         if sender != self.address:
-            raise self._error(Reason.SIGNER_FALSE, f"the transaction was signed by another account, {sender}")
+            raise self._signer_error(
+                Reason.SIGNER_FALSE, f"the transaction was signed by another account, {sender}"
+            )
         return raw
 
     def sign(self, digest: Digest) -> bytes:
@@ -97,11 +101,13 @@ class Web3SignerAccount:
             self._key_id = self._find_key_id(await self._request("GET", PUBLIC_KEYS, None))
         body = await self._request("POST", SIGN + self._key_id, _sign_request_body(digest))
         try:
-            signature = _bytes(body.decode("ascii").strip().strip('"'))
+            signature = _parse_hex(body.decode("ascii").strip().strip('"'))
         except ValueError as error:
-            raise self._error(Reason.SIGNER_FALSE, "the response is not a signature") from error
+            raise self._signer_error(Reason.SIGNER_FALSE, "the response is not a signature") from error
         if recover_signer(digest, signature) != self.address:
-            raise self._error(Reason.SIGNER_FALSE, "the signature is from another key or over another digest")
+            raise self._signer_error(
+                Reason.SIGNER_FALSE, "the signature is from another key or over another digest"
+            )
         return signature
 
     def _find_key_id(self, body: bytes) -> str:
@@ -109,17 +115,19 @@ class Web3SignerAccount:
         try:
             listed = json.loads(body)
             for public_key in listed:
-                key = _bytes(public_key)
+                key = _parse_hex(public_key)
                 if len(key) == UNCOMPRESSED_BYTES and Address(keccak(key)[-20:]) == self.address:
                     return str(public_key)
         except (ValueError, TypeError, RecursionError) as error:
-            raise self._error(Reason.SIGNER_FALSE, "the response is not a list of public keys") from error
-        raise self._error(
+            raise self._signer_error(
+                Reason.SIGNER_FALSE, "the response is not a list of public keys"
+            ) from error
+        raise self._signer_error(
             Reason.SIGNER_REFUSED,
             "the signer has no such key: none of its public keys matches the configured address",
         )
 
-    async def _rpc(self, method: str, parameters: list[Any]) -> Any:
+    async def _call_rpc(self, method: str, parameters: list[Any]) -> Any:
         payload = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}
         body = await self._request("POST", "/", payload)
         try:
@@ -128,11 +136,13 @@ class Web3SignerAccount:
             found = None
         match found:
             case {"error": {"message": str(message)}}:
-                raise self._error(Reason.SIGNER_REFUSED, f"{method}: {_sanitize(message)}")
+                raise self._signer_error(Reason.SIGNER_REFUSED, f"{method}: {_sanitize(message)}")
             case {"result": result} if result is not None:
                 return result
             case _:
-                raise self._error(Reason.SIGNER_FALSE, f"the response to {method} is not valid JSON-RPC")
+                raise self._signer_error(
+                    Reason.SIGNER_FALSE, f"the response to {method} is not valid JSON-RPC"
+                )
 
     async def _request(self, method: str, path: str, payload: dict[str, Any] | None) -> bytes:
         limit = aiohttp.ClientTimeout(total=self.timeout_s)
@@ -146,23 +156,25 @@ class Web3SignerAccount:
                 body = await read_body(response, MAX_RESPONSE_BYTES)
                 status, is_json = response.status, "json" in response.content_type
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
-            raise self._error(Reason.SIGNER_UNREACHABLE, type(error).__name__) from error
+            raise self._signer_error(Reason.SIGNER_UNREACHABLE, type(error).__name__) from error
         if body is None:
-            raise self._error(Reason.SIGNER_FALSE, f"the response is longer than {MAX_RESPONSE_BYTES} bytes")
+            raise self._signer_error(
+                Reason.SIGNER_FALSE, f"the response is longer than {MAX_RESPONSE_BYTES} bytes"
+            )
         # JSON-RPC errors also have an HTTP error status. Pass them on, because their message is more informative.
         if status == FORBIDDEN:
             detail = (
                 f"access was denied with HTTP status {status}{_error_message_suffix(body)}. "
                 f"{HOST_ALLOWLIST_ADVICE}"
             )
-            raise self._error(Reason.SIGNER_REFUSED, detail)
+            raise self._signer_error(Reason.SIGNER_REFUSED, detail)
         if status != 200 and not (path == "/" and is_json):
             reason = Reason.SIGNER_UNREACHABLE if status >= 500 else Reason.SIGNER_REFUSED
-            raise self._error(reason, f"HTTP status {status} on {path.rsplit('/', 1)[0] or path}")
+            raise self._signer_error(reason, f"HTTP status {status} on {path.rsplit('/', 1)[0] or path}")
         return body
 
-    def _error(self, reason: Reason, problem: str) -> SignerError:
-        return SignerError(reason, f"Web3Signer at {_masked(self.url)}, account {self.address}: {problem}.")
+    def _signer_error(self, reason: Reason, problem: str) -> SignerError:
+        return SignerError(reason, f"Web3Signer at {_mask_url(self.url)}, account {self.address}: {problem}.")
 
 
 def _sign_request_body(digest: Digest) -> dict[str, Any]:
@@ -172,7 +184,7 @@ def _sign_request_body(digest: Digest) -> dict[str, Any]:
     return {"data": "0x" + digest.hex(), "applyHash": False}
 
 
-def _parameters(sender: Address, transaction: Transaction) -> dict[str, str]:
+def _transaction_parameters(sender: Address, transaction: Transaction) -> dict[str, str]:
     plan = transaction.plan
     return {
         "from": str(sender),
@@ -186,16 +198,16 @@ def _parameters(sender: Address, transaction: Transaction) -> dict[str, str]:
     }
 
 
-def _bytes(text: Any) -> bytes:
+def _parse_hex(text: Any) -> bytes:
     if not isinstance(text, str) or not text.startswith("0x"):
         raise ValueError("the response is not hexadecimal")
     return bytes.fromhex(text[2:])
 
 
-def _tls(config: Web3SignerConfig) -> ssl.SSLContext | bool:
+def _tls_context(config: Web3SignerConfig) -> ssl.SSLContext | bool:
     if config.ca_file is None and config.client_certificate_file is None:
         return True
-    return client_tls(config.ca_file, config.client_certificate_file, config.client_key_file)
+    return build_client_tls_context(config.ca_file, config.client_certificate_file, config.client_key_file)
 
 
 def _error_message_suffix(body: bytes) -> str:
@@ -215,6 +227,6 @@ def _sanitize(text: str) -> str:
     return "".join(letter if letter.isprintable() else " " for letter in truncate(text, MAX_MESSAGE_CHARS))
 
 
-def _masked(url: str) -> str:
+def _mask_url(url: str) -> str:
     parts = urlsplit(url)
     return f"{parts.scheme}://{parts.netloc}"

@@ -8,17 +8,17 @@ import typer
 
 from hourglass.bus.buckets import MIB
 from hourglass.bus.node_keys import new_seed, public_key
-from hourglass.bus.secured_bus import BusChanges, write_bus
-from hourglass.bus.server_files import MAIN_CONFIG, folder_of, has_monitoring_port
+from hourglass.bus.secured_bus import BusChanges, write_bus_config
+from hourglass.bus.server_files import MAIN_CONFIG, has_monitoring_port, server_folder
 from hourglass.bus.topology import MONITOR_PORT, Topology
 from hourglass.cli.bus.members import NamedMembers, find_members
 from hourglass.cli.bus.renewing import renew
 from hourglass.cli.bus.saved_options import load_options, save_options
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, show, show_record
+from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import invalid_config, unknown_name
-from hourglass.cli.keys.files import write_new
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
+from hourglass.cli.keys.files import write_private_file
 
 app = typer.Typer()
 app.command()(renew)
@@ -35,7 +35,7 @@ def key(
     `bus.nkey_seed_file` to its path.
     """
     if not file.exists():
-        write_new(file, f"{new_seed()}\n".encode())
+        write_private_file(file, f"{new_seed()}\n".encode())
     show_record(output, {"public key": public_key(file)})
 
 
@@ -195,7 +195,7 @@ async def init(
         },
     )
     if not options.operator_sets:
-        raise invalid_config(f"{folder} has no operator set yet: name it with --operator-set.")
+        raise invalid_config_error(f"{folder} has no operator set yet: name it with --operator-set.")
     topology = options.build_topology()
     wanted = NamedMembers(
         options.operator_sets,
@@ -213,15 +213,15 @@ async def init(
     leaf_nodes = {assignment.partition("=")[0] for assignment in behind or () if assignment}
     if unknown_nodes := sorted(leaf_nodes - {member.name for member in members}):
         names = ", ".join(member.name for member in members)
-        raise unknown_name(f"--behind {unknown_nodes[0]}: unknown node; expected one of {names}.")
-    changes = write_bus(folder, members, topology, datetime.now(UTC), with_former_keys)
+        raise unknown_name_error(f"--behind {unknown_nodes[0]}: unknown node; expected one of {names}.")
+    changes = write_bus_config(folder, members, topology, datetime.now(UTC), with_former_keys)
     save_options(folder, options)
-    show(output, f"Nodes of the bus in {folder}", _change_rows(changes))
+    print_rows(output, f"Nodes of the bus in {folder}", _format_change_rows(changes))
     if output is Format.table:
         typer.echo(_format_next_steps(folder, topology, changes))
 
 
-def _change_rows(changes: BusChanges) -> list[dict[str, str]]:
+def _format_change_rows(changes: BusChanges) -> list[dict[str, str]]:
     return [
         {"node": name, "change": change}
         for change, names in (
@@ -256,7 +256,7 @@ def _format_next_steps(folder: Path, topology: Topology, changes: BusChanges) ->
             ),
         ]
         lines += [
-            f"{folder_of(folder, server.name) / MAIN_CONFIG} has no port for /healthz: add http: "
+            f"{server_folder(folder, server.name) / MAIN_CONFIG} has no port for /healthz: add http: "
             f'"127.0.0.1:{MONITOR_PORT}" '
             "just before its next restart."
             for server in topology.servers

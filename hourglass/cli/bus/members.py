@@ -10,7 +10,7 @@ from hourglass.bus.secured_bus import BusMember
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.arguments import parse_address_argument, parse_operator_set
-from hourglass.cli.common.usage_errors import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId
@@ -21,7 +21,7 @@ from messages.node_permissions import (
     author_name,
     observer_access,
 )
-from messages.subjects import agent_consumer, aggregator_consumer
+from messages.subjects import agent_consumer_name, aggregator_consumer_name
 
 OBSERVER_NAME_PATTERN = re.compile(r"[A-Za-z0-9_-]+")
 OperatorSets = tuple[OperatorSetId, ...]
@@ -60,16 +60,17 @@ async def find_members(
         tuple(map(parse_address_argument, named.aggregators)) or await (await connect()).aggregators()
     )
     if not aggregators:
-        raise invalid_config(
+        raise invalid_config_error(
             "The state machine lists no aggregator, and only aggregators create the NATS streams: pass "
             "--aggregator."
         )
     plans = {
-        agent_consumer(operator): agent_access(operator, operator_sets)
+        agent_consumer_name(operator): agent_access(operator, operator_sets)
         for operator, operator_sets in sets_by_operator.items()
     }
     plans |= {
-        aggregator_consumer(aggregator): aggregator_access(aggregator, sets) for aggregator in aggregators
+        aggregator_consumer_name(aggregator): aggregator_access(aggregator, sets)
+        for aggregator in aggregators
     }
     creators = {name: parse_address_argument(text) for name, text in named.observer_creators.items()}
     plans |= {
@@ -82,7 +83,7 @@ async def find_members(
     }
     keys = dict(map(_parse_public_key, named.public_keys))
     if unknown_nodes := sorted(keys.keys() - plans.keys()):
-        raise unknown_name(
+        raise unknown_name_error(
             f"--public-key {unknown_nodes[0]}: unknown node; expected one of {', '.join(sorted(plans))}."
         )
     return tuple(BusMember(name, plan, keys.get(name)) for name, plan in plans.items())
@@ -106,14 +107,14 @@ def _parse_public_key(text: str) -> tuple[str, str]:
     if "-" not in name:
         # Node names always contain a hyphen and NKEY seeds never do. This value may be a secret seed, so do not echo
         # it.
-        raise invalid_config("--public-key: expected NODE=KEY, a node and its public NKEY.")
+        raise invalid_config_error("--public-key: expected NODE=KEY, a node and its public NKEY.")
     try:
         return name, check_public_key(key)
     except ValueError as error:
-        raise invalid_config(f"--public-key {name}: {error}.") from error
+        raise invalid_config_error(f"--public-key {name}: {error}.") from error
 
 
 def _validate_observer_name(name: str) -> str:
     if not OBSERVER_NAME_PATTERN.fullmatch(name):
-        raise unknown_name(f"--observer {name!r}: use only letters, digits, - and _.")
+        raise unknown_name_error(f"--observer {name!r}: use only letters, digits, - and _.")
     return name

@@ -17,9 +17,9 @@ from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.tls_certificates import expiry_of
 from hourglass.bus.topology import Server
 from hourglass.cli.bus.saved_options import load_options
-from hourglass.cli.common.output import Format, Output, format_timestamp, show
+from hourglass.cli.common.output import Format, Output, format_timestamp, print_rows
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
@@ -39,7 +39,7 @@ def renew(
     folder = folder.resolve()
     topology = load_options(folder, {}).build_topology()
     if not (folder / NODES).exists():
-        raise invalid_config(f"{folder} has no bus: `hourglass bus init` sets one up.")
+        raise invalid_config_error(f"{folder} has no bus: `hourglass bus init` sets one up.")
     renewed = ServerFiles.open(folder, topology, datetime.now(UTC)).renew()
     expires_at = int(expiry_of(renewed[0].read_bytes()).timestamp())
     is_standalone = not topology.servers[0].name and not topology.leaves
@@ -48,7 +48,7 @@ def renew(
         os.kill(server_pid, signal.SIGHUP)
         with show_progress("Waiting for the server to present the new certificate"):
             asyncio.run(_wait_for_certificate(folder, topology.servers[0], expires_at))
-    show(
+    print_rows(
         output,
         "",
         [

@@ -12,7 +12,7 @@ from pydantic import Field, ValidationError
 from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES, MIB
 from hourglass.bus.server_files import write_atomically
 from hourglass.bus.topology import ALL_INTERFACES, MONITOR_PORT, PORT, Leaf, Server, Topology
-from hourglass.cli.common.usage_errors import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.settings.types import StrictModel
 
 FILE = "init.yaml"
@@ -56,16 +56,16 @@ class BusOptions(StrictModel):
         site_by_node = dict(_parse_assignment("--behind", assignment) for assignment in self.behind)
         names = [server.name for server in (*servers, *sites)]
         if duplicates := sorted(name for name in set(names) if names.count(name) > 1):
-            raise unknown_name(f"Two servers have the name {duplicates[0]}.")
+            raise unknown_name_error(f"Two servers have the name {duplicates[0]}.")
         if unknown_sites := sorted(set(site_by_node.values()) - {site.name for site in sites}):
-            raise unknown_name(f"--behind …={unknown_sites[0]}: no --leaf has this name.")
+            raise unknown_name_error(f"--behind …={unknown_sites[0]}: no --leaf has this name.")
         if observers := sorted(node for node in site_by_node if node.startswith("observer-")):
-            raise invalid_config(
+            raise invalid_config_error(
                 f"--behind {observers[0]}: an observer would miss messages on a leaf server, which receives only the "
                 "messages that its clients subscribe to. Connect the observer to a main server."
             )
         if authors := sorted(node for node in site_by_node if node.startswith("author-")):
-            raise invalid_config(
+            raise invalid_config_error(
                 f"--behind {authors[0]}: the nodes of a site share one NATS account, but an author needs its own. "
                 "Connect the author to a main server."
             )
@@ -89,7 +89,7 @@ def load_options(folder: Path, given: Mapping[str, Any]) -> BusOptions:
         # A cleared option reverts to its default, because a bus needs at least one host.
         return BusOptions.model_validate({name: value for name, value in merged.items() if value != []})
     except (OSError, yaml.YAMLError, ValidationError, TypeError) as error:
-        raise invalid_config(f"{file} was not written by `hourglass bus init`.") from error
+        raise invalid_config_error(f"{file} was not written by `hourglass bus init`.") from error
 
 
 def save_options(folder: Path, choices: BusOptions) -> None:
@@ -97,7 +97,7 @@ def save_options(folder: Path, choices: BusOptions) -> None:
     try:
         write_atomically(folder / FILE, yaml.safe_dump(choices.model_dump(mode="json"), sort_keys=False))
     except OSError as error:
-        raise invalid_config(f"{folder / FILE}: {error.strerror}.") from error
+        raise invalid_config_error(f"{folder / FILE}: {error.strerror}.") from error
 
 
 def _drop_empty_values(value: Any) -> Any:
@@ -124,5 +124,5 @@ def _parse_servers(
 def _parse_assignment(option: str, text: str) -> tuple[str, str]:
     name, _, value = text.partition("=")
     if not NAME_PATTERN.fullmatch(name) or not value:
-        raise unknown_name(f"{option} {text}: expected NAME=VALUE.")
+        raise unknown_name_error(f"{option} {text}: expected NAME=VALUE.")
     return name, value

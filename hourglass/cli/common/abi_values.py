@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from hourglass.cli.common.arguments import parse_hex_option
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.workflow.abi import AbiType, encode, parse_type
-from hourglass.workflow.abi_signatures import function
+from hourglass.workflow.abi_signatures import parse_function_signature
 from hourglass.workflow.identifiers import WORD_BYTES, to_address
 
 DELIMITERS = ",)]"
@@ -35,7 +35,7 @@ def encode_value(signature: str, text: str) -> bytes:
     try:
         kind = parse_type(signature)
     except ValueError as error:
-        raise invalid_config(
+        raise invalid_config_error(
             f"signature={signature} is not an ABI type: write one type, such as (uint256,string) or bytes32."
         ) from error
     try:
@@ -43,7 +43,7 @@ def encode_value(signature: str, text: str) -> bytes:
         value = text.rstrip() if is_bare else parse_value(kind, text)
         return encode([kind.name], [value])
     except ValueError as error:
-        raise invalid_config(
+        raise invalid_config_error(
             f"args={text} is not a value of type {signature}: {str(error).rstrip('.')}."
         ) from error
 
@@ -170,14 +170,14 @@ def build_calldata(call: str, arguments: str = "") -> bytes:
     if call.startswith("0x") and not arguments:
         return parse_hex_option(call, "--call")
     try:
-        abi_function = function(call)
+        abi_function = parse_function_signature(call)
     except ValueError as error:
-        raise invalid_config(
+        raise invalid_config_error(
             f'--call {call} is not a function: write it with the types of its arguments, as "pause()".'
         ) from error
     if not abi_function.input_types:
         if arguments:
-            raise invalid_config(f"--args {arguments}: {call} has no arguments.")
+            raise invalid_config_error(f"--args {arguments}: {call} has no arguments.")
         return abi_function.selector
     types = abi_function.signature[abi_function.signature.index("(") :]
     encoded = encode_value(types, f"({arguments})")

@@ -14,7 +14,7 @@ from hourglass.cli.common.completion import (
     execution_ids_from_logs,
     recent_starts_filter,
 )
-from hourglass.cli.common.usage_errors import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.errors import ChainError, ConfigError, DecodeError
 from hourglass.reasons import Reason
 from hourglass.workflow.durations import has_unit, whole_seconds
@@ -142,7 +142,7 @@ def parse_execution_id(text: str) -> ExecutionId:
     """Parse a full execution ID. Raises ConfigError(UNKNOWN_NAME)."""
     raw = try_decode_hex(text)
     if raw is None or len(raw) != WORD_BYTES:
-        raise unknown_name(f"{text!r} is not an execution id: expected 0x and 64 hexadecimal digits.")
+        raise unknown_name_error(f"{text!r} is not an execution id: expected 0x and 64 hexadecimal digits.")
     return ExecutionId(raw)
 
 
@@ -167,14 +167,14 @@ async def resolve_execution_id(text: str, chain: "ChainConfig") -> ExecutionId:
     except ConfigError:
         raise
     except (OSError, ValueError, KeyError, ChainError) as error:
-        raise unknown_name(
+        raise unknown_name_error(
             f"The RPC endpoint could not resolve the execution id prefix {text!r}: give 0x and all 64 digits."
         ) from error
     matches = [execution_id for execution_id in recent_ids if execution_id.startswith("0x" + prefix_match[2])]
     if len(matches) > 1:
-        raise unknown_name(f"Several executions begin with {text!r}: {', '.join(matches)}.")
+        raise unknown_name_error(f"Several executions begin with {text!r}: {', '.join(matches)}.")
     if not matches:
-        raise unknown_name(
+        raise unknown_name_error(
             f"No recent execution begins with {text!r}. Give all 64 digits, or see `hourglass status`."
         )
     return parse_execution_id(matches[0])
@@ -205,14 +205,14 @@ def parse_address_argument(text: str) -> Address:
     try:
         return to_address(text)
     except ValueError as error:
-        raise unknown_name(f"{error}.") from error
+        raise unknown_name_error(f"{error}.") from error
 
 
 def parse_operator_set(text: str, default_avs: str = "") -> OperatorSetId:
     """Parse an operator set given as AVS/NUMBER, or as a NUMBER in `default_avs`. Raises ConfigError(UNKNOWN_NAME)."""
     avs, _, number = text.rpartition("/")
     if not number.isdecimal():
-        raise unknown_name(f"--operator-set {text}: expected AVS/NUMBER.")
+        raise unknown_name_error(f"--operator-set {text}: expected AVS/NUMBER.")
     return OperatorSetId(parse_address_argument(avs or default_avs), int(number))
 
 
@@ -220,7 +220,9 @@ def resolve_operator(text: str, names: Mapping[str, str]) -> Address:
     """Resolve an operator's address, or its name in the network file. Raises ConfigError(UNKNOWN_NAME)."""
     if not text.startswith("0x") and text not in names.values():
         known = ", ".join(names.values()) or "none: give an address"
-        raise unknown_name(f"The network file has no operator named {text!r}. Known operators: {known}.")
+        raise unknown_name_error(
+            f"The network file has no operator named {text!r}. Known operators: {known}."
+        )
     return parse_address_argument(next((address for address, name in names.items() if name == text), text))
 
 
@@ -229,7 +231,7 @@ def parse_duration_option(text: str, option: str) -> int:
     try:
         return whole_seconds(text)
     except ValueError as error:
-        raise invalid_config(f"{option} {text!r}: {error}.") from None
+        raise invalid_config_error(f"{option} {text!r}: {error}.") from None
 
 
 def parse_since(text: str, now: ChainTime) -> ChainTime:
@@ -241,7 +243,7 @@ def parse_since(text: str, now: ChainTime) -> ChainTime:
         moment = datetime.fromisoformat(text)
         return ChainTime(int((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()))
     except ValueError as error:
-        raise invalid_config(
+        raise invalid_config_error(
             f"--since {text!r}: expected a time span such as 90m, 24h or 7d, or a day such as 2026-01-31."
         ) from error
 
@@ -254,7 +256,7 @@ def resolve_phase(definition: "WorkflowDefinition", text: str) -> PhaseIndex:
     if text.isascii() and text.isdigit() and int(text) < len(names):
         return PhaseIndex(int(text))
     listed = ", ".join(repr(name) for name in names)
-    raise unknown_name(f"{definition.name!r} has no phase {text!r}; it has {listed}.")
+    raise unknown_name_error(f"{definition.name!r} has no phase {text!r}; it has {listed}.")
 
 
 async def resolve_workflow(chain: "Chain", text: str, creator: Callable[[], Address]) -> "RegisteredWorkflow":
@@ -271,7 +273,7 @@ async def resolve_workflow(chain: "Chain", text: str, creator: Callable[[], Addr
         found = await chain.latest_workflow(creator_address, text)
         missing = f"{creator_address} has registered no workflow {text!r}. Use its id for another account's workflow."
     if found is None:
-        raise unknown_name(missing)
+        raise unknown_name_error(missing)
     return found
 
 
@@ -280,7 +282,7 @@ async def fetch_execution_workflow(chain: "Chain", execution: ExecutionId) -> "R
     view = await chain.execution(execution)
     found = None if view is None else await chain.workflow(view.workflow_id)
     if found is None:
-        raise unknown_name(f"The chain has no execution 0x{execution.hex()}.")
+        raise unknown_name_error(f"The chain has no execution 0x{execution.hex()}.")
     return found
 
 
@@ -291,14 +293,14 @@ def parse_payload(text: str, option: str = "--input") -> bytes:
             return Path(text[1:]).read_bytes()
         return bytes.fromhex(text[2:]) if text.startswith("0x") else text.encode("utf-8")
     except (OSError, ValueError) as error:
-        raise invalid_config(f"{option} {text}: {error}.") from error
+        raise invalid_config_error(f"{option} {text}: {error}.") from error
 
 
 def parse_assignments(texts: Iterable[str]) -> dict[str, str]:
     """Parse NAME=VALUE pairs. Raises ConfigError(INVALID_CONFIG), which omits the value because it may be secret."""
     parts = [text.partition("=") for text in texts]
     if wrong := [name for name, equals, _ in parts if not name or not equals]:
-        raise invalid_config(f"{wrong[0]!r}: expected NAME=VALUE.")
+        raise invalid_config_error(f"{wrong[0]!r}: expected NAME=VALUE.")
     return {name: value for name, _, value in parts}
 
 
@@ -312,14 +314,14 @@ def read_file(path: Path, decode: Callable[[bytes], T], description: str, max_by
     try:
         return decode(data)
     except DecodeError as error:
-        raise invalid_config(f"{path} is not {description}: {error.detail}") from error
+        raise invalid_config_error(f"{path} is not {description}: {error.detail}") from error
 
 
 def parse_hex_option(text: str, option: str) -> bytes:
     """Read 0x-hexadecimal bytes. Raises ConfigError(INVALID_CONFIG)."""
     raw = try_decode_hex(text)
     if raw is None:
-        raise invalid_config(f"{option} {text!r} is not hexadecimal.")
+        raise invalid_config_error(f"{option} {text!r} is not hexadecimal.")
     return raw
 
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from hourglass.cli.common.arguments import KeyOption, KeyPassword, parse_address_argument, resolve_workflow
 from hourglass.cli.common.network import NetworkOption, find_network, load_network, load_paying_account
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 
 # Import the chain client lazily, because shell completion loads this module and must stay fast.
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ class Context:
         self._chain: EvmChain | None = None
 
     @cached_property
-    def file(self) -> Path:
+    def network_file_path(self) -> Path:
         """Path of the network file. Raises ConfigError if none is found."""
         return find_network(self.explicit_file)
 
@@ -88,19 +88,19 @@ class Context:
         """Return a destination chain's settings from the network file. Raises ConfigError if it is not listed."""
         config = next((chain for chain in self.network.chains if chain.chain_id == chain_id), None)
         if config is None:
-            raise invalid_config(f"{self.file} has no chain {chain_id} in `chains`.")
+            raise invalid_config_error(f"{self.network_file_path} has no chain {chain_id} in `chains`.")
         return config
 
     async def enter_resource(self, resource: AbstractAsyncContextManager[T]) -> T:
         """Enter an async context manager that is closed when the command ends."""
         return await self._stack.enter_async_context(resource)
 
-    async def remote(self, chain_id: int) -> "EvmRemoteDeliveries":
+    async def connect_remote_deliveries(self, chain_id: int) -> "EvmRemoteDeliveries":
         """Connect to the `RemoteDeliveries` contract on a destination chain. Raises ConfigError."""
         from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 
         return await self.enter_resource(
-            open_remote_deliveries(self.destination_chain(chain_id).settings(), monotonic=True)
+            open_remote_deliveries(self.destination_chain(chain_id).to_chain_config(), monotonic=True)
         )
 
     async def payer(self, on_chain: int | None = None) -> "Payer":
@@ -114,8 +114,8 @@ class Context:
         if on_chain is None:
             account = self.account
             return create_payer(account, await self.chain(), self.network)
-        remote = await self.remote(on_chain)
-        await remote.terms()
+        remote = await self.connect_remote_deliveries(on_chain)
+        await remote.read_config()
         return create_payer(self.account, remote.chain, self.network, self.destination_chain(on_chain))
 
 

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, TextIO
 
-from hourglass.common.logger import before_first_line
+from hourglass.common.logger import register_lazy_setup
 from hourglass.secrets.redaction import redact, redact_json
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ def set_up_lazy_logs(min_level: int) -> None:
 
     Most commands never log, and they start faster without importing structlog.
     """
-    before_first_line(partial(set_up_logs, min_level))
+    register_lazy_setup(partial(set_up_logs, min_level))
     _ignore_lost_connections()
 
 

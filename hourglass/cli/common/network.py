@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.project.contract_addresses import CHAIN
 from hourglass.project.trusted_files import (
     is_owned_by_user,
@@ -54,7 +54,7 @@ def find_network(path: Path | None) -> Path:
     """Return `path`, or search the current directory and its parents. Raises ConfigError if no file is found."""
     found = path if path is not None else _discover_network_file()
     if found is None:
-        raise invalid_config(
+        raise invalid_config_error(
             "There is no network file: start a local network with `hourglass dev`, or give --network FILE, or set "
             f"{NETWORK_ENV_VAR} (now {os.environ.get(NETWORK_ENV_VAR, 'not set')})."
         )
@@ -161,5 +161,5 @@ def load_paying_account(
     if key is not None:
         return load_account(KeyConfig(file=key, password_file=password_file))
     if network.key is None:
-        raise invalid_config("The network file has no `key`: set it, or pass --key.")
+        raise invalid_config_error("The network file has no `key`: set it, or pass --key.")
     return load_account(network.key)

@@ -6,7 +6,7 @@ from pydantic import Field, field_validator, model_validator
 
 from hourglass.bus.config import BusConfig
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.destination_config import OtherChainConfig, check_chains
+from hourglass.chain.destination_config import OtherChainConfig, check_destination_chains
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel
 
@@ -42,5 +42,5 @@ class NetworkConfig(StrictModel):
 
     @model_validator(mode="after")
     def _validate_destination_chains(self) -> "NetworkConfig":
-        check_chains(self.chain, self.chains)
+        check_destination_chains(self.chain, self.chains)
         return self

@@ -73,7 +73,7 @@ def enable_ascii_fallback() -> None:
                 stream.reconfigure(errors="similar")
 
 
-def show(format: Format, title: str, rows: Sequence[dict[str, Any]]) -> None:
+def print_rows(format: Format, title: str, rows: Sequence[dict[str, Any]]) -> None:
     """Print rows, which must all have the same keys, as a table or as JSON."""
     if format is Format.json:
         typer.echo(json.dumps(list(rows), indent=2))
@@ -83,17 +83,17 @@ def show(format: Format, title: str, rows: Sequence[dict[str, Any]]) -> None:
 
 def format_rows(title: str, rows: Sequence[dict[str, Any]]) -> str:
     """Format rows as a table, or as one paragraph per row if the table is too wide. Empty columns are omitted."""
-    lines = [styled(sanitize_for_terminal(title), italic=True)] if title else []
+    lines = [apply_style(sanitize_for_terminal(title), italic=True)] if title else []
     filled = [column for column in (rows[0] if rows else ()) if any(str(row[column]) for row in rows)]
     if filled:
         table = _render_table([filled, *([str(row[column]) for column in filled] for row in rows)])
-        lines += table if len(table[0]) <= _width() else (_format_row(row, filled) for row in rows)
+        lines += table if len(table[0]) <= _terminal_width() else (_format_row(row, filled) for row in rows)
     return "\n".join(lines)
 
 
 def _format_row(row: dict[str, Any], columns: Sequence[str]) -> str:
     text = " · ".join(f"{column} {row[column]}" for column in columns if str(row[column]))
-    return "\n    ".join(_wrap_lines(text, _width() - 4))
+    return "\n    ".join(_wrap_lines(text, _terminal_width() - 4))
 
 
 def _render_table(rows: Sequence[Sequence[str]]) -> list[str]:
@@ -114,7 +114,7 @@ def _render_table(rows: Sequence[Sequence[str]]) -> list[str]:
             padded = [
                 part + " " * (width - _display_width(part)) for part, width in zip(parts, widths, strict=True)
             ]
-            styled_cells = (styled(cell, bold=True) if is_head else cell for cell in padded)
+            styled_cells = (apply_style(cell, bold=True) if is_head else cell for cell in padded)
             yield f"{side} " + f" {side} ".join(styled_cells) + f" {side}"
 
     head, *body = cells
@@ -134,7 +134,7 @@ def _display_width(text: str) -> int:
     return cell_len(text)
 
 
-def styled(text: str, **style: Any) -> str:
+def apply_style(text: str, **style: Any) -> str:
     """Apply a style for `typer.echo`, which strips the style if the output is not a terminal."""
     if os.environ.get("NO_COLOR"):  # https://no-color.org
         style.pop("fg", None)
@@ -159,13 +159,13 @@ def show_record(format: Format, fields: dict[str, Any]) -> None:
         return
     indent = max(map(len, fields), default=0) + 2
     for name, value in fields.items():
-        lines = _wrap_lines(str(value), _width() - indent)
-        typer.echo(styled(name.ljust(indent), bold=True) + ("\n" + " " * indent).join(lines))
+        lines = _wrap_lines(str(value), _terminal_width() - indent)
+        typer.echo(apply_style(name.ljust(indent), bold=True) + ("\n" + " " * indent).join(lines))
 
 
 def print_wrapped(text: str, **style: bool) -> None:
     """Print text, wrapped to the terminal's width."""
-    typer.echo(styled("\n".join(_wrap_lines(text, _width())), **style))
+    typer.echo(apply_style("\n".join(_wrap_lines(text, _terminal_width())), **style))
 
 
 def print_error(text: str, label: str = "Error:") -> None:
@@ -179,7 +179,7 @@ def print_error(text: str, label: str = "Error:") -> None:
         if is_terminal
         else sanitize_for_terminal(message)
     )
-    typer.echo(styled(label, fg="red") + message.removeprefix(label), err=True)
+    typer.echo(apply_style(label, fg="red") + message.removeprefix(label), err=True)
 
 
 def format_timestamp(seconds: int) -> str:
@@ -187,13 +187,13 @@ def format_timestamp(seconds: int) -> str:
     return datetime.fromtimestamp(seconds, UTC).isoformat().replace("+00:00", "Z")
 
 
-def has_width() -> bool:
+def has_terminal_width() -> bool:
     """Return True if stdout is a terminal or COLUMNS is set. Otherwise lines stay unwrapped, for tools such as grep."""
     return "COLUMNS" in os.environ or (sys.stdout is not None and sys.stdout.isatty())
 
 
-def _width() -> int:
-    return get_terminal_size().columns if has_width() else UNLIMITED_WIDTH
+def _terminal_width() -> int:
+    return get_terminal_size().columns if has_terminal_width() else UNLIMITED_WIDTH
 
 
 def _wrap_lines(text: str, width: int) -> list[str]:

@@ -8,7 +8,7 @@ from rich.errors import MarkupError
 from rich.segment import Segment
 from rich.text import Text
 
-from hourglass.cli.common.output import UNLIMITED_WIDTH, has_width, sanitize_for_terminal
+from hourglass.cli.common.output import UNLIMITED_WIDTH, has_terminal_width, sanitize_for_terminal
 
 
 class Screen(Console):
@@ -21,7 +21,9 @@ class Screen(Console):
 
 
 # Markup is disabled because user-supplied text may look like Rich markup. Styled text goes through `parse_markup`.
-out = Screen(width=None if has_width() else UNLIMITED_WIDTH, highlight=False, markup=False, emoji=False)
+out = Screen(
+    width=None if has_terminal_width() else UNLIMITED_WIDTH, highlight=False, markup=False, emoji=False
+)
 err = Screen(stderr=True, highlight=False, markup=False, emoji=False)
 
 
@@ -42,7 +44,7 @@ def parse_markup(text: str) -> Text:
 
 
 @contextmanager
-def screen(live: bool) -> Iterator[Callable[[RenderableType], None]]:
+def open_screen(live: bool) -> Iterator[Callable[[RenderableType], None]]:
     """Yield a draw function. It redraws in place if `live` is set and stdout is a terminal, and prints otherwise."""
     if not live or not out.is_terminal:
         yield out.print

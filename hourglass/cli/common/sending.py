@@ -7,15 +7,15 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any
 
-from hourglass.chain.calldata import calldata, receiver_of, value_of
+from hourglass.chain.calldata import call_target, call_value_wei, encode_calldata
 from hourglass.chain.calls import Call, Receipt, SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import FACTORY, address_of_creation, deploy_once
+from hourglass.chain.create2 import FACTORY, compute_create2_address, deploy_if_missing
 from hourglass.chain.destination_config import OtherChainConfig
-from hourglass.chain.endpoints.advice import Advise, advised
+from hourglass.chain.endpoints.advice import Advise, with_error_advice
 from hourglass.chain.fees.tokens import ERC20, ETHER
-from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.network import load_paying_account
@@ -64,13 +64,13 @@ class VerboseSender(TransactionSender):
 
     advise: Advise = attrgetter("advice")
 
-    async def send(self, call: Call, cause: Cause = Cause.CREATOR) -> Receipt:
+    async def send(self, call: Call, cause: TransactionCause = TransactionCause.CREATOR) -> Receipt:
         """Show the call, and send it as `TransactionSender` does."""
         assert isinstance(self.chain, EvmChain)
         function, text = describe_call(call, self.chain)
         print_note(f"On chain {self.chain.chain_id}: {text}")
         # `slots=True` recreates the class, which breaks `super()` without arguments.
-        with advised(self.advise):
+        with with_error_advice(self.advise):
             receipt = await TransactionSender.send(self, call, cause)
         mined_calls.append((function, f"{text} (transaction 0x{receipt.tx_hash.hex()})"))
         return receipt
@@ -98,12 +98,14 @@ class Payer:
 
         Raises ConfigError or ChainError.
         """
-        gas_used = await await_with_progress(f"Deploying {name}", deploy_once(self.chain, self.sender, code))
-        return address_of_creation(code), gas_used
+        gas_used = await await_with_progress(
+            f"Deploying {name}", deploy_if_missing(self.chain, self.sender, code)
+        )
+        return compute_create2_address(code), gas_used
 
 
 @asynccontextmanager
-async def quiet_payer(network: NetworkConfig) -> AsyncIterator[Payer]:
+async def open_silent_payer(network: NetworkConfig) -> AsyncIterator[Payer]:
     """Yield a payer for the network file's account that does not print its calls. Raises ConfigError or ChainError."""
     account = load_paying_account(network)
     async with EvmChain.connect(network.chain, monotonic=True) as chain:
@@ -115,7 +117,7 @@ def create_payer(
 ) -> Payer:
     """Create a payer with the network's transaction limits, or with those of the destination chain `other`."""
     if other is not None:
-        network = network.model_copy(update={"chain": other.settings()})
+        network = network.model_copy(update={"chain": other.to_chain_config()})
     return Payer(network, chain, create_sender(chain, network, account))
 
 
@@ -129,10 +131,17 @@ def create_sender(chain: EvmChain, network: NetworkConfig, account: SigningAccou
 
 def describe_call(call: Call, chain: EvmChain) -> tuple[str, str]:
     """Return the called function's name, and a description of the call with its recipient and value."""
-    to, wei, data = receiver_of(call, chain.state_machine), value_of(call), calldata(chain.machine, call)
+    to, wei, data = (
+        call_target(call, chain.state_machine),
+        call_value_wei(call),
+        encode_calldata(chain.machine, call),
+    )
     ether = f", with {ETHER.format_amount(wei)}" if wei else ""
     if to == FACTORY:
-        return "deploy", f"deploy a contract to {address_of_creation(data[WORD_BYTES:], data[:WORD_BYTES])}"
+        return (
+            "deploy",
+            f"deploy a contract to {compute_create2_address(data[WORD_BYTES:], data[:WORD_BYTES])}",
+        )
     if not data:
         return "", f"{ETHER.format_amount(wei)} to {to}"
     for contract in (chain.machine, ERC20, *map(load_contract, KNOWN_CONTRACTS)):

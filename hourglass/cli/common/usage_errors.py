@@ -4,16 +4,16 @@ from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 
 
-def invalid_config(detail: str) -> ConfigError:
+def invalid_config_error(detail: str) -> ConfigError:
     """Return an error for an invalid setting, option or file."""
     return ConfigError(Reason.INVALID_CONFIG, detail)
 
 
-def unknown_name(detail: str) -> ConfigError:
+def unknown_name_error(detail: str) -> ConfigError:
     """Return an error for an unknown or malformed name, ID or address."""
     return ConfigError(Reason.UNKNOWN_NAME, detail)
 
 
-def unusable_key(detail: str) -> ConfigError:
+def unusable_key_error(detail: str) -> ConfigError:
     """Return an error for an unusable key or password."""
     return ConfigError(Reason.KEY_UNUSABLE, detail)

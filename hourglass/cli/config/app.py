@@ -12,7 +12,7 @@ from pydantic import BaseModel
 from rich.table import Column, Table
 from rich.text import Text
 
-from hourglass.chain.endpoints.urls import masked, socket_path
+from hourglass.chain.endpoints.urls import mask_url, socket_path
 from hourglass.cli.common.arguments import ConfigFile
 from hourglass.cli.common.output import UNLIMITED_WIDTH, Format, Output
 from hourglass.cli.common.screen import Screen, out, print_note
@@ -85,7 +85,7 @@ def _display_value(value: object, is_url: bool) -> object:
 
 def _mask_url(url: str) -> str:
     try:
-        return masked(url) if "://" in url or socket_path(url) else masked(f"//{url}").removeprefix("://")
+        return mask_url(url) if "://" in url or socket_path(url) else mask_url(f"//{url}").removeprefix("://")
     except ValueError:  # invalid port
         return HIDDEN
 

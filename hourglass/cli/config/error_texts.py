@@ -57,7 +57,7 @@ def _format_error(error: Any, given: RawSettings, model: type[BaseModel]) -> str
             return f"{given.nearest_origin(path)}: {name} is missing: {remedy}."
         case "value_error":
             # A rule that spans several settings may fail because of an environment variable, so name those variables.
-            changed = ", ".join(given.variables_in(path)) if given.file else ""
+            changed = ", ".join(given.overrides_in_section(path)) if given.file else ""
             where = f"{given.nearest_origin(path)}{f' with {changed}' if changed else ''}"
             subject = f"{name}: " if path else ""
             return f"{where}: {subject}{_redact_values(error['input'], str(error['ctx']['error']))}."

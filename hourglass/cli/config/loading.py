@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.config.model_fields import iter_setting_values, setting_name
 from hourglass.cli.config.raw_settings import FileLocation, RawSettings
 from hourglass.cli.config.yaml_text import YamlText, YamlTextError
@@ -49,7 +49,9 @@ def read_raw_node_settings(
     if problems := [str(ignored) for ignored in given.ignored_variables if not ignored.may_be_foreign]:
         raise _settings_error(problems)
     if path is None and not given.variables:
-        raise invalid_config("No settings: name the node's file with --config, or set HOURGLASS_… variables.")
+        raise invalid_config_error(
+            "No settings: name the node's file with --config, or set HOURGLASS_… variables."
+        )
     return given
 
 
@@ -58,9 +60,9 @@ def read_raw_settings(path: Path) -> RawSettings:
     try:
         text = decode_text(path.read_bytes())
     except OSError as error:
-        raise invalid_config(f"{path}: {error.strerror}.") from error
+        raise invalid_config_error(f"{path}: {error.strerror}.") from error
     except ValueError as error:
-        raise invalid_config(f"{path}: {error}.") from None
+        raise invalid_config_error(f"{path}: {error}.") from None
     return parse_raw_settings(text, path)
 
 
@@ -69,7 +71,7 @@ def parse_raw_settings(text: str, path: Path) -> RawSettings:
     try:
         read = YamlText.read(text)
     except YamlTextError as error:
-        raise invalid_config(
+        raise invalid_config_error(
             f"{FileLocation(path, error.place)} is not valid YAML: {error.problem}."
         ) from None
     return RawSettings(read.values, path, read)
@@ -78,7 +80,7 @@ def parse_raw_settings(text: str, path: Path) -> RawSettings:
 def check_settings(given: RawSettings, model: type[Model]) -> Model:
     """Validate raw settings against the model. Raises ConfigError(INVALID_CONFIG)."""
     try:
-        with _no_plugins():
+        with _disable_pydantic_plugins():
             return model.model_validate(given.values)
     except ValidationError as error:
         from hourglass.cli.config.error_texts import error_texts
@@ -88,7 +90,7 @@ def check_settings(given: RawSettings, model: type[Model]) -> Model:
 
 
 @contextmanager
-def _no_plugins() -> Iterator[None]:
+def _disable_pydantic_plugins() -> Iterator[None]:
     """Disable pydantic plugins. Pydantic would otherwise scan all installed packages and pass the settings to any
     plugins.
     """
@@ -103,7 +105,7 @@ def _no_plugins() -> Iterator[None]:
 
 
 def _settings_error(sentences: list[str]) -> ConfigError:
-    return invalid_config(
+    return invalid_config_error(
         sentences[0] if len(sentences) == 1 else "\n- ".join(("Several settings are wrong:", *sentences))
     )
 

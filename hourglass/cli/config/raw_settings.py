@@ -58,7 +58,7 @@ class RawSettings:
         for length in range(len(path), 0, -1):
             if path[:length] in self.variables:
                 return self.variables[path[:length]]
-        place = None if self.text is None else self.text.place(path)
+        place = None if self.text is None else self.text.position_of(path)
         return None if place is None or self.file is None else FileLocation(self.file, place)
 
     def nearest_origin(self, path: SettingPath) -> FileLocation | str:
@@ -68,7 +68,7 @@ class RawSettings:
                 return found
         return "the environment" if self.file is None else FileLocation(self.file, None)
 
-    def variables_in(self, path: SettingPath) -> list[str]:
+    def overrides_in_section(self, path: SettingPath) -> list[str]:
         """Return the environment variables that override settings inside the section at `path`."""
         return [
             name

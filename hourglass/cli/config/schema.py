@@ -45,7 +45,7 @@ class _SchemaGenerator(GenerateJsonSchema):
         found = super().model_schema(schema)
         model = schema["cls"]
         found.pop("title", None)
-        found["description"] = one_line(model.__doc__)
+        found["description"] = collapse_to_one_line(model.__doc__)
         for name, description in setting_descriptions(model).items():
             if name in found["properties"]:
                 found["properties"][name]["description"] = description
@@ -65,10 +65,10 @@ def attribute_docstrings(owner: ModuleType | type) -> dict[str, str]:
                 ast.Assign(targets=[ast.Name(name)]) | ast.AnnAssign(target=ast.Name(name)),
                 ast.Expr(ast.Constant(str(text))),
             ):
-                docstrings[name] = one_line(text)
+                docstrings[name] = collapse_to_one_line(text)
     return docstrings
 
 
-def one_line(text: str | None) -> str:
+def collapse_to_one_line(text: str | None) -> str:
     """Collapse a docstring to a single line."""
     return " ".join((text or "").split())

@@ -76,7 +76,7 @@ class YamlText:
             # Drop the original exception, because it quotes lines that may contain secrets.
             raise YamlTextError(QUOTED.sub(_redact_quoted, problem), place) from None
 
-    def place(self, path: "SettingPath") -> TextPosition | None:
+    def position_of(self, path: "SettingPath") -> TextPosition | None:
         """The position of a setting's name, or of its list entry; None if it is missing."""
         mark, _ = self._find_node(path)
         return None if mark is None else _to_position(mark)
@@ -122,10 +122,10 @@ class _Loader(yaml.SafeLoader):
         finally:
             self.depth -= 1
         if node is not None and node not in self._sizes:
-            self._sizes[node] = self._size(node)
+            self._sizes[node] = self._count_nodes(node)
         return node
 
-    def _size(self, node: yaml.Node) -> int:
+    def _count_nodes(self, node: yaml.Node) -> int:
         match node:
             case yaml.MappingNode():
                 parts = [part for pair in node.value for part in pair]

@@ -12,7 +12,7 @@ from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, format_timestamp, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import unknown_name
+from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.cli.consumer.deploying import check_call_permission, check_starter_balance
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
@@ -43,7 +43,7 @@ async def consumer(
     shows the workflow creator whose results it accepts.
     """
     with show_progress("Querying the chain"):
-        remote = None if on_chain is None else await context.remote(on_chain)
+        remote = None if on_chain is None else await context.connect_remote_deliveries(on_chain)
         fields = await _read_consumer(
             parse_address_argument(address), await context.chain() if remote is None else remote.chain
         )
@@ -55,7 +55,7 @@ async def consumer(
 async def _read_consumer(address: Address, chain: EvmChain) -> dict[str, Any]:
     creator = await _try_view_single(chain, FEED, address, "workflowCreator")
     if creator is None:
-        raise unknown_name(f"{address} is not a consumer contract: it does not extend ResultConsumer.")
+        raise unknown_name_error(f"{address} is not a consumer contract: it does not extend ResultConsumer.")
     latest = await _try_view_single(chain, FEED, address, "latestExecution")
     fields = {"consumer": str(address), "creator": str(creator)}
     if latest is not None:
@@ -89,7 +89,7 @@ async def _read_trusted_quorum(address: Address, remote: EvmRemoteDeliveries) ->
         return {
             "believes": "a contract other than the `deliveries` that the network file lists for this chain"
         }
-    terms = await remote.terms()
+    terms = await remote.read_config()
     return {"believes": f"{terms.threshold / 100:g} % of operator set {terms.operator_set}"}
 
 

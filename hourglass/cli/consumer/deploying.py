@@ -7,13 +7,13 @@ from shlex import quote
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.fees.tokens import ETHER, currency_of
+from hourglass.chain.fees.tokens import ETHER, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, format_timestamp, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
@@ -59,7 +59,7 @@ class ConsumedWorkflow:
         ]
         if not phases:
             wanted = " or ".join(result_type.__name__ for result_type in types)
-            raise invalid_config(
+            raise invalid_config_error(
                 f"The contract accepts results of type {wanted}, which no phase of {loaded.name!r} returns."
             )
         return cls(loaded.name, creator_address, workflow, tuple(phases))
@@ -111,7 +111,7 @@ class ConsumerDeployer:
         if self.remote_creator is not None:
             contract, arguments = f"Remote{contract}", (*arguments, str(self.remote_creator))
         trusted = str(self.deliveries.address), str(self.source.creator), self.source.name
-        code = load_contract(contract).creation(*trusted, *arguments)
+        code = load_contract(contract).encode_creation_code(*trusted, *arguments)
         deployed, gas_used = await self.payer.deploy(contract, code)
         (since,) = await self.payer.chain.view(load_contract(contract), deployed, "notBefore")
         return DeployedConsumer(
@@ -130,7 +130,7 @@ class ConsumerDeployer:
             return ()
         others = []
         for index in map(PhaseIndex, range(len(workflow.definition.phases))):
-            consumer = await self.deliveries.consumer_of(workflow.workflow_id, index)
+            consumer = await self.deliveries.get_consumer(workflow.workflow_id, index)
             if consumer is not None and consumer.account != deployed:
                 with suppress(ChainError):
                     await self.payer.chain.view(
@@ -216,7 +216,7 @@ async def execution_fee(chain: EvmChain, workflow: RegisteredWorkflow, payer: Ad
         return 0
     price = await vault.quote(workflow.workflow_id, payer, b"", len(workflow.definition.phases))
     if price.token is not None and price.amount:
-        cost = (await currency_of(chain, price.token)).format_amount(price.amount)
+        cost = (await read_currency(chain, price.token)).format_amount(price.amount)
         detail = f"An execution costs {cost}, and a WorkflowStarter can only pay ether."
         raise ConfigError(Reason.FEE_NOT_MET, detail)
     return price.amount

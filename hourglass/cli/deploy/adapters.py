@@ -6,12 +6,12 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.chain.codec import load_contract
-from hourglass.chain.fees.tokens import currency_of
+from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.extensions.insurance.contract import creation_code
 
 
@@ -44,17 +44,19 @@ async def load_pricer(
     cancelling them immediately. Amounts are in the fee vault's currency: ether or its token.
     """
     payer = await context.payer()
-    vault = await FeeVault.require(payer.chain)
-    schedule, contract = await vault.schedule(), load_contract("LoadPricer")
-    currency = await currency_of(payer.chain, schedule.token)
+    vault = await FeeVault.find_or_raise(payer.chain)
+    schedule, contract = await vault.fee_schedule(), load_contract("LoadPricer")
+    currency = await read_currency(payer.chain, schedule.token)
     lowest, highest = currency.parse_amount(floor, "--floor"), currency.parse_amount(ceiling, "--ceiling")
     if highest < lowest or highest == 0:
-        raise invalid_config("--ceiling must be above 0 and at least --floor.")
-    code = contract.creation(str(vault.address), lowest, highest, busy * highest, gas)
+        raise invalid_config_error("--ceiling must be above 0 and at least --floor.")
+    code = contract.encode_creation_code(str(vault.address), lowest, highest, busy * highest, gas)
     address, gas_used = await payer.deploy("LoadPricer", code)
     if charge and schedule.pricer != address:
         # Keep the rest of the fee schedule unchanged.
-        await payer.send(vault.set_schedule_call(replace(schedule, pricer=address)), "Changing the price")
+        await payer.send(
+            vault.build_set_schedule_call(replace(schedule, pricer=address)), "Changing the price"
+        )
     (phase_price,) = await payer.chain.view(contract, address, "perPhase")
     fields: dict[str, Any] = {"load pricer": str(address), "fee vault": str(vault.address)}
     show_record(

@@ -21,10 +21,10 @@ from hourglass.cli.common.arguments import (
 )
 from hourglass.cli.common.completion import complete_workflows
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, show, show_record
+from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.consumer.deploying import (
     ConsumedWorkflow,
     ConsumerDeployer,
@@ -33,7 +33,7 @@ from hourglass.cli.consumer.deploying import (
     execution_fee,
 )
 from hourglass.cli.deploy.adapters import execution_cover, load_pricer
-from hourglass.cli.deploy.other_chains import remote_deliveries, reports, resolve_remote_creator
+from hourglass.cli.deploy.other_chains import remote_deliveries, reports, resolve_destination_creator
 from hourglass.cli.deploy.stream_feed import stream_feed
 from hourglass.cli.deploy.upgrade import upgrade
 from hourglass.cli.project.changes import changed_contract_message, changed_contracts
@@ -120,7 +120,7 @@ async def fixed_call(
     deployer = await _consumer_deployer(context, source, on_chain, creator_there)
     chain = deployer.payer.chain
     if not await chain.has_code(target_address):
-        raise unknown_name(f"--target {target_address} has no contract code.")
+        raise unknown_name_error(f"--target {target_address} has no contract code.")
     guard = await deployer.deploy("FixedCall", str(target_address), data)
     deployer.print_deployment(
         guard, await check_call_permission(chain, guard.address, target_address, data, call), output
@@ -158,11 +158,11 @@ async def workflow_starter(
     network = context.network.chain
     if on_chain is not None:
         if machine is None:
-            raise invalid_config(
+            raise invalid_config_error(
                 "--chain needs --machine: the address of the destination chain's state machine, on which the "
                 "--starts workflow is registered."
             )
-        network = context.destination_chain(on_chain).settings()
+        network = context.destination_chain(on_chain).to_chain_config()
     deployer = await _consumer_deployer(context, source, on_chain, creator_there)
     chain, account = deployer.payer.chain, deployer.payer.address
     async with EvmChain.connect(network.model_copy(update=overrides), monotonic=True) as target_chain:
@@ -172,7 +172,7 @@ async def workflow_starter(
             source.creator,
             source.name,
         ):
-            raise invalid_config(f"{source.name!r} would start itself endlessly.")
+            raise invalid_config_error(f"{source.name!r} would start itself endlessly.")
         fee = await execution_fee(target_chain, started_workflow, source.creator)
     starter = await deployer.deploy(
         "WorkflowStarter", str(target_chain.state_machine), started_workflow.workflow_id, fee
@@ -190,14 +190,14 @@ async def _consumer_deployer(
     Raises ChainError, or ConfigError if the network has no delivery contract on that chain.
     """
     if on_chain is not None:
-        remote_creator = await resolve_remote_creator(
+        remote_creator = await resolve_destination_creator(
             await context.chain(), source.creator, on_chain, creator_there
         )
         payer = await context.payer(on_chain)
         deliveries = EvmDeliveries(payer.chain, payer.chain.state_machine)
         return ConsumerDeployer(payer, deliveries, source, on_chain, remote_creator)
     if creator_there is not None:
-        raise invalid_config(
+        raise invalid_config_error(
             "--creator-there needs --chain: it applies only to contracts on a destination chain."
         )
     payer = await context.payer()
@@ -224,7 +224,7 @@ async def contracts(context: Context, output: Output = Format.table) -> None:
         {"contract": contract.name, "address": str(contract.address), "gas used": contract.gas_used}
         for contract in deployed
     ]
-    show(output, "" if rows else "The project has no contracts.", rows)
+    print_rows(output, "" if rows else "The project has no contracts.", rows)
 
 
 @app.command()
@@ -254,14 +254,15 @@ async def releases(context: Context, output: Output = Format.table) -> None:
     """
     payer = await context.payer()
     if (known := await open_releases(payer.chain, payer.network.chain)) is not None:
-        print_note(f"{context.file} already lists this contract. Nothing was sent.")
+        print_note(f"{context.network_file_path} already lists this contract. Nothing was sent.")
         address, gas_used = known.address, 0
     else:
-        address, gas_used = await payer.deploy("Releases", load_contract("Releases").creation())
+        address, gas_used = await payer.deploy("Releases", load_contract("Releases").encode_creation_code())
     show_record(output, {"releases": str(address), "gas used": gas_used})
     if known is None:
         print_note(
-            f'→ Add this to `chain` in {context.file}, and in the settings of every agent: releases: "{address}"'
+            f"→ Add this to `chain` in {context.network_file_path}, and in the settings of every "
+            f'agent: releases: "{address}"'
         )
 
 
@@ -280,7 +281,7 @@ async def _deploy_extension(
     output: Format,
 ) -> None:
     """Deploy an extension contract for the state machine, unless an up-to-date deployment is already configured."""
-    file, payer, setting = context.file, await context.payer(), contract.lower()
+    file, payer, setting = context.network_file_path, await context.payer(), contract.lower()
     machine = payer.chain.state_machine
     current = configured = await open_known(payer.chain, payer.network.chain)
     if isinstance(current, EvmDeliveries) and not current.protects_cre_consumers:
@@ -289,7 +290,9 @@ async def _deploy_extension(
         print_note(f"{file} already lists this contract. Nothing was sent.")
         address, gas_used = current.address, 0
     else:
-        address, gas_used = await payer.deploy(contract, load_contract(contract).creation(str(machine)))
+        address, gas_used = await payer.deploy(
+            contract, load_contract(contract).encode_creation_code(str(machine))
+        )
     show_record(output, {setting: str(address), "state machine": str(machine), "gas used": gas_used})
     if current is None and configured is not None:
         print_note(

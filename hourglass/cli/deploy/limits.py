@@ -3,7 +3,7 @@
 from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S, default_min_stake
 from hourglass.cli.common.arguments import parse_duration_option
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 
 MIN_TABLE_AGE_S = 60
 """The smallest accepted `--max-table-age`. A smaller value probably lacks its unit, such as "10" for "10d"."""
@@ -18,7 +18,7 @@ def choose_min_stake(given: int | None, state: OperatorSetState, required: int =
     total = state.total_weights[0]
     minimum = given or max(default_min_stake(total), required, 1)
     if minimum > total:
-        raise invalid_config(
+        raise invalid_config_error(
             f"The minimum stake is {minimum:,}, but operator set {state.operator_set} holds {total:,}: the contract "
             "would reject every certificate. Lower --min-stake, or have more stake allocated."
         )
@@ -29,7 +29,7 @@ def parse_table_age(text: str) -> int:
     """Parse `--max-table-age` into seconds. Raises ConfigError if the age is outside 1 minute to 13 days."""
     age_s = parse_duration_option(text, "--max-table-age")
     if not MIN_TABLE_AGE_S <= age_s <= MAX_TABLE_AGE_S:
-        raise invalid_config(
+        raise invalid_config_error(
             f"--max-table-age {text}: choose 1m to 13d. Stake stops being slashable 14 days after an operator leaves."
         )
     return age_s

@@ -8,9 +8,9 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import EndpointConfig
 from hourglass.chain.destination_config import OtherChainConfig
-from hourglass.chain.endpoints.advice import advised
+from hourglass.chain.endpoints.advice import with_error_advice
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint
-from hourglass.chain.endpoints.urls import is_endpoint, masked
+from hourglass.chain.endpoints.urls import is_endpoint, mask_url
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.arguments import parse_address_argument
@@ -18,7 +18,7 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer, create_payer
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
@@ -41,11 +41,13 @@ async def reports(context: Context, output: Output = Format.table) -> None:
     payer = await context.payer()
     existing = await open_reports(payer.chain, payer.network.chain)
     if existing is not None:
-        print_note(f"{context.file} already lists this contract. Nothing was sent.")
+        print_note(f"{context.network_file_path} already lists this contract. Nothing was sent.")
         address, gas_used = existing.address, 0
     else:
         deliveries = await require_deliveries(payer.chain, payer.network.chain)
-        code = load_contract("Reports").creation(str(payer.chain.state_machine), str(deliveries.address))
+        code = load_contract("Reports").encode_creation_code(
+            str(payer.chain.state_machine), str(deliveries.address)
+        )
         address, gas_used = await payer.deploy("Reports", code)
     show_record(
         output,
@@ -53,7 +55,7 @@ async def reports(context: Context, output: Output = Format.table) -> None:
     )
     if existing is None:
         print_note(
-            f"→ Add this to `chain` in {context.file}, and in the settings of every agent and aggregator: "
+            f"→ Add this to `chain` in {context.network_file_path}, and in the settings of every agent and aggregator: "
             f'reports: "{address}"'
         )
 
@@ -93,7 +95,9 @@ async def remote_deliveries(
     source_chain = await context.chain()
     reports_contract = await open_reports(source_chain, context.network.chain)
     if reports_contract is None:
-        raise invalid_config(f"{context.file} has no `chain.reports`: run `hourglass deploy reports` first.")
+        raise invalid_config_error(
+            f"{context.network_file_path} has no `chain.reports`: run `hourglass deploy reports` first."
+        )
     threshold_bps = parse_threshold(threshold, "--threshold")
     avs_address = (
         parse_address_argument(avs)
@@ -111,13 +115,13 @@ async def remote_deliveries(
     payer = await _connect_payer(context, rpc_url)
     destination = payer.chain
     if destination.chain_id == source_chain.chain_id:
-        raise invalid_config(
-            f"{masked(rpc_url)} serves the state machine's own chain, {source_chain.chain_id}. Pass an RPC "
+        raise invalid_config_error(
+            f"{mask_url(rpc_url)} serves the state machine's own chain, {source_chain.chain_id}. Pass an RPC "
             "endpoint of the destination chain."
         )
     await require_verifier(destination, verifier)
     trust_parameters = str(verifier), is_ecdsa, (str(avs_address), operator_set), threshold_bps
-    code = load_contract("RemoteDeliveriesWithLimits").creation(
+    code = load_contract("RemoteDeliveriesWithLimits").encode_creation_code(
         source_chain.chain_id, str(reports_contract.address), *trust_parameters, tuple(limits)
     )
     address, gas_used = await payer.deploy("RemoteDeliveries", code)
@@ -132,7 +136,9 @@ async def remote_deliveries(
     }
     show_record(output, fields)
     entry = f'{{chain_id: {destination.chain_id}, rpc_url: "…", deliveries: "{address}"}}'
-    print_note(f"→ Add this to `chains` in {context.file}, and in the settings of every aggregator: {entry}")
+    print_note(
+        f"→ Add this to `chains` in {context.network_file_path}, and in the settings of every aggregator: {entry}"
+    )
 
 
 async def find_verifier(chain: EvmChain, avs: Address, number: int) -> tuple[Address, bool]:
@@ -149,13 +155,15 @@ async def find_verifier(chain: EvmChain, avs: Address, number: int) -> tuple[Add
         )
         if latest_timestamp:
             return verifier, is_ecdsa
-    raise invalid_config(f"Operator set {number} of {avs} has no stake table on chain {chain.chain_id}.")
+    raise invalid_config_error(
+        f"Operator set {number} of {avs} has no stake table on chain {chain.chain_id}."
+    )
 
 
 async def require_verifier(chain: EvmChain, verifier: Address) -> None:
     """Raise ConfigError(INVALID_CONFIG) if no verifier contract is deployed at this address."""
     if not await chain.has_code(verifier):
-        raise invalid_config(
+        raise invalid_config_error(
             f"Chain {chain.chain_id} has no verifier at {verifier}: EigenLayer does not transport operator tables "
             "to this chain."
         )
@@ -164,19 +172,21 @@ async def require_verifier(chain: EvmChain, verifier: Address) -> None:
 async def _connect_payer(context: Context, rpc_url: str) -> Payer:
     """Connect the command's account to an RPC endpoint, which may serve any chain."""
     if not is_endpoint(rpc_url):
-        raise invalid_config(
+        raise invalid_config_error(
             "URL is not a valid RPC endpoint: expected a URL such as https://base.example.org, or the path of an "
             "IPC socket."
         )
-    with advised(lambda _: "Check the URL argument, and that the endpoint is up."):
+    with with_error_advice(lambda _: "Check the URL argument, and that the endpoint is up."):
         async with open_endpoint(EndpointConfig(rpc_url), RPC_TIMEOUT_S) as rpc:
             chain_id = await chain_id_of(rpc)
     chain_config = OtherChainConfig(chain_id=chain_id, rpc_url=rpc_url, deliveries=str(ZERO_ADDRESS))
-    remote = await context.enter_resource(open_remote_deliveries(chain_config.settings(), monotonic=True))
+    remote = await context.enter_resource(
+        open_remote_deliveries(chain_config.to_chain_config(), monotonic=True)
+    )
     return create_payer(context.account, remote.chain, context.network, chain_config)
 
 
-async def resolve_remote_creator(
+async def resolve_destination_creator(
     source_chain: EvmChain, creator: Address, chain_id: int, given: str | None
 ) -> Address | None:
     """Return the account that acts for the workflow creator on a destination chain.
@@ -192,7 +202,7 @@ async def resolve_remote_creator(
         return parse_address_argument(given)
     code = await source_chain.code(creator)
     if code and not code.startswith(DELEGATION_PREFIX):
-        raise invalid_config(
+        raise invalid_config_error(
             f"The workflow's creator {creator} is a contract. On chain {chain_id}, someone else may control that "
             "address and could make the consumer ignore every result. Pass an account that you control on that "
             "chain with --creator-there."

@@ -22,7 +22,7 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
 from hourglass.cli.deploy.other_chains import find_verifier, require_verifier
 from hourglass.common.keccak import keccak
@@ -85,13 +85,13 @@ async def stream_feed(
     index = select_stream_phase(registered.definition, phase)
     stream_phase, operator_set = registered.definition.phases[index], registered.operator_set(index)
     if not stream_phase.consensus_threshold:
-        raise invalid_config(
+        raise invalid_config_error(
             f"A single operator could decide the value of {stream_phase.name!r}: give the phase a threshold."
         )
     verifier, is_ecdsa = await find_verifier(source_chain, operator_set.avs, operator_set.number)
     raw_id = try_decode_hex(price_id)
     if raw_id is None or len(raw_id) not in (0, WORD_BYTES):
-        raise invalid_config(f"--price-id {price_id}: expected 0x followed by 64 hexadecimal digits.")
+        raise invalid_config_error(f"--price-id {price_id}: expected 0x followed by 64 hexadecimal digits.")
     state = await operator_set_state(source_chain, operator_set)
     limits = (
         choose_min_stake(min_stake, state, stream_phase.required_stake),
@@ -121,7 +121,7 @@ async def stream_feed(
         raw_id or bytes(WORD_BYTES),
         description or registered.definition.name,
     )
-    code = load_contract("StreamFeedWithLimits").creation(source, *feed_arguments, limits)
+    code = load_contract("StreamFeedWithLimits").encode_creation_code(source, *feed_arguments, limits)
     address, gas_used = await payer.deploy("StreamFeed", code)
     fields = {
         "contract": "StreamFeed",
@@ -174,8 +174,10 @@ def select_stream_phase(definition: WorkflowDefinition, phase_name: str | None) 
         return streams[0]
     if streams:
         names = ", ".join(definition.phases[stream].name for stream in streams)
-        raise invalid_config(f"{definition.name!r} has several streams. Choose one with --phase: {names}.")
+        raise invalid_config_error(
+            f"{definition.name!r} has several streams. Choose one with --phase: {names}."
+        )
     subject = f"Phase {phase_name!r}" if phase_name else f"No phase of {definition.name!r}"
-    raise invalid_config(
+    raise invalid_config_error(
         f'{subject} is {"not a" if phase_name else "a"} stream: streams need `keep="latest"`.'
     )

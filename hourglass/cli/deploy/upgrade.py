@@ -15,7 +15,7 @@ from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
@@ -59,7 +59,7 @@ async def upgrade(
         print_note("The state machine already runs this implementation. Nothing was sent.")
         return
     if plan.blocker:
-        raise invalid_config(plan.blocker)
+        raise invalid_config_error(plan.blocker)
     is_upgrader = payer.address in plan.upgraders
     fields |= {
         "implementation now": _format_implementation(plan.now),
@@ -79,10 +79,10 @@ async def upgrade(
     for name, code in plan.missing.items():
         await payer.deploy(name, code)
     upgrader = payer.address if is_upgrader else plan.upgraders[0]
-    call = await plan.call(chain, upgrader)
+    call = await plan.build_upgrade_call(chain, upgrader)
     fields |= await _send_upgrade(payer, plan, call) if is_upgrader else _manual_call_fields(upgrader, call)
     show_record(output, fields | _rollback_fields(command, plan.now))
-    if plan.is_one_way:
+    if plan.is_irreversible:
         print_note(
             "! A rollback is possible only until the new version stores data, such as a result, because "
             f"{plan.now.version} cannot read that data."
@@ -94,7 +94,7 @@ def _format_implementation(implementation: Implementation) -> str:
 
 
 async def _estimate_cost(chain: EvmChain, plan: UpgradePlan) -> str:
-    gas, quote = await plan.gas(chain), await chain.fees()
+    gas, quote = await plan.estimate_total_gas(chain), await chain.fees()
     price = quote.base_fee_wei + quote.priority_fee_wei
     return f"about {gas * price / 10**18:.2g} ether: {gas:,} gas at {price / 10**9:.2g} gwei"
 

@@ -12,7 +12,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.devkit import deployment, releasing, supervisor
 from hourglass.cli.devkit.call import CommandCall, parse_call
 from hourglass.cli.devkit.context import (
@@ -124,7 +124,9 @@ def check(
         print_note("The project has no folder tests/.")
         return
     if importlib.util.find_spec("pytest") is None:
-        raise invalid_config("pytest is not installed: run `.venv/bin/pip install -r requirements.txt`.")
+        raise invalid_config_error(
+            "pytest is not installed: run `.venv/bin/pip install -r requirements.txt`."
+        )
     _run(sys.executable, "-m", "pytest", "-q", "tests", fine=(0, PYTEST_NO_TESTS_EXIT_CODE))
 
 

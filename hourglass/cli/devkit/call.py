@@ -5,11 +5,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from hourglass.cli.common.abi_values import encode_value
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 
 
 @dataclass(frozen=True, slots=True)
-class Verb:
+class CommandMapping:
     """Maps one value of `workflow=…` to a `hourglass` command, with its required keys and options."""
 
     command: tuple[str, ...]
@@ -22,27 +22,29 @@ class Verb:
     """Maps each boolean key to its CLI flags for true and for false."""
 
 
-VERBS: Mapping[str, Verb] = {
-    "register": Verb(
+VERBS: Mapping[str, CommandMapping] = {
+    "register": CommandMapping(
         ("workflow", "register"),
         ("module", "name"),
         {"trigger_source": "--trigger-source", "max_fee": "--max-fee"},
     ),
-    "execute": Verb(
+    "execute": CommandMapping(
         ("workflow", "execute"),
         ("name",),
         {"input": "--input", "creator": "--creator", "max_fee": "--max-fee", "timeout": "--timeout"},
         {"wait": ("--wait", "--no-wait")},
     ),
-    "status": Verb(("status",), ("execution",)),
-    "trigger": Verb(
+    "status": CommandMapping(("status",), ("execution",)),
+    "trigger": CommandMapping(
         ("workflow", "trigger"),
         ("execution", "phase"),
         {"data": "--data", "price": "--price", "approvals": "--approvals"},
     ),
-    "cancel": Verb(("workflow", "cancel"), ("execution",)),
-    "logs": Verb(("logs",), (), {"id": "--workflow-id", "execution": "--execution-id", "phase": "--phase"}),
-    "debug": Verb(
+    "cancel": CommandMapping(("workflow", "cancel"), ("execution",)),
+    "logs": CommandMapping(
+        ("logs",), (), {"id": "--workflow-id", "execution": "--execution-id", "phase": "--phase"}
+    ),
+    "debug": CommandMapping(
         ("debug", "--timeout-analysis"), (), {"id": "--workflow-id", "execution": "--execution-id"}
     ),
 }
@@ -72,14 +74,14 @@ def parse_call(text: str) -> CommandCall | TaskCall:
     except (ValueError, RecursionError):
         pairs = None
     if not isinstance(pairs, dict) or not all(isinstance(value, str) for value in pairs.values()):
-        raise invalid_config(
+        raise invalid_config_error(
             "The second argument must be a JSON object with string values: the key=value pairs."
         )
     if "workflow" in pairs:
         return _parse_command(dict(pairs))
     unknown = sorted(pairs.keys() - TASK_KEYS)
     if unknown or pairs.keys() != TASK_KEYS:
-        raise invalid_config(
+        raise invalid_config_error(
             f"{f'Unknown keys {_format_keys(unknown)}' if unknown else 'Missing keys'}: write "
             f"workflow={'|'.join(VERBS)} "
             "with its key=value pairs, or a task as signature='(uint256,string)' args='(5,\"hello\")'."
@@ -91,13 +93,13 @@ def _parse_command(pairs: dict[str, str]) -> CommandCall:
     verb_name = pairs.pop("workflow")
     verb = VERBS.get(verb_name)
     if verb is None:
-        raise invalid_config(f"workflow={verb_name} is unknown; expected one of {', '.join(VERBS)}.")
+        raise invalid_config_error(f"workflow={verb_name} is unknown; expected one of {', '.join(VERBS)}.")
     known = {*verb.arguments, *verb.options, *verb.flags}
     missing = [name for name in verb.arguments if not pairs.get(name)]
     unknown = sorted(pairs.keys() - known)
     if missing or unknown:
         problem = f"needs {_format_keys(missing)}" if missing else f"does not accept {_format_keys(unknown)}"
-        raise invalid_config(f"workflow={verb_name} {problem}; it takes {_format_keys(sorted(known))}.")
+        raise invalid_config_error(f"workflow={verb_name} {problem}; it takes {_format_keys(sorted(known))}.")
     given = [pairs[name] for name in verb.arguments]
     arguments = [*verb.command, *([":".join(given)] if verb_name == "register" else given)]
     for name, option in verb.options.items():
@@ -108,7 +110,7 @@ def _parse_command(pairs: dict[str, str]) -> CommandCall:
     for name, (yes, no) in verb.flags.items():
         if name in pairs:
             if pairs[name] not in ("true", "false"):
-                raise invalid_config(f"{name}={pairs[name]}: expected true or false.")
+                raise invalid_config_error(f"{name}={pairs[name]}: expected true or false.")
             arguments.append(yes if pairs[name] == "true" else no)
     return CommandCall((*arguments, "--output=json"))
 

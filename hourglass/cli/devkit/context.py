@@ -7,7 +7,7 @@ from typing import Any, Literal
 import yaml
 from pydantic import BaseModel, ConfigDict, Field, SecretStr, ValidationError, model_validator
 
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.config.loading import load_settings
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.settings.types import ChecksummedAddress, StrictModel
@@ -109,7 +109,7 @@ class DevkitContext(_DevkitModel):
         for operator in self.operators:
             if Address.parse(operator.address) == wanted:
                 return operator
-        raise invalid_config(
+        raise invalid_config_error(
             f"{SETTINGS_FOLDER / self.name}.yaml lists the operator {address}, but the context's `operators` do not."
         )
 
@@ -121,7 +121,7 @@ class DevkitContext(_DevkitModel):
         try:
             return Address.parse(str(address))
         except ValueError as error:
-            raise invalid_config(
+            raise invalid_config_error(
                 f"The context's eigenlayer.{layer}.{name} is not an address: {error}."
             ) from error
 
@@ -131,7 +131,7 @@ class DevkitContext(_DevkitModel):
         address = self.deployed_address(STATE_MACHINE)
         if address is not None:
             return address
-        raise invalid_config(
+        raise invalid_config_error(
             f"The context's deployed_l2_contracts have no {STATE_MACHINE}: run `devkit avs deploy contracts l2`, or "
             "`devkit avs devnet start`, first."
         )
@@ -213,7 +213,7 @@ class ProjectSettings(StrictModel):
         for entry in self.operatorSets:
             if entry.id == operator_set:
                 return entry.curve_type
-        raise invalid_config(
+        raise invalid_config_error(
             f"`operatorSets` lacks set {operator_set}, which `aggregator` or `executor` refers to."
         )
 
@@ -226,11 +226,11 @@ def read_context(text: str) -> DevkitContext:
     try:
         raw = json.loads(text)
     except (ValueError, RecursionError) as error:
-        raise invalid_config(
+        raise invalid_config_error(
             "The first argument must be DevKit's context as JSON: run this through `devkit avs`, not by hand."
         ) from error
     if not isinstance(raw, dict) or not isinstance(raw.get("context"), dict):
-        raise invalid_config("DevKit's context has no `context`.")
+        raise invalid_config_error("DevKit's context has no `context`.")
     try:
         return DevkitContext.model_validate(raw["context"])
     except ValidationError as error:
@@ -238,7 +238,7 @@ def read_context(text: str) -> DevkitContext:
             f"context.{'.'.join(str(part) for part in problem['loc'])}: {problem['msg']}"
             for problem in error.errors()
         )
-        raise invalid_config(
+        raise invalid_config_error(
             f"{problems}. This template reads contexts of version 0.1.2: newer releases of DevKit migrate older ones."
         ) from error
 

@@ -9,7 +9,7 @@ from hourglass.certificate.digests import key_registration_digest
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.codec import load_contract
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.devkit.context import (
     DELIVERIES,
     SCHEDULES,
@@ -18,7 +18,7 @@ from hourglass.cli.devkit.context import (
     DevkitContext,
     ProjectSettings,
 )
-from hourglass.cli.devkit.keystores import bls_secret, ecdsa_secret
+from hourglass.cli.devkit.keystores import decrypt_bls_key, decrypt_ecdsa_key
 from hourglass.cli.devkit.mailbox import configure_eigenlayer_mailbox, deploy_local_mailbox
 from hourglass.cli.devkit.wallet import Wallet, parse_private_key, reject_anvil_accounts
 from hourglass.workflow.identifiers import Address, OperatorSetId
@@ -60,7 +60,7 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
         conditions = await wallet.deploy("TriggerConditions")
         registry = await wallet.deploy("WorkflowRegistry")
         implementation = await wallet.deploy(MACHINE, str(registry), str(conditions))
-        initialize = load_contract(MACHINE).call(
+        initialize = load_contract(MACHINE).encode_call(
             "initialize", str(wallet.address), str(verifier), context.avs.address, [*map(str, aggregators)]
         )
         proxy = await wallet.deploy("ERC1967Proxy", str(implementation), initialize)
@@ -79,7 +79,9 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
     deployed[DELIVERIES] = "Deliveries", deliveries
     deployed[SCHEDULES] = "Schedules", schedules
     return {
-        "deployed_l2_contracts": [deployed_entry(name, *deployment) for name, deployment in deployed.items()]
+        "deployed_l2_contracts": [
+            write_deployed_contract_entry(name, *deployment) for name, deployment in deployed.items()
+        ]
     }
 
 
@@ -89,7 +91,7 @@ async def _eigenlayer_contract(
     """Return an EigenLayer contract's address. Raises ConfigError(INVALID_CONFIG) if no code is deployed there."""
     address = context.eigenlayer_address(layer, name)
     if not await wallet.chain.has_code(address):
-        raise invalid_config(
+        raise invalid_config_error(
             f"There is no contract at the context's eigenlayer.{layer}.{name}, {address}: start the devnet as a fork "
             "of a chain that has EigenLayer, or set workflow.verifier to `local` in "
             f".hourglass/context/{context.name}.yaml."
@@ -97,7 +99,7 @@ async def _eigenlayer_contract(
     return address
 
 
-def deployed_entry(name: str, contract: str, address: Address) -> dict[str, str]:
+def write_deployed_contract_entry(name: str, contract: str, address: Address) -> dict[str, str]:
     """Write a contract's ABI file, and return the contract's entry for DevKit's list of deployed contracts."""
     return {"name": name, "address": str(address), "abi": str(write_abi(contract))}
 
@@ -124,7 +126,7 @@ async def deploy_l1(context: DevkitContext, project: ProjectSettings) -> dict[st
     async with Wallet.open(context.chains.l1, context.deployer_private_key, "deployer_private_key") as wallet:
         await _eigenlayer_contract(wallet, context, "l1", "allocation_manager")
         registrar = await wallet.deploy(REGISTRAR, str(manager), context.avs.address)
-    return {"deployed_l1_contracts": [deployed_entry(REGISTRAR_NAME, REGISTRAR, registrar)]}
+    return {"deployed_l1_contracts": [write_deployed_contract_entry(REGISTRAR_NAME, REGISTRAR, registrar)]}
 
 
 async def deploy_local_tables(
@@ -137,9 +139,11 @@ async def deploy_local_tables(
     operator_set = OperatorSetId(Address.parse(context.avs.address), project.executor.operatorSetId)
     executors = [context.operator(executor.address) for executor in project.executor.operators]
     ecdsa = project.curve_of(operator_set.number) == "ECDSA"
-    bls_keys = [] if ecdsa else [bls_secret(executor, operator_set.number) for executor in executors]
+    bls_keys = [] if ecdsa else [decrypt_bls_key(executor, operator_set.number) for executor in executors]
     signers = (
-        [address_of(ecdsa_secret(executor, operator_set.number)) for executor in executors] if ecdsa else []
+        [address_of(decrypt_ecdsa_key(executor, operator_set.number)) for executor in executors]
+        if ecdsa
+        else []
     )
     owner = str(wallet.address)
     table = await wallet.deploy(TABLE, owner)

@@ -13,7 +13,7 @@ from typing import Any
 import yaml
 
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.devkit.context import ProjectSettings
 from hourglass.cli.devkit.deployment import MACHINE, write_abi
 from hourglass.project.contract_addresses import CHAIN
@@ -61,7 +61,7 @@ def release(project: ProjectSettings, version: str, registry: str) -> dict[str, 
     roles = {"aggregator": project.aggregator, "executor": project.executor}
     for name, role in roles.items():
         if role.registry.endswith(UPSTREAM_IMAGE_SUFFIX):
-            raise invalid_config(
+            raise invalid_config_error(
                 f"The project's `{name}` refers to the original Hourglass image, which cannot run this release. "
                 "Remove `digest` and `registry` from that section to use the newly built image."
             )
@@ -123,9 +123,9 @@ def _run_docker(*arguments: str) -> str:
             ["docker", *arguments], stdout=subprocess.PIPE, stderr=sys.stderr, check=False
         )
     except FileNotFoundError as error:
-        raise invalid_config("The docker command is missing: install Docker.") from error
+        raise invalid_config_error("The docker command is missing: install Docker.") from error
     if finished.returncode != 0:
-        raise invalid_config(
+        raise invalid_config_error(
             f"docker {arguments[0]} failed with code {finished.returncode}. The reason is above."
         )
     return finished.stdout.decode("utf-8").strip()

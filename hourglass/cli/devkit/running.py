@@ -10,7 +10,7 @@ import yaml
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, DevkitOperator, ProjectSettings
 from hourglass.cli.devkit.keystores import find_keystore
 from hourglass.cli.devkit.network import RUN_FOLDER, chain_settings, write_network
@@ -36,10 +36,10 @@ async def run(context: DevkitContext, project: ProjectSettings) -> None:
             *prepare_aggregators(context, project, folder, bus_url),
             *prepare_agents(context, project, folder, bus_url),
         ]
-        stack.push_async_callback(_stop, nodes)
+        stack.push_async_callback(_stop_nodes, nodes)
         async with asyncio.TaskGroup() as group:
             for node in nodes:
-                group.create_task(_start(node))
+                group.create_task(_start_nodes(node))
         print_note("All nodes are running. Press Ctrl-C to stop.")
         await asyncio.Event().wait()
 
@@ -52,16 +52,18 @@ async def _state_folder(network_file: Path) -> Path:
     async with EvmChain.connect(load_network(network_file).chain) as chain:
         block = await chain.block(await chain.start_block())
     if block is None:
-        raise invalid_config("The block that deployed the contracts was reorged out. Run the command again.")
+        raise invalid_config_error(
+            "The block that deployed the contracts was reorged out. Run the command again."
+        )
     return _ensure_folder(RUN_FOLDER / block.hash.hex()[:HASH_DIGITS])
 
 
-async def _start(node: NodeProcess) -> None:
+async def _start_nodes(node: NodeProcess) -> None:
     await node.start()
     print_note(f"{node.name} is ready (process {node.pid}, log {node.log})")
 
 
-async def _stop(nodes: list[NodeProcess]) -> None:
+async def _stop_nodes(nodes: list[NodeProcess]) -> None:
     async with asyncio.TaskGroup() as group:
         for node in nodes:
             group.create_task(node.stop(at_once=True))

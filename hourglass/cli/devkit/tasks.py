@@ -7,7 +7,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.decoding import decode_log
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, ProjectSettings
 from hourglass.cli.devkit.mailbox import GET_TASK_CONFIG
 from hourglass.cli.devkit.wallet import Wallet
@@ -28,7 +28,7 @@ async def run_task(
     """
     mailbox = context.deployed_address(TASK_MAILBOX)
     if mailbox is None:
-        raise invalid_config(
+        raise invalid_config_error(
             f"The context's deployed_l2_contracts have no {TASK_MAILBOX}: run `devkit avs deploy contracts l2` on a "
             "chain that has EigenLayer's TaskMailbox, or with workflow.verifier set to `local`."
         )
@@ -65,7 +65,7 @@ def _decode_events(name: str, logs: list[dict[str, Any]], mailbox: Address) -> l
 async def _wait_for_verification(
     wallet: Wallet, mailbox: Address, task_hash: str, block: str
 ) -> dict[str, Any]:
-    event_topic = load_contract(MAILBOX).topic("TaskVerified")
+    event_topic = load_contract(MAILBOX).event_topic("TaskVerified")
     log_filter = {
         "address": str(mailbox),
         "fromBlock": block,

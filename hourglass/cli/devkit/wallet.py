@@ -11,14 +11,14 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account, CallContract, Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import address_of_creation, deploy_once
+from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.endpoints.lag import is_development_node
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.arguments import try_decode_hex
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config, unusable_key
+from hourglass.cli.common.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.cli.devkit.context import DevkitChain
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, ChainId
 
@@ -46,7 +46,7 @@ class Wallet:
             rpc = MonotonicReads(opened, retries_outages=True)
             chain_id = int(await rpc.request("eth_chainId"), 16)
             if chain_id != devkit_chain.chain_id:
-                raise invalid_config(
+                raise invalid_config_error(
                     f"The endpoint serves chain {chain_id}, but the context says {devkit_chain.chain_id}."
                 )
             chain = EvmChain(rpc, ChainId(chain_id), ZERO_ADDRESS, load_contract("WorkflowStateMachine"))
@@ -61,23 +61,25 @@ class Wallet:
         """Deploy a new contract, and return its address. Raises ConfigError, ChainError."""
         print_note(f"On chain {self.chain.chain_id}: deploying {contract}")
         # Use a random salt, so that an earlier deployment of the same code, with its old state, is not reused.
-        code, salt = load_contract(contract).creation(*arguments), secrets.token_bytes(WORD_BYTES)
-        await deploy_once(self.chain, self.sender, code, salt)
-        address = address_of_creation(code, salt)
+        code, salt = load_contract(contract).encode_creation_code(*arguments), secrets.token_bytes(WORD_BYTES)
+        await deploy_if_missing(self.chain, self.sender, code, salt)
+        address = compute_create2_address(code, salt)
         print_note(f"{contract} at {address}")
         return address
 
     async def call(self, contract: str, to: Address, function: str, *arguments: object) -> Receipt:
         """Send a transaction that calls a contract function, and return the receipt. Raises ChainError."""
         print_note(f"On chain {self.chain.chain_id}, {to}: {function}")
-        return await self.sender.send(CallContract(to, load_contract(contract).call(function, *arguments)))
+        return await self.sender.send(
+            CallContract(to, load_contract(contract).encode_call(function, *arguments))
+        )
 
 
 def parse_private_key(key: SecretStr, key_name: str) -> bytes:
     """Decode a 32-byte private key from hex. Raises ConfigError(KEY_UNUSABLE), which never includes the key."""
     secret = try_decode_hex(key.get_secret_value())
     if secret is None or len(secret) != WORD_BYTES:
-        raise unusable_key(f"The context's {key_name} is not 64 hexadecimal digits.")
+        raise unusable_key_error(f"The context's {key_name} is not 64 hexadecimal digits.")
     return secret
 
 
@@ -111,6 +113,6 @@ async def reject_anvil_accounts(rpc: RpcConnection, accounts: Mapping[str, Addre
     if not known or await is_development_node(rpc):
         return
     listing = ", ".join(f"{setting} ({account})" for setting, account in known.items())
-    raise invalid_config(
+    raise invalid_config_error(
         f"These accounts have publicly known keys: {listing}. Use your own accounts on this chain."
     )

@@ -2,14 +2,14 @@
 
 from collections.abc import AsyncIterator
 
-from aggregator.account_balance import payment_problem
+from aggregator.account_balance import find_payment_error
 from aggregator.config import AggregatorConfig
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.measured_gas import submission_gas
 from hourglass.chain.transactions.spending import UNPAID_PERCENT
-from hourglass.chain.transactions.storage_costs import guess_storage_prices
+from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, warns
 from hourglass.reasons import Reason
@@ -32,7 +32,7 @@ async def check_account_balance(resources: NodeResources) -> AsyncIterator[Check
 
 async def cost_of_result(chain: EvmChain) -> tuple[FeeQuote, int]:
     """Return the chain's current fees, and the gas of a transaction with one certificate."""
-    quote, prices = await chain.fees(), await guess_storage_prices(chain.rpc)
+    quote, prices = await chain.fees(), await read_storage_prices_or_default(chain.rpc)
     return quote, submission_gas(prices, starts=1, settles=False)
 
 
@@ -57,12 +57,12 @@ def evaluate_balance(balance_wei: int, quote: FeeQuote, gas: int, settings: Chai
     summary = f"{balance_wei / WEI_PER_ETHER:.4f} ether; a result costs about {cost / WEI_PER_ETHER:.6f}."
     budget = settings.budget_ether_per_day
     budget_wei = None if budget is None else int(budget * WEI_PER_ETHER)
-    problem = payment_problem(balance_wei, quote, gas, settings.max_fee_gwei, budget_wei)
+    problem = find_payment_error(balance_wei, quote, gas, settings.max_fee_gwei, budget_wei)
     if problem is not None:
         verdict = CheckStatus.STOPS if problem.reason is Reason.INSUFFICIENT_FUNDS else CheckStatus.FAILS
         advice = settings.advice_for(problem.reason)
         if problem.reason is Reason.SPEND_CAPPED:
-            advice = f"Raise {settings.setting('budget_ether_per_day')}."
+            advice = f"Raise {settings.format_setting_name('budget_ether_per_day')}."
         return CheckResult(verdict, problem.detail, problem.reason, advice)
     if balance_wei < LOW_BALANCE_WEI:
         return warns(summary, Reason.INSUFFICIENT_FUNDS, "Send ether to the account soon.")

@@ -21,9 +21,9 @@ from hourglass.cli.common.network import NetworkOption, load_network
 from hourglass.cli.common.output import UNLIMITED_WIDTH, Format, Output
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import Screen, out
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.config.models import NodeType, load_settings_model
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, grade, stops
+from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, compute_grade, stops
 
 STYLES = {
     CheckStatus.PASSES: "green",
@@ -36,7 +36,7 @@ PROJECT_PACKAGES = ("agent", "aggregator", "messages")
 INSTALL_ROOT = Path(hourglass.__file__).resolve().parents[1]
 
 
-class Subject(Enum):
+class DoctorTarget(Enum):
     """The target of `hourglass doctor`: a node type, or a network's contracts."""
 
     agent = "agent"
@@ -47,8 +47,8 @@ class Subject(Enum):
 
 def doctor(
     node: Annotated[
-        Subject, typer.Argument(help="`agent`, `aggregator`, `signer` or `contracts`.")
-    ] = Subject.agent,
+        DoctorTarget, typer.Argument(help="`agent`, `aggregator`, `signer` or `contracts`.")
+    ] = DoctorTarget.agent,
     config: ConfigFile = None,
     network: NetworkOption = None,
     addresses: Annotated[
@@ -75,17 +75,19 @@ def doctor(
     `hourglass doctor contracts` needs no node. It lists the contracts that should be replaced or upgraded, among those
     of the network, its workflows, and the project in the current folder.
     """
-    if node is Subject.contracts and config is not None:
-        raise invalid_config("`doctor contracts` reads a network file: use --network instead of --config.")
-    if node is not Subject.contracts and addresses:
-        raise invalid_config("--address applies only to `hourglass doctor contracts`.")
+    if node is DoctorTarget.contracts and config is not None:
+        raise invalid_config_error(
+            "`doctor contracts` reads a network file: use --network instead of --config."
+        )
+    if node is not DoctorTarget.contracts and addresses:
+        raise invalid_config_error("--address applies only to `hourglass doctor contracts`.")
     with show_progress(f"Checking the {node.value}"):
         findings = check_shadowed_packages() or asyncio.run(
             _check_network_contracts(network, addresses or ())
-            if node is Subject.contracts
+            if node is DoctorTarget.contracts
             else _check_node(NodeType(node.value), config)
         )
-    node_grade = grade(findings)
+    node_grade = compute_grade(findings)
     if as_json or output is Format.json:
         typer.echo(
             json.dumps(
@@ -144,7 +146,7 @@ async def _check_network_contracts(network_file: Path | None, addresses: Sequenc
     for text in addresses:
         chain_id, _, address = text.rpartition(":")
         if chain_id and chain_id not in chain_ids:
-            raise invalid_config(
+            raise invalid_config_error(
                 f"--address {text}: the network file has only chains {', '.join(chain_ids)}."
             )
         extra.append((int(chain_id or chain_ids[0]), parse_address_argument(address)))

@@ -9,10 +9,10 @@ from aggregator.config import AggregatorConfig
 from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.probe import ProbeResult, probe_endpoint
-from hourglass.chain.endpoints.urls import masked
+from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.mailbox import open_mailbox
-from hourglass.cli.doctor.clock import bus_clock
+from hourglass.cli.doctor.clock import read_bus_time
 from hourglass.cli.doctor.resources import NodeResources, ResourceUnavailableError
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, stops, warns
 from hourglass.errors import ChainError, ConfigError, HourglassError
@@ -41,7 +41,7 @@ async def check_endpoints(
     A faulty endpoint is only a warning while enough others remain for the quorum.
     """
     # If the local clock is ahead, every endpoint would appear to lag, so prefer the bus server's time if earlier.
-    now = min(time.time(), await bus_clock(resources) or float("inf"))
+    now = min(time.time(), await read_bus_time(resources) or float("inf"))
     outcomes = await asyncio.gather(
         *(
             probe_endpoint(endpoint, chain.request_timeout_s, chain.max_lag, now)
@@ -56,7 +56,7 @@ async def check_endpoints(
     failure_status = CheckStatus.WARNS if has_quorum else CheckStatus.STOPS
     results = []
     for index, (endpoint, outcome) in enumerate(zip(chain.endpoints, outcomes, strict=True)):
-        name = masked(endpoint.url)
+        name = mask_url(endpoint.url)
         match outcome:
             case ConfigError():
                 result = CheckResult.from_error(outcome, CheckStatus.STOPS)
@@ -66,7 +66,9 @@ async def check_endpoints(
             case (ChainError() as error) | ProbeResult(lag=ChainError() as error):
                 advice = chain.advice_for(error.reason)
                 if has_quorum and error.reason is Reason.CHAIN_UNREACHABLE:
-                    setting = chain.setting(f"fallback_rpc_urls[{index - 1}]" if index else "rpc_url")
+                    setting = chain.format_setting_name(
+                        f"fallback_rpc_urls[{index - 1}]" if index else "rpc_url"
+                    )
                     advice = f"Check {setting}, and that the endpoint is up. The others are used until then."
                 result = CheckResult(
                     failure_status, error.detail.removeprefix(f"{name}: "), error.reason, advice

@@ -20,7 +20,7 @@ STALE_HEAD_ADVICE = "Compare the endpoint with another, and this machine's clock
 
 async def check_clock(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Compare the local clock with the head block's timestamp and with the bus server's clock."""
-    chain, now, server_at = resources.chain.get(), time.time(), await bus_clock(resources)
+    chain, now, server_at = resources.chain.get(), time.time(), await read_bus_time(resources)
     head = await chain.head()
     result = evaluate_clock(now, float(head.timestamp), server_at)
     if result.verdict is CheckStatus.WARNS and result.reason is None:
@@ -31,7 +31,7 @@ async def check_clock(resources: NodeResources) -> AsyncIterator[CheckResult]:
     yield result
 
 
-async def bus_clock(resources: NodeResources) -> float | None:
+async def read_bus_time(resources: NodeResources) -> float | None:
     """Return the bus server's Unix time, or None if the server is unreachable."""
     with suppress(ResourceUnavailableError, BusError):
         return (await inspect_server(resources.bus.get(), STREAM_NAMES)).clock

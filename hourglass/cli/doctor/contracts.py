@@ -11,11 +11,11 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.destination_config import WatchedChainConfig
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.tables.operator_sets import max_table_age
 from hourglass.chain.upgrades import VERSIONS
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.doctor.released_contracts import NO_TABLE_AGE, OLD_STATE_MACHINE, Flaw, identify
+from hourglass.cli.doctor.released_contracts import NO_TABLE_AGE, OLD_STATE_MACHINE, Flaw, identify_build
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
 from hourglass.errors import ChainError, HourglassError, RevertedError
@@ -139,7 +139,7 @@ class _ContractScanner:
                 if chain_id == self.source_chain.chain_id:
                     results = await self._check_on_chain(self.source_chain, addresses)
                 elif destination is not None:
-                    async with open_remote_deliveries(destination.settings()) as remote:
+                    async with open_remote_deliveries(destination.to_chain_config()) as remote:
                         results = await self._check_on_chain(remote.chain, addresses)
                 else:
                     advice = "Add the chain to `chains`, or run `hourglass doctor contracts` with a file that has it."
@@ -156,7 +156,7 @@ class _ContractScanner:
             code = await self._read_identifying_code(chain, address)
             if not code:
                 results.append(unclear(f"There is no contract at {place}.", advice="Check the address."))
-            elif (build := identify(code)) is None:
+            elif (build := identify_build(code)) is None:
                 self.unknown.append(place)
             elif build.flaw is None or (build.flaw.only_on_destination and not is_destination):
                 self.current.append(build.name)
@@ -193,7 +193,7 @@ async def find_consumers(
         if address is None:
             continue
         read = partial(_consumer_events, source_chain, load_contract(name), event_name, address)
-        async for _, events in read_in_ranges(read, first, last, size=wide_ranges()):
+        async for _, events in read_in_ranges(read, first, last, size=sparse_search_range_size()):
             for event in events:
                 chain_id = event.get("chainId", source_chain.chain_id)
                 consumers[event["workflowId"], event["phaseIndex"], chain_id] = event["consumer"]
@@ -201,7 +201,7 @@ async def find_consumers(
     latest = {
         workflow_id
         for workflow_id in {key[0] for key in consumers}
-        if await _is_latest(source_chain, workflow_id, creators)
+        if await _is_latest_workflow_version(source_chain, workflow_id, creators)
     }
     return [
         (chain_id, consumer)
@@ -225,13 +225,13 @@ async def _consumer_events(
     def decode(logs: list[decoding.Json]) -> tuple[decoding.Json, ...]:
         return tuple(event[1] for log in logs if (event := decoding.decode_log(contract, log)))
 
-    topics = ["0x" + contract.topic(event_name).hex()]
+    topics = ["0x" + contract.event_topic(event_name).hex()]
     return await source_chain.logs(
         {"address": address, "fromBlock": hex(first), "toBlock": hex(last), "topics": topics}, decode
     )
 
 
-async def _is_latest(
+async def _is_latest_workflow_version(
     source_chain: EvmChain, workflow_id: WorkflowId, creators: Container[Address] | None
 ) -> bool:
     workflow = await source_chain.workflow(workflow_id)
@@ -241,7 +241,9 @@ async def _is_latest(
     return latest is not None and latest.workflow_id == workflow_id
 
 
-async def optional_view(chain: EvmChain, name: str, address: Address, *call: Any) -> tuple[Any, ...] | None:
+async def call_view_or_none(
+    chain: EvmChain, name: str, address: Address, *call: Any
+) -> tuple[Any, ...] | None:
     """Call a view function and return its values, or None if the call reverts or the contract is missing."""
     try:
         return await chain.view(load_contract(name), address, *call)

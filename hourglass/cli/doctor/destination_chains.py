@@ -45,7 +45,7 @@ async def check_destination_chains(resources: NodeResources) -> AsyncIterator[Ch
 async def _check_chain(
     resources: NodeResources, source_chain: EvmChain, config: WatchedChainConfig
 ) -> list[CheckResult]:
-    node, settings = resources.network_settings, config.settings()
+    node, settings = resources.network_settings, config.to_chain_config()
     results = await check_endpoints(resources, settings)
     if any(result.verdict is CheckStatus.STOPS for result in results):
         return results
@@ -69,7 +69,7 @@ async def check_remote_deliveries(
     source_chain: EvmChain, remote: EvmRemoteDeliveries, config: ChainConfig
 ) -> CheckResult:
     """Check that `RemoteDeliveries` accepts this network's reports and has a valid table. Raises ChainError."""
-    terms, reports = await remote.terms(), await open_reports(source_chain, config)
+    terms, reports = await remote.read_config(), await open_reports(source_chain, config)
     if reports is None or (terms.source_chain, terms.reports) != (source_chain.chain_id, reports.address):
         message = f"{remote.address} accepts reports of {terms.reports} on chain {terms.source_chain}."
         advice = "Compare `chain.reports`, and this chain's `deliveries` in `chains`, with the network file."

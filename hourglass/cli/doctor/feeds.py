@@ -7,7 +7,7 @@ from typing import Any
 
 from aggregator.config import AggregatorConfig
 from hourglass.chain.client import EvmChain
-from hourglass.cli.doctor.contracts import find_consumers, optional_view
+from hourglass.cli.doctor.contracts import call_view_or_none, find_consumers
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus
 from hourglass.cli.doctor.verifier_tables import TrustedSet, check_trusted_set
@@ -33,18 +33,20 @@ async def check_stream_feeds(resources: NodeResources) -> AsyncIterator[CheckRes
         chains = {int(source_chain.chain_id): source_chain}
         for config in settings.chains:
             chains[config.chain_id] = (
-                await stack.enter_async_context(open_remote_deliveries(config.settings()))
+                await stack.enter_async_context(open_remote_deliveries(config.to_chain_config()))
             ).chain
         for chain_id, address in dict.fromkeys(consumers):
             about = f"{address} on chain {chain_id}"
             try:
-                if chain_id in chains and (trusted := await _trusted_set(chains[chain_id], address)):
+                if chain_id in chains and (
+                    trusted := await _read_trusted_operator_set(chains[chain_id], address)
+                ):
                     yield replace(await check_trusted_set(source_chain, trusted), about=about)
             except HourglassError as error:
                 yield CheckResult.from_error(error, CheckStatus.FAILS, about)
 
 
-async def _trusted_set(chain: EvmChain, feed: Address) -> TrustedSet | None:
+async def _read_trusted_operator_set(chain: EvmChain, feed: Address) -> TrustedSet | None:
     """Return the operator set that a `StreamFeed` trusts, or None if the contract is another type of consumer."""
     source = await _read_views(chain, feed, "verifier", "avs", "operatorSetId")
     if source is None:
@@ -58,7 +60,7 @@ async def _read_views(chain: EvmChain, feed: Address, *functions: str) -> list[A
     """Call the feed's view functions and return their values, or None if any of the functions is missing."""
     values: list[Any] = []
     for function in functions:
-        if (returned := await optional_view(chain, "StreamFeed", feed, function)) is None:
+        if (returned := await call_view_or_none(chain, "StreamFeed", feed, function)) is None:
             return None
         values += returned
     return values

@@ -8,7 +8,7 @@ from pathlib import Path
 from agent.config import AgentConfig
 from agent.performers.opening import open_workflows
 from agent.sandbox.confinement import protected_paths
-from agent.signer.key_lock import locked_since
+from agent.signer.key_lock import get_lock_time
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.cli.doctor.resources import NodeKeys, NodeResources, OpenedResource
@@ -100,7 +100,7 @@ def _changed_files(
             return list(status.get("changed_files", ()))
     if settings.reload or settings.signer is not None:
         return []
-    since = locked_since(keys.get().address, settings.key_locks)
+    since = get_lock_time(keys.get().address, settings.key_locks)
     return [] if since is None else [path for path in files if Path(path).stat().st_mtime > since]
 
 
@@ -115,7 +115,7 @@ async def _find_registered_hashes(
 
     Returns the hashes found, and the oldest block scanned if the scan timed out (otherwise None). Raises ChainError.
     """
-    topics = (chain.machine.topic("WorkflowRegistered"),)
+    topics = (chain.machine.event_topic("WorkflowRegistered"),)
     first, head = await chain.start_block(), (await chain.head()).number
     read = partial(chain.logs_matching, chain.state_machine, topics)
     found: set[bytes] = set()

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from agent.journal.reader import JournalState, inspect_journal
-from agent.signer.key_lock import locked_since
+from agent.signer.key_lock import get_lock_time
 from aggregator.config import AggregatorConfig
 from hourglass.cli.common.output import format_timestamp
 from hourglass.cli.doctor.resources import NodeKeys, NodeResources, OpenedResource
@@ -81,7 +81,7 @@ def check_disk_space(disk: os.statvfs_result) -> CheckResult:
 def _missing_journal_result(keys: OpenedResource[NodeKeys], key_locks: Path | None) -> CheckResult:
     is_running = (
         not isinstance(keys.outcome, HourglassError)
-        and locked_since(keys.outcome.address, key_locks) is not None
+        and get_lock_time(keys.outcome.address, key_locks) is not None
     )
     if is_running:
         message = (

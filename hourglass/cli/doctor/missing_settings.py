@@ -9,10 +9,10 @@ from collections.abc import AsyncIterator
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import address_of_creation
-from hourglass.chain.transactions.encoding import create_address
+from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.transactions.encoding import compute_create_address
 from hourglass.chain.view_calls import ContractCalls
-from hourglass.cli.doctor.contracts import optional_view
+from hourglass.cli.doctor.contracts import call_view_or_none
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, warns
 from hourglass.errors import ChainError
@@ -34,20 +34,25 @@ async def check_missing_contract_settings(resources: NodeResources) -> AsyncIter
         return
     chain = resources.chain.get()
     candidates = [
-        address_of_creation(load_contract(name).creation(str(chain.state_machine))) for name in missing
+        compute_create2_address(load_contract(name).encode_creation_code(str(chain.state_machine)))
+        for name in missing
     ]
     if config.reports is not None:
-        candidates += await optional_view(chain, "Reports", Address.parse(config.reports), "deliveries") or ()
-    candidates += await _deployed_after_machine(chain)
+        candidates += (
+            await call_view_or_none(chain, "Reports", Address.parse(config.reports), "deliveries") or ()
+        )
+    candidates += await _candidate_contract_addresses(chain)
     deployed = [address for address in dict.fromkeys(candidates) if await chain.has_code(address)]
     for name in missing:
         for address in deployed:
-            serves_machine = await optional_view(chain, name, address, "machine") == (chain.state_machine,)
+            serves_machine = await call_view_or_none(chain, name, address, "machine") == (
+                chain.state_machine,
+            )
             if (
                 serves_machine
-                and await optional_view(chain, name, address, *IDENTIFYING_CALLS[name]) is not None
+                and await call_view_or_none(chain, name, address, *IDENTIFYING_CALLS[name]) is not None
             ):
-                setting = config.setting(name.lower())
+                setting = config.format_setting_name(name.lower())
                 message = f"{setting} is not set, but {address} is a `{name}` contract of this state machine."
                 advice = (
                     f"Copy {setting} from the network file, or the agent may reject authorized executions."
@@ -56,7 +61,7 @@ async def check_missing_contract_settings(resources: NodeResources) -> AsyncIter
                 break
 
 
-async def _deployed_after_machine(chain: EvmChain) -> list[Address]:
+async def _candidate_contract_addresses(chain: EvmChain) -> list[Address]:
     """Return the addresses at which the state machine's deployer may have created its next contracts."""
     calls = ContractCalls(chain.rpc, chain.chain_id, chain.state_machine, chain.machine)
     first = hex(await chain.start_block())
@@ -68,4 +73,4 @@ async def _deployed_after_machine(chain: EvmChain) -> list[Address]:
     except (ChainError, LookupError, TypeError, ValueError):
         # An agent's endpoint may have pruned old logs or transactions.
         return []
-    return [create_address(deployer, nonce + offset) for offset in range(1, NEXT_NONCES + 1)]
+    return [compute_create_address(deployer, nonce + offset) for offset in range(1, NEXT_NONCES + 1)]

@@ -6,7 +6,7 @@ from dataclasses import replace
 from hourglass.certificate.certification import AnyTable, registered_key
 from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.certificate.operator_table import CurveType
-from hourglass.chain.block_time import Span, span_start
+from hourglass.chain.block_time import BlockSpan, estimate_span_start_block
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Block
 from hourglass.chain.tables.operator_sets import operator_set_state
@@ -17,7 +17,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
-RECENT_BLOCKS = Span(2_000, 1_000)
+RECENT_BLOCKS = BlockSpan(2_000, 1_000)
 """The block range to search for recent phases. Most endpoints serve this range in a single request."""
 STALE_WARNING_S = 6 * 3_600
 """The check warns if an operator table expires within this time. The threshold matches the corresponding alert, and is
@@ -38,7 +38,9 @@ async def active_operator_sets(resources: NodeResources) -> tuple[OperatorSetId,
         return resources.operator_sets
     chain = resources.chain.get()
     head = await chain.head()
-    pages = read_in_ranges(chain.events, await span_start(chain, head, RECENT_BLOCKS), head.number)
+    pages = read_in_ranges(
+        chain.events, await estimate_span_start_block(chain, head, RECENT_BLOCKS), head.number
+    )
     started = [logged.event async for _, page in pages for logged in page]
     return tuple(dict.fromkeys(event.operator_set for event in started if isinstance(event, PhaseStarted)))
 

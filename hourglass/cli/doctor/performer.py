@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 
 from agent.config import AgentConfig
 from agent.performers.config import PerformerConfig
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, fails, passes
 from hourglass.reasons import Reason
@@ -38,9 +38,11 @@ async def _health_problem(config: PerformerConfig) -> str | None:
     try:
         from agent.performers.grpc import GrpcPerformer
     except ImportError as error:
-        raise invalid_config(f"`performer` needs {error.name}: install hourglass-workflow[grpc].") from error
+        raise invalid_config_error(
+            f"`performer` needs {error.name}: install hourglass-workflow[grpc]."
+        ) from error
     async with GrpcPerformer.open(config) as performer:
-        return await performer.health()
+        return await performer.check_health()
 
 
 async def _check_image(image: str) -> CheckResult:

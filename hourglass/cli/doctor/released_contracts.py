@@ -6,7 +6,7 @@ deployments of the old build as unknown.
 
 from dataclasses import dataclass
 
-from hourglass.chain.code_identity import bundled_name, fingerprint
+from hourglass.chain.code_identity import find_bundled_contract_name, fingerprint
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,12 +111,12 @@ CURRENT_CONTRACTS = (
     "StreamFeedWithLimits",
     "RemoteDeliveriesWithLimits",
 )
-"""The names of the contracts whose current build `identify` recognizes."""
+"""The names of the contracts whose current build `identify_build` recognizes."""
 
 
-def identify(runtime_code: bytes) -> Build | None:
+def identify_build(runtime_code: bytes) -> Build | None:
     """Return the build with this runtime bytecode, or None if the bytecode matches no release."""
     if (released := RELEASED_BUILDS.get(fingerprint(runtime_code))) is not None:
         return released
-    name = bundled_name(runtime_code, CURRENT_CONTRACTS)
+    name = find_bundled_contract_name(runtime_code, CURRENT_CONTRACTS)
     return None if name is None else Build(name)

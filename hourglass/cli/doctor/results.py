@@ -77,7 +77,7 @@ stops = partial(CheckResult, CheckStatus.STOPS)
 unclear = partial(CheckResult, CheckStatus.UNKNOWN)
 
 
-def grade(findings: Sequence[CheckResult]) -> Grade:
+def compute_grade(findings: Sequence[CheckResult]) -> Grade:
     """Grade a node by its worst result. The number of warnings and unknown results decides between A, B and C."""
     verdicts = [finding.verdict for finding in findings]
     if CheckStatus.STOPS in verdicts:

@@ -8,8 +8,8 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
-from hourglass.chain.block_time import Span, span_start
-from hourglass.chain.execution_events import block_at
+from hourglass.chain.block_time import BlockSpan, estimate_span_start_block
+from hourglass.chain.execution_events import find_block_at_time
 from hourglass.chain.port import Chain
 from hourglass.cli.common.arguments import (
     ExecutionOption,
@@ -22,7 +22,7 @@ from hourglass.cli.common.arguments import (
 )
 from hourglass.cli.common.context import Context, find_workflow
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.common.output import Format, Output, format_timestamp, show, show_record
+from hourglass.cli.common.output import Format, Output, format_timestamp, print_rows, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import out, print_note
 from hourglass.cli.executions.open_records import find_task_attempt, open_records
@@ -37,7 +37,7 @@ from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId
 
 DEFAULT_LIMIT = 10
-DEFAULT_LOOKBACK = Span(23 * 86_400, 1_000_000)
+DEFAULT_LOOKBACK = BlockSpan(23 * 86_400, 1_000_000)
 """Default search range for table output, in seconds and blocks."""
 
 
@@ -74,7 +74,7 @@ async def debug(
     """
     del timeout_analysis  # This is the only analysis, so the flag has no effect.
     network = context.network
-    files = log_files(context.file, log or ())
+    files = log_files(context.network_file_path, log or ())
     execution_text = argument_or_option(execution, execution_id)
     with show_progress("Querying the chain, aggregators and the bus"):
         resolved_id = (
@@ -83,9 +83,9 @@ async def debug(
         attempt_filter = AttemptFilter(
             resolved_id, workflow_id, limit, since, limit_lookback=output is not Format.json
         )
-        verdicts, searched_since = await _analyse(network, attempt_filter, files)
+        verdicts, searched_since = await _explain_timed_out_attempts(network, attempt_filter, files)
     if output is Format.json:
-        show(output, "", [verdict_to_json(verdict, network.names) for verdict in verdicts])
+        print_rows(output, "", [verdict_to_json(verdict, network.names) for verdict in verdicts])
         return
     since_when = "" if searched_since is None else f" since {format_timestamp(searched_since)}"
     if not verdicts:
@@ -109,7 +109,7 @@ class AttemptFilter:
     """True to limit the search to `DEFAULT_LOOKBACK`."""
 
 
-async def _analyse(
+async def _explain_timed_out_attempts(
     network: NetworkConfig, attempt_filter: AttemptFilter, files: Sequence[Path]
 ) -> tuple[list[Verdict], ChainTime | None]:
     """Return a verdict per timed-out attempt, and the start of the searched range (None for the full history)."""
@@ -121,7 +121,7 @@ async def _analyse(
             task = await find_task_attempt(chain, network, execution)
             if task is not None:
                 is_late = task.status is PhaseStatus.TIMED_OUT
-                return [await sources.verdict(task)] if is_late else [], None
+                return [await sources.build_verdict(task)] if is_late else [], None
             await log.read_execution(execution)
             found, searched_since = (
                 find_timed_out_attempts(log, [log.execution(execution).execution_id]),
@@ -135,7 +135,7 @@ async def _analyse(
         }
         last = [any(attempt is candidate for candidate in latest.values()) for attempt in attempts]
         return [
-            await sources.verdict(*arguments) for arguments in zip(attempts, last, strict=True)
+            await sources.build_verdict(*arguments) for arguments in zip(attempts, last, strict=True)
         ], searched_since
 
 
@@ -149,13 +149,13 @@ async def _find_latest_timeouts(
     head, since, first = await chain.head(), ChainTime(0), BlockNumber(0)
     if attempt_filter.since is not None:
         since = parse_since(attempt_filter.since, head.timestamp)
-        first = await block_at(chain, since)
+        first = await find_block_at_time(chain, since)
     elif attempt_filter.limit_lookback:
-        first = await span_start(chain, head, DEFAULT_LOOKBACK)
+        first = await estimate_span_start_block(chain, head, DEFAULT_LOOKBACK)
 
     def found() -> list[AttemptEvents[LoggedEvent]]:
         return find_timed_out_attempts(
-            log, None if workflow_id is None else log.executions_of(workflow_id), since
+            log, None if workflow_id is None else log.workflow_executions(workflow_id), since
         )
 
     async def is_enough(_: EventLog) -> bool:
@@ -165,7 +165,7 @@ async def _find_latest_timeouts(
 
     await log.read_latest(is_enough, first)
     is_complete = log.is_complete or (workflow_id is not None and log.has_registration(workflow_id))
-    return found(), None if is_complete else await log.time_of(log.earliest_block_read)
+    return found(), None if is_complete else await log.block_timestamp(log.earliest_block_read)
 
 
 def verdict_to_json(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
@@ -213,7 +213,10 @@ def verdict_to_json(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any
 def _format_verdict(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
     attempt, answers, text = verdict.attempt, verdict.answers, VerdictText(verdict, names)
     nobody = "nobody" if answers.is_complete else "not known"
-    signed = ", ".join(f"{text.name(operator)} ({attempt.stake([operator])})" for operator in verdict.signed)
+    signed = ", ".join(
+        f"{text.operator_name(operator)} ({attempt.combined_stake([operator])})"
+        for operator in verdict.signed
+    )
     missing = [
         f"{row['who']} ({row['stake']}): {row['reason']}" for row in map(text.detail_row, verdict.misses)
     ]

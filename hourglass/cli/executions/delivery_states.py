@@ -56,12 +56,12 @@ class DeliveryState:
         return not self.is_delivered and bool(self.error) and self.next_step != DECLINED
 
     @property
-    def cause(self) -> Reason:
+    def failure_reason(self) -> Reason:
         """The failure reason: the aggregator's own reason if its error starts with one, otherwise CONSUMER_FAILED."""
         matches = (reason for reason in Reason if self.error.startswith(reason.summary))
         return next(matches, Reason.CONSUMER_FAILED)
 
-    def sentence(self, phase: int) -> str:
+    def describe(self, phase: int) -> str:
         """Return the sentence that `hourglass why` prints for this delivery."""
         return f"The result of phase {phase} is {self}."
 
@@ -88,7 +88,7 @@ class FeedDelivery(DeliveryState):
             return f"not updated in {feed}: {self.error.rstrip('.')}"
         return f"kept up to date in {feed}" if self.is_delivered else f"about to be updated in {feed}"
 
-    def sentence(self, phase: int) -> str:
+    def describe(self, phase: int) -> str:
         """Return the sentence that `hourglass why` prints for this feed."""
         return f"The value of phase {phase} is {self}."
 
@@ -117,9 +117,9 @@ async def read_delivery_states(
     workflow, number = execution.workflow_id, 0
     states: dict[int, DeliveryState] = {}
     for phase in completion_blocks:
-        consumer = await deliveries.consumer_of(workflow, phase)
+        consumer = await deliveries.get_consumer(workflow, phase)
         if consumer is not None:
-            number = number or await deliveries.number_of(execution_id)
+            number = number or await deliveries.get_execution_number(execution_id)
             is_delivered = await deliveries.is_delivered(workflow, phase, number)
             states[phase] = DeliveryState(consumer.account, is_delivered)
     if not all(state.is_delivered for state in states.values()):
@@ -128,7 +128,7 @@ async def read_delivery_states(
                 states[report["phase"]] = _with_aggregator_report(state, report)
     all_states: DeliveryStatesByPhase = {phase: (state,) for phase, state in states.items()}
     if network.chains:
-        number = number or await deliveries.number_of(execution_id)
+        number = number or await deliveries.get_execution_number(execution_id)
         for phase, remote_state in await _read_cross_chain_states(
             chain, network, execution_id, workflow, number, completion_blocks
         ):
@@ -179,9 +179,9 @@ async def _read_cross_chain_states(
     aggregator_reports: dict[tuple[int, int], dict[str, Any]] | None = None
     states = []
     for destination in network.chains:
-        async with open_remote_deliveries(destination.settings(), monotonic=True) as remote:
+        async with open_remote_deliveries(destination.to_chain_config(), monotonic=True) as remote:
             for phase, completed in completion_blocks.items():
-                consumer = await reports.consumer_of(workflow, phase, remote.chain_id)
+                consumer = await reports.get_consumer(workflow, phase, remote.chain_id)
                 if consumer is None:
                     continue
                 confirmations = consumer.confirmations or 0

@@ -8,7 +8,7 @@ from typing import Any
 
 from hourglass.cli.common.arguments import parse_address_argument, resolve_execution_id, resolve_phase
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.usage_errors import unknown_name
+from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.cli.executions.delivery_states import DeliveryState, read_delivery_states
 from hourglass.cli.executions.open_records import find_task_attempt, open_records
 from hourglass.extensions.delivery.contracts.client import open_deliveries
@@ -30,7 +30,7 @@ async def explain(
     """Explain the execution, TaskMailbox task or schedule that `text` identifies. Raises ConfigError or ChainError."""
     if ADDRESS_PATTERN.fullmatch(text):
         return await _explain_schedule(context, text)
-    network, files = context.network, log_files(context.file, log_options)
+    network, files = context.network, log_files(context.network_file_path, log_options)
     execution_id = await resolve_execution_id(text, network.chain)
     async with open_records(network, files, execution_id) as (chain, log, sources):
         task = await find_task_attempt(chain, network, execution_id)
@@ -43,14 +43,14 @@ async def explain(
             index = resolve_phase(workflow.definition, phase)
         explanation = await explain_execution(log, sources, execution_id, index, attempt)
         states = await read_delivery_states(chain, log, network, execution_id) or {}
-    return explanation_to_json(_with_delivery(explanation, states, index), network.names)
+    return explanation_to_json(_add_delivery_state(explanation, states, index), network.names)
 
 
 async def _explain_schedule(context: Context, address: str) -> dict[str, Any]:
     """Explain a schedule's state. Raises ConfigError(UNKNOWN_NAME) if there is no such schedule."""
     schedules = await open_schedules(await context.chain(), context.network.chain)
     if schedules is None:
-        raise unknown_name(
+        raise unknown_name_error(
             f"{address} may be a schedule's address, but `chain.schedules` is not set in the network file."
         )
     deliveries = await open_deliveries(schedules.chain, context.network.chain)
@@ -60,7 +60,7 @@ async def _explain_schedule(context: Context, address: str) -> dict[str, Any]:
     return row | EMPTY_EXECUTION_FIELDS
 
 
-def _with_delivery(
+def _add_delivery_state(
     explanation: Explanation,
     states: Mapping[int, tuple[DeliveryState, ...]],
     requested_phase: PhaseIndex | None,
@@ -82,12 +82,12 @@ def _with_delivery(
     ]
     for phase, state in relevant:
         if state.has_failed:
-            sentence = f"{explanation.sentence} {state.sentence(phase)}"
-            return replace(explanation, sentence=sentence, cause=explanation.cause or state.cause)
+            sentence = f"{explanation.sentence} {state.describe(phase)}"
+            return replace(explanation, sentence=sentence, cause=explanation.cause or state.failure_reason)
     for phase, state in relevant:
         if state.blocks_left:
             # Waiting for finality is not a failure, so no cause is set.
-            return replace(explanation, sentence=f"{explanation.sentence} {state.sentence(phase)}")
+            return replace(explanation, sentence=f"{explanation.sentence} {state.describe(phase)}")
     return explanation
 
 

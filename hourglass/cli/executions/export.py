@@ -12,7 +12,7 @@ from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.executions.open_records import read_from_bus
 from hourglass.cli.executions.recorder import record
 from hourglass.monitoring.status_client import build_request
@@ -65,7 +65,7 @@ async def export(
     # Never overwrite a regular file, which may hold messages that the bus has since dropped. Pipes and terminals are
     # fine.
     if path.is_file():
-        raise invalid_config(f"{path} exists already. Choose another name.")
+        raise invalid_config_error(f"{path} exists already. Choose another name.")
     counts: dict[str, int] = {}
     with show_progress("Reading the chain and the bus" if not html else "Querying the aggregators"):
         if html:
@@ -100,4 +100,4 @@ def _fetch_console_page(network: NetworkConfig, execution: str) -> bytes:
         except OSError as error:
             failures.append(f"{url} is unreachable: {error}")
     reasons = "; ".join(failures) or "the network file lists no `aggregators`"
-    raise unknown_name(f"No aggregator returned a page for execution 0x{execution}: {reasons}.")
+    raise unknown_name_error(f"No aggregator returned a page for execution 0x{execution}: {reasons}.")

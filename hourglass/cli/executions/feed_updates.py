@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import unknown_name
+from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_feed
 from hourglass.reasons import Reason
@@ -34,7 +34,7 @@ class FeedUpdater:
             if error.reason is not Reason.CONTRACT_MISSING:
                 raise
             chain_id = self.payer.chain.chain_id
-            raise unknown_name(
+            raise unknown_name_error(
                 f"Chain {chain_id} has no StreamFeed at {self.feed}: check the address, or select the feed's chain "
                 "with --chain."
             ) from None
@@ -45,12 +45,12 @@ class FeedUpdater:
         A failed update is not retried, because the next value gives another opportunity.
         """
         new = decode_price(proof.signed)
-        if not self.rule.is_due(new, self._latest_answer):
+        if not self.rule.is_update_due(new, self._latest_answer):
             return False
         try:
             # Read the feed again, because another account may have updated it.
             self._latest_answer = (await read_feed(self.payer.chain, self.feed)).latest
-            if not self.rule.is_due(new, self._latest_answer):
+            if not self.rule.is_update_due(new, self._latest_answer):
                 return False
             await self.payer.send(build_update_call(self.feed, proof), "Updating the feed")
         except ChainError as error:

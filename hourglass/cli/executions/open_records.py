@@ -9,7 +9,7 @@ from typing import TypeVar
 
 from hourglass.bus.port import StreamReader
 from hourglass.chain.client import EvmChain
-from hourglass.chain.tables.operator_sets import bn254_end
+from hourglass.chain.tables.operator_sets import read_bn254_cutoff
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.chain.tasks.values import TaskHash
 from hourglass.cli.common.log_setup import set_up_lazy_logs
@@ -44,7 +44,7 @@ async def open_records(
             network.names,
             bus,
             [] if execution_id is None else read_logs(logs, [execution_id]),
-            await bn254_end(chain),
+            await read_bn254_cutoff(chain),
             _warn_bus_failure,
         )
         yield (

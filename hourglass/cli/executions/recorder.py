@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from hourglass.bus.port import StreamReader
 from hourglass.records.bus import read_execution_messages
 from hourglass.records.bus_answers import SECOND_MS
-from hourglass.records.chain import Archive, read_attempt, read_certificate
+from hourglass.records.chain import CalldataSource, read_attempt, read_certificate
 from hourglass.records.event_log import EventLog
 from hourglass.records.participation_record import keep_earliest
 from hourglass.replay.recording import RecordedEvent, RecordedMessage, Recording, sanitize_for_recording
@@ -13,7 +13,7 @@ from hourglass.workflow.events import LoggedEvent, WorkflowRegistered
 from hourglass.workflow.identifiers import ExecutionId, OperatorSetId
 
 
-async def record(chain: Archive, bus: StreamReader | None, execution_id: ExecutionId) -> Recording:
+async def record(chain: CalldataSource, bus: StreamReader | None, execution_id: ExecutionId) -> Recording:
     """Record the execution's current state and history.
 
     Raises ConfigError(UNKNOWN_NAME) for an unknown execution, ChainError or BusError.
@@ -35,7 +35,9 @@ async def record(chain: Archive, bus: StreamReader | None, execution_id: Executi
             "an execution's log has no registration events"
         )
         events.append(
-            RecordedEvent(await log.time_of(logged.block), logged.event, certificates.get(logged, b""))
+            RecordedEvent(
+                await log.block_timestamp(logged.block), logged.event, certificates.get(logged, b"")
+            )
         )
     return Recording(
         chain_id=chain.chain_id,

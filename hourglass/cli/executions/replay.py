@@ -20,10 +20,10 @@ from hourglass.cli.common.completion import complete_execution_or_file, complete
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import load_network_if_any
-from hourglass.cli.common.output import Format, Output, show
+from hourglass.cli.common.output import Format, Output, print_rows
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import out
-from hourglass.cli.common.usage_errors import unknown_name
+from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.cli.executions.export import read_recording
 from hourglass.errors import ChainError, ConfigError
 from hourglass.project.contract_addresses import CHAIN
@@ -32,7 +32,7 @@ from hourglass.reasons import Reason
 from hourglass.replay.findings import ReplayedAttempt, ReplayFinding, ReplayVerdict
 from hourglass.replay.new_code import NO_TICKS, RerunResult, rerun
 from hourglass.replay.operator_results import ReplayTools
-from hourglass.replay.past_chain import PastChain
+from hourglass.replay.past_chain import HistoricalChain
 from hourglass.replay.recording import Recording
 from hourglass.replay.recording_file import MAX_FILE_BYTES, decode_recording
 from hourglass.replay.replaying import replay as replay_attempts
@@ -79,7 +79,7 @@ async def replay(
     if handlers is None:
         await _replay(recording, output)
     else:
-        await _rerun(recording, handlers, context, output)
+        await _rerun_with_new_code(recording, handlers, context, output)
 
 
 def _load_recording_file(argument: str) -> Recording | None:
@@ -91,7 +91,7 @@ def _load_recording_file(argument: str) -> Recording | None:
         with path.open("rb") as file:
             return decode_recording(file.read(MAX_FILE_BYTES + 1))
     except FileNotFoundError as error:
-        raise unknown_name(f"{argument!r} is neither a file nor an execution's id.") from error
+        raise unknown_name_error(f"{argument!r} is neither a file nor an execution's id.") from error
 
 
 async def _replay(recording: Recording, output: Format) -> None:
@@ -99,7 +99,7 @@ async def _replay(recording: Recording, output: Format) -> None:
     with show_progress("Replaying the execution"):
         attempts = await replay_attempts(recording, default_backend(), secrets.token_bytes)
     if output is Format.json:
-        show(
+        print_rows(
             output,
             "",
             [
@@ -150,7 +150,7 @@ def _print_finding(finding: ReplayFinding) -> None:
     out.print(text, soft_wrap=True)
 
 
-async def _rerun(recording: Recording, spec: str, context: Context, output: Format) -> None:
+async def _rerun_with_new_code(recording: Recording, spec: str, context: Context, output: Format) -> None:
     from hourglass.testing.direct_performer import DirectPerformer
 
     os.environ[CHAIN] = str(recording.chain_id)
@@ -158,7 +158,7 @@ async def _rerun(recording: Recording, spec: str, context: Context, output: Form
     performer = DirectPerformer({recording.workflow.definition_hash: workflow})
     handlers = Handlers(performer, HANDLER_TIMEOUT_S)
     with show_progress("Running the handlers"), redirect_stdout(sys.stderr):
-        past = await _open_past_chain(recording, context)
+        past = await _open_historical_chain(recording, context)
         tools = ReplayTools(recording.workflow, handlers, default_backend(), secrets.token_bytes, past)
         results = await rerun(recording, workflow, tools)
     if all(result.now == NO_TICKS for result in results):
@@ -173,7 +173,7 @@ async def _rerun(recording: Recording, spec: str, context: Context, output: Form
         for comparison in results
         if output is Format.json or comparison.verdict is not ReplayVerdict.EXACT
     ]
-    show(
+    print_rows(
         output,
         f"{recording.workflow.definition.name}, {spec}",
         [_comparison_row(comparison) for comparison in rows],
@@ -185,7 +185,7 @@ async def _rerun(recording: Recording, spec: str, context: Context, output: Form
     )
 
 
-async def _open_past_chain(recording: Recording, context: Context) -> PastChain | None:
+async def _open_historical_chain(recording: Recording, context: Context) -> HistoricalChain | None:
     """Connect to the chain that handlers may read. Return None if no network file is found or it is a different
     network.
 
@@ -203,7 +203,7 @@ async def _open_past_chain(recording: Recording, context: Context) -> PastChain 
         if context.explicit_file is not None:
             raise
         return None
-    return PastChain(chain, None if settings.deliveries is None else Address.parse(settings.deliveries))
+    return HistoricalChain(chain, None if settings.deliveries is None else Address.parse(settings.deliveries))
 
 
 def _comparison_row(result: RerunResult) -> dict[str, Any]:

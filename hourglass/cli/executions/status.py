@@ -21,7 +21,7 @@ from hourglass.cli.common.completion import complete_executions, complete_operat
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import read_access_token
-from hourglass.cli.common.output import Format, Output, format_result, format_rows, show
+from hourglass.cli.common.output import Format, Output, format_result, format_rows, print_rows
 from hourglass.cli.common.progress import await_with_progress, update_progress
 from hourglass.errors import HourglassError
 
@@ -161,7 +161,7 @@ async def status(
     with nullcontext() if is_plain else _open_screen(watch) as draw:
         async for title, current_state, rows in poll_with_backoff(look, first):
             if draw is None:
-                show(output, title, rows)
+                print_rows(output, title, rows)
             else:
                 draw(_render_snapshot(title, current_state, rows))
             if not watch or current_state in FINAL_STATE_EXIT_CODES:
@@ -169,9 +169,9 @@ async def status(
 
 
 def _open_screen(live: bool) -> "AbstractContextManager[Callable[[RenderableType], None]]":
-    from hourglass.cli.common.screen import screen
+    from hourglass.cli.common.screen import open_screen
 
-    return screen(live)
+    return open_screen(live)
 
 
 def _render_snapshot(title: str, state: str, rows: list[dict[str, Any]]) -> "RenderableType":
@@ -210,7 +210,7 @@ async def _list_executions(
     network: "NetworkConfig", output: Format, filters: Filters, log: "EventLog"
 ) -> StatusSnapshot:
     """Read the executions that match the filters."""
-    from hourglass.chain.execution_events import block_at
+    from hourglass.chain.execution_events import find_block_at_time
     from hourglass.records.executions import ExecutionFilter, list_executions, next_page
     from hourglass.records.read_position import ReadPosition, with_cursor
     from hourglass.workflow.execution import ExecutionStatus
@@ -232,12 +232,12 @@ async def _list_executions(
     if position is not None:
         await log.read_since(BlockNumber(position.block))
     elif execution_filter.since is not None:
-        await log.read_since(await block_at(log.chain, execution_filter.since))
+        await log.read_since(await find_block_at_time(log.chain, execution_filter.since))
     else:
         await log.read_latest(is_enough)
     found = await list_executions(log, execution_filter)
     shown, cursor = next_page(found, log, position, filters.limit)
-    rows = [summary.row(await log.time_of(summary.events[0].block)) for summary in shown]
+    rows = [summary.to_row(await log.block_timestamp(summary.events[0].block)) for summary in shown]
     if output is Format.json:
         full_rows = [row | {"result": summary.result} for summary, row in zip(shown, rows, strict=True)]
         rows = with_cursor(full_rows, cursor)

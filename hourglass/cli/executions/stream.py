@@ -22,7 +22,7 @@ from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.output import Format, Output, print_wrapped
 from hourglass.cli.common.signals import run_until_signal
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.deploy.stream_feed import select_stream_phase
 from hourglass.cli.executions.feed_updates import FeedUpdater
 from hourglass.client.connection import Connection
@@ -89,7 +89,7 @@ async def stream(
         try:
             moved = parse_threshold(deviation, "--deviation")
         except DefinitionError as error:
-            raise invalid_config(error.detail) from error
+            raise invalid_config_error(error.detail) from error
         rule = UpdateRule(moved, parse_duration_option(heartbeat, "--heartbeat"))
         updates = FeedUpdater(await context.payer(on_chain), parse_address_argument(feed), rule)
         await updates.check()
@@ -114,7 +114,7 @@ def _print_value(proof: StreamProof, output: Format) -> None:
         row = {
             "time": signed.time,
             # Numbers are encoded as strings, because they can exceed the precision of JSON numbers.
-            "value": value.whole if value.number is None else str(value.number),
+            "value": value.full_text if value.number is None else str(value.number),
             "count": signed.count,
             "raw": "0x" + signed.value.hex(),
             "proof": "0x" + proof.encode().hex(),

@@ -7,15 +7,15 @@ from pathlib import Path
 
 import typer
 
-from hourglass.chain.block_time import SETTLED_SPAN, measure_block_s
-from hourglass.chain.execution_events import block_at
+from hourglass.chain.block_time import SETTLED_SPAN, measure_block_time_s
+from hourglass.chain.execution_events import find_block_at_time
 from hourglass.chain.port import Chain
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
 from hourglass.cli.common.arguments import parse_since, resolve_phase
 from hourglass.cli.common.context import Context, find_workflow
-from hourglass.cli.common.output import Format, sanitize_for_terminal, show, styled
+from hourglass.cli.common.output import Format, apply_style, print_rows, sanitize_for_terminal
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import unknown_name
+from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.cli.executions.open_records import open_records
 from hourglass.errors import HourglassError
 from hourglass.records.answers import Source
@@ -64,7 +64,7 @@ class _TimelineReader:
 
     def executions(self) -> list[ExecutionId]:
         """Return the selected execution, or all of the workflow's executions in the log so far."""
-        return self.log.executions_of(self.workflow) if self.execution is None else [self.execution]
+        return self.log.workflow_executions(self.workflow) if self.execution is None else [self.execution]
 
     async def timeline(self) -> list[TimelineEntry]:
         """Return the current timeline entries that match the filters."""
@@ -81,7 +81,7 @@ async def print_timeline(
     context: Context, query: TimelineQuery, log_options: Sequence[Path], follow: bool, output: Format
 ) -> None:
     """Print the current timeline. With `follow`, keep printing until cancelled. Raises ConfigError or ChainError."""
-    network, files = context.network, log_files(context.file, log_options)
+    network, files = context.network, log_files(context.network_file_path, log_options)
     async with open_records(network) as (chain, log, sources):
         with show_progress("Reading the chain, the bus and logs"):
             execution_id = query.execution
@@ -93,7 +93,7 @@ async def print_timeline(
                 head = await log.read_execution(execution_id)
                 actual_id = log.execution(execution_id).workflow_id
                 if workflow is not None and actual_id != workflow.workflow_id:
-                    raise unknown_name(
+                    raise unknown_name_error(
                         f"0x{execution_id.hex()} is an execution of workflow 0x{actual_id.hex()}, "
                         f"not of {query.workflow}."
                     )
@@ -103,16 +103,18 @@ async def print_timeline(
             logs = [LogReader(path, frozenset(reader.executions())) for path in files]
             sources.logs = [line for each in logs for line in each.lines()]
             timeline = await reader.timeline()
-            depth = SETTLED_SPAN.blocks(await measure_block_s(log.chain, await log.chain.head()))
+            depth = SETTLED_SPAN.to_blocks(await measure_block_time_s(log.chain, await log.chain.head()))
         shown = timeline if query.since is None else _entries_since(query.since, timeline, log.now)
         if not follow and output is Format.json:
-            show(
-                output, "", with_cursor([entry.row() for entry in shown], end_position(timeline, head, depth))
+            print_rows(
+                output,
+                "",
+                with_cursor([entry.to_row() for entry in shown], end_position(timeline, head, depth)),
             )
             return
         _print_entries(shown, output, end_position(timeline, head, depth))
         if follow:
-            await _follow(reader, logs, set(timeline), BlockNumber(head + 1), output)
+            await _follow_timeline(reader, logs, set(timeline), BlockNumber(head + 1), output)
 
 
 async def _read_workflow(log: EventLog, workflow: RegisteredWorkflow, query: TimelineQuery) -> BlockNumber:
@@ -123,11 +125,11 @@ async def _read_workflow(log: EventLog, workflow: RegisteredWorkflow, query: Tim
     else:
 
         async def is_enough(log: EventLog) -> bool:
-            is_full = limit is not None and len(log.executions_of(workflow_id)) >= limit
+            is_full = limit is not None and len(log.workflow_executions(workflow_id)) >= limit
             return is_full or log.has_registration(workflow_id)
 
         head = await log.read_latest(is_enough)
-    executions = log.executions_of(workflow_id)
+    executions = log.workflow_executions(workflow_id)
     if limit is not None and (
         len(executions) > limit or not (log.is_complete or log.has_registration(workflow_id))
     ):
@@ -144,8 +146,8 @@ async def _first_block(chain: Chain, since: str, definition: WorkflowDefinition)
     # Go back by the longest phase timeout: aggregators may have new entries for a phase that opened earlier.
     earliest_open = ChainTime(now - max(phase.timeout_s for phase in definition.phases))
     if position is None:
-        return await block_at(chain, min(earliest_open, parse_since(since, now)))
-    return min(BlockNumber(position.block), await block_at(chain, earliest_open))
+        return await find_block_at_time(chain, min(earliest_open, parse_since(since, now)))
+    return min(BlockNumber(position.block), await find_block_at_time(chain, earliest_open))
 
 
 def _entries_since(text: str, timeline: Sequence[TimelineEntry], now: ChainTime) -> list[TimelineEntry]:
@@ -158,7 +160,7 @@ def _entries_since(text: str, timeline: Sequence[TimelineEntry], now: ChainTime)
     )
 
 
-async def _follow(
+async def _follow_timeline(
     reader: _TimelineReader,
     logs: Sequence[LogReader],
     seen: set[TimelineEntry],
@@ -174,7 +176,7 @@ async def _follow(
             log_reader.about = (
                 None  # Do not filter: nodes may log a new execution before this command sees it.
             )
-    async for update in watch(log.chain, first, FOLLOW_INTERVAL_S, heads=log.chain.heads):
+    async for update in watch(log.chain, first, FOLLOW_INTERVAL_S, heads=log.chain.head_notifier):
         match update:
             case Reorged(first_removed):
                 log.rewind_to(first_removed)
@@ -193,7 +195,7 @@ async def _follow(
                 seen.update(fresh)
                 if fresh:
                     _print_entries(
-                        fresh, output, end_position(timeline, block.number, SETTLED_SPAN.blocks(block_s))
+                        fresh, output, end_position(timeline, block.number, SETTLED_SPAN.to_blocks(block_s))
                     )
             case event:
                 log.events.append(event)
@@ -201,9 +203,9 @@ async def _follow(
 
 def _print_entries(entries: Sequence[TimelineEntry], output: Format, cursor: ReadPosition) -> None:
     if output is Format.json:
-        for row in with_cursor([entry.row() for entry in entries], cursor):
+        for row in with_cursor([entry.to_row() for entry in entries], cursor):
             typer.echo(json.dumps(row))
         return
     styles = {Source.CHAIN: {"bold": True}, Source.LOG: {"dim": True}}
     for entry in entries:
-        typer.echo(styled(sanitize_for_terminal(entry.line()), **styles.get(entry.source, {})))
+        typer.echo(apply_style(sanitize_for_terminal(entry.format_line()), **styles.get(entry.source, {})))

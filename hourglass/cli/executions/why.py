@@ -6,7 +6,7 @@ import typer
 
 from hourglass.cli.common.arguments import ExecutionPrefix, LogFiles
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, print_wrapped, show, show_record
+from hourglass.cli.common.output import Format, Output, print_rows, print_wrapped, show_record
 from hourglass.cli.common.progress import show_progress
 
 
@@ -41,7 +41,7 @@ async def why(
         show_record(output, explanation)
         return
     print_wrapped(explanation["sentence"])
-    show(output, "", explanation["proofs"])
+    print_rows(output, "", explanation["proofs"])
     if explanation["advice"]:
         print_wrapped(f"→ {explanation['advice']}")
     if explanation["cause"]:

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.tokens import ETHER, currency_of
+from hourglass.chain.fees.tokens import ETHER, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.arguments import (
     ExecutionArgument,
@@ -17,10 +17,10 @@ from hourglass.cli.common.arguments import (
 )
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, show, show_record
+from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress, show_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.fees.claims import FeeClaimer
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
@@ -59,7 +59,7 @@ async def show_(
         fee_vault = await _find_vault(chain, vault)
         fields = await _price_fields(fee_vault) | {"account": str(account)}
         for token in await fee_vault.tokens():
-            currency = await currency_of(chain, token)
+            currency = await read_currency(chain, token)
             fields[f"credit in {token or NO_TOKEN}"] = currency.format_amount(
                 await fee_vault.credit(token, account)
             )
@@ -93,7 +93,7 @@ async def claim(
     for index in all_phases if phase is None else [resolve_phase(definition, phase)]:
         claim = await await_with_progress("Claiming", claims.claim(index))
         rows.append({"phase": index, "name": definition.phases[index].name, **asdict(claim)})
-    show(output, f"Shares of {operator_address}", rows)
+    print_rows(output, f"Shares of {operator_address}", rows)
     raise typer.Exit(Exit.FINE if any(row["claimed"] for row in rows) else Exit.FAILED)
 
 
@@ -123,12 +123,12 @@ async def withdraw(
     for token_address in selected_tokens or await fee_vault.tokens():
         amount = await fee_vault.credit(token_address, payer.address)
         if amount:
-            await payer.send(fee_vault.withdraw(token_address, receiver), "Paying out")
-            currency = await currency_of(payer.chain, token_address)
+            await payer.send(fee_vault.build_withdraw_call(token_address, receiver), "Paying out")
+            currency = await read_currency(payer.chain, token_address)
             rows.append({"withdrawn": currency.format_amount(amount), "to": str(receiver or payer.address)})
     if not rows:
         print_note(f"{payer.address} has no credit in {fee_vault.address}.")
-    show(output, "Paid out", rows)
+    print_rows(output, "Paid out", rows)
     raise typer.Exit(Exit.FINE if rows else Exit.FAILED)
 
 
@@ -146,10 +146,10 @@ async def deposit(
 
     The account can withdraw the credit at any time, or allow contracts to spend it.
     """
-    account, amount_wei = context.address(to), wei_of(amount)
+    account, amount_wei = context.address(to), parse_ether_to_wei(amount)
     payer = await context.payer()
     fee_vault = await _find_vault_with_allowances(payer.chain, vault)
-    await payer.send(fee_vault.deposit(amount_wei, account), "Depositing")
+    await payer.send(fee_vault.build_deposit_call(amount_wei, account), "Depositing")
     credit = await fee_vault.credit(None, account)
     fields = {"deposited": ETHER.format_amount(amount_wei), "account": str(account)}
     show_record(output, fields | {"credit in ether": ETHER.format_amount(credit)})
@@ -175,15 +175,15 @@ async def allow(
     Whoever delivers a result of the account's workflows is then reimbursed for gas, as far as the credit and the limit
     allow.
     """
-    wei_per_day, spender_text = wei_of(per_day), spender or context.network.chain.deliveries
+    wei_per_day, spender_text = parse_ether_to_wei(per_day), spender or context.network.chain.deliveries
     if spender_text is None:
-        raise invalid_config("The network file has no `chain.deliveries`: set it, or pass --spender.")
+        raise invalid_config_error("The network file has no `chain.deliveries`: set it, or pass --spender.")
     spender_address, payer = parse_address_argument(spender_text), await context.payer()
     fee_vault = await _find_vault_with_allowances(payer.chain, vault)
-    await payer.send(fee_vault.allow(spender_address, wei_per_day), "Setting the allowance")
+    await payer.send(fee_vault.build_allow_call(spender_address, wei_per_day), "Setting the allowance")
     allowance = await fee_vault.allowance(payer.address, spender_address)
     remaining_wei = 0 if allowance is None else allowance.available
-    if wei_per_day and not (await fee_vault.schedule()).max_gas_price_wei:
+    if wei_per_day and not (await fee_vault.fee_schedule()).max_gas_price_wei:
         print_note("The vault refunds no gas until its fee manager sets a `maxGasPrice`.")
     elif wei_per_day and not remaining_wei:
         print_note(f"{payer.address} has no credit to spend: add some with `hourglass fees deposit`.")
@@ -195,17 +195,17 @@ async def allow(
     show_record(output, fields | {"left now": ETHER.format_amount(remaining_wei)})
 
 
-def wei_of(text: str) -> int:
+def parse_ether_to_wei(text: str) -> int:
     """Parse an ether amount into wei. Raises ConfigError(INVALID_CONFIG) if the amount is invalid or too large."""
     amount = ETHER.parse_amount(text)
     if amount > MAX_AMOUNT_WEI:
-        raise invalid_config(f"{text} ether is more than the total supply of ether.")
+        raise invalid_config_error(f"{text} ether is more than the total supply of ether.")
     return amount
 
 
 async def _price_fields(vault: FeeVault) -> dict[str, Any]:
-    schedule = await vault.schedule()
-    currency = await currency_of(vault.chain, schedule.token)
+    schedule = await vault.fee_schedule()
+    currency = await read_currency(vault.chain, schedule.token)
     execution = currency.format_amount(schedule.phase_fee)
     return {
         "vault": str(vault.address),
@@ -239,7 +239,9 @@ async def _find_vault(chain: EvmChain, address: str | None) -> FeeVault:
     none.
     """
     return (
-        await FeeVault.require(chain) if address is None else FeeVault(chain, parse_address_argument(address))
+        await FeeVault.find_or_raise(chain)
+        if address is None
+        else FeeVault(chain, parse_address_argument(address))
     )
 
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from hourglass.certificate.operator_table import OperatorTable
-from hourglass.chain.fees.tokens import currency_of
+from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.sending import Payer
 from hourglass.errors import ChainError
@@ -42,7 +42,7 @@ class FeeClaimer:
             return ClaimResult(False, "", f"not claimed: {error}")
 
     async def _claim(self, phase: PhaseIndex) -> ClaimResult:
-        pool = await self.vault.pool(self.execution, phase)
+        pool = await self.vault.reward_pool(self.execution, phase)
         if pool is None:
             return ClaimResult(
                 False, "", "not settled: the phase has not completed, or nothing was paid for it"
@@ -53,14 +53,14 @@ class FeeClaimer:
             return ClaimResult(False, "", f"the operator was not in {pool.operator_set} then")
         if isinstance(table, OperatorTable):
             signed = await self.vault.has_signed(self.execution, phase, index)
-            call = self.vault.claim(self.execution, phase, table, index)
+            call = self.vault.build_claim_call(self.execution, phase, table, index)
         else:
             signers = await self.vault.signers(self.execution, phase)
             signed = table.operators[index].key in signers
-            call = self.vault.claim_as_signer(self.execution, phase, index, signers)
+            call = self.vault.build_ecdsa_claim_call(self.execution, phase, index, signers)
         if not signed:
             return ClaimResult(False, "", "did not sign")
-        currency = await currency_of(self.payer.chain, pool.token)
+        currency = await read_currency(self.payer.chain, pool.token)
         share = pool.share_of(table.operators[index].weights[0])
         if await self.vault.has_claimed(self.execution, phase, index):
             return ClaimResult(False, currency.format_amount(share), "claimed before")

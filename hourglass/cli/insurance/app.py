@@ -4,7 +4,7 @@ from typing import Annotated, Any
 
 import typer
 
-from hourglass.chain.fees.tokens import ETHER, currency_of
+from hourglass.chain.fees.tokens import ETHER, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.arguments import (
     CreatorOption,
@@ -16,10 +16,10 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.completion import complete_workflows
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, show, show_record
+from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
-from hourglass.cli.fees.app import wei_of
+from hourglass.cli.fees.app import parse_ether_to_wei
 from hourglass.cli.insurance.withdrawn_releases import require_announced, warn_about_withdrawn
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
@@ -54,13 +54,15 @@ async def list_(
 ) -> None:
     """List insurance offers for executions, cheapest first."""
     payer = await context.payer()
-    cover = await _find_cover(payer, contract)
+    cover = await _find_insurance_contract(payer, contract)
     await _warn_about_legacy_offers(payer)
     workflow_id = None if workflow is None else (await context.workflow(workflow, creator)).workflow_id
-    offers = await cover.offers(workflow_id)
+    offers = await cover.list_offers(workflow_id)
     await warn_about_withdrawn(payer, offers)
     rows = [await _offer_row(cover, cover_offer) for cover_offer in offers]
-    show(output, "" if rows else "There is no offer yet: create one with `hourglass cover offer`.", rows)
+    print_rows(
+        output, "" if rows else "There is no offer yet: create one with `hourglass cover offer`.", rows
+    )
 
 
 @app.command()
@@ -99,18 +101,18 @@ async def offer(
     so an outage costs you at most `--most`. The workflow must define a timeout for the whole execution. Insure only
     workflows whose definitions you have reviewed and whose operators you trust.
     """
-    deposit_wei, payload_hash = wei_of(deposit), keccak(parse_payload(input))
-    max_insured_wei = deposit_wei // 10 if most is None else wei_of(most)
+    deposit_wei, payload_hash = parse_ether_to_wei(deposit), keccak(parse_payload(input))
+    max_insured_wei = deposit_wei // 10 if most is None else parse_ether_to_wei(most)
     payer = await context.payer()
-    cover = await _find_cover(payer, contract)
+    cover = await _find_insurance_contract(payer, contract)
     await _warn_about_legacy_offers(payer)
     workflow_id = (await context.workflow(workflow, creator)).workflow_id
     await require_announced(payer, workflow_id)
     terms = workflow_id, payload_hash, max_insured_wei, round(premium * BPS_PER_PERCENT)
-    await payer.send(cover.call("offerFor", *terms, value_wei=deposit_wei))
+    await payer.send(cover.build_call("offerFor", *terms, value_wei=deposit_wei))
     own_offers = [
         cover_offer
-        for cover_offer in await cover.offers(workflow_id)
+        for cover_offer in await cover.list_offers(workflow_id)
         if cover_offer.underwriter == payer.address
     ]
     show_record(output, await _offer_row(cover, max(own_offers, key=lambda cover_offer: cover_offer.number)))
@@ -130,10 +132,10 @@ async def renew(
     Before renewing, find out why the execution failed with `hourglass why EXECUTION`.
     """
     payer = await context.payer()
-    cover = await _find_cover(payer, contract)
-    await require_announced(payer, (await cover.offer(offer)).workflow_id)
-    await payer.send(cover.call("renew", offer))
-    show_record(output, await _offer_row(cover, await cover.offer(offer)))
+    cover = await _find_insurance_contract(payer, contract)
+    await require_announced(payer, (await cover.read_offer(offer)).workflow_id)
+    await payer.send(cover.build_call("renew", offer))
+    show_record(output, await _offer_row(cover, await cover.read_offer(offer)))
 
 
 @app.command()
@@ -164,10 +166,10 @@ async def claim(
     Anyone may settle an execution's insurance. Exits with 1 if nothing is due to the account.
     """
     payer = await context.payer()
-    covers, execution_id = await _find_all_covers(payer, contract), parse_execution_id(execution)
+    covers, execution_id = await _find_insurance_contracts(payer, contract), parse_execution_id(execution)
     for cover in covers:
-        if await cover.covered_wei(execution_id):
-            await payer.send(cover.call("settle", execution_id))
+        if await cover.insured_amount_wei(execution_id):
+            await payer.send(cover.build_call("settle", execution_id))
     await _withdraw(payer, covers, None, output)
 
 
@@ -188,25 +190,25 @@ async def withdraw(
     Deposits that back running executions can be withdrawn after those executions are settled.
     """
     payer = await context.payer()
-    covers = await _find_all_covers(payer, contract)
+    covers = await _find_insurance_contracts(payer, contract)
     for cover in covers:
-        for cover_offer in await cover.offers():
+        for cover_offer in await cover.list_offers():
             if cover_offer.underwriter == payer.address and cover_offer.free_wei:
-                await payer.send(cover.call("reduce", cover_offer.number, cover_offer.free_wei))
+                await payer.send(cover.build_call("reduce", cover_offer.number, cover_offer.free_wei))
     await _withdraw(payer, covers, vault, output)
 
 
-async def _find_cover(payer: Payer, contract: str | None) -> EvmCover:
+async def _find_insurance_contract(payer: Payer, contract: str | None) -> EvmCover:
     """Return the insurance contract at the given address, or by default this release's deployment."""
     return await EvmCover.find(payer.chain, parse_address_argument(contract) if contract else None)
 
 
-async def _find_all_covers(payer: Payer, contract: str | None) -> list[EvmCover]:
+async def _find_insurance_contracts(payer: Payer, contract: str | None) -> list[EvmCover]:
     """Return the insurance contract at the given address, or by default every deployed version."""
     earlier = () if contract else (EvmCover.find_second_version, EvmCover.find_first_version)
     covers = [cover for find in earlier if (cover := await find(payer.chain)) is not None]
     try:
-        covers.insert(0, await _find_cover(payer, contract))
+        covers.insert(0, await _find_insurance_contract(payer, contract))
     except ConfigError:
         if not covers:
             raise
@@ -235,7 +237,7 @@ async def _warn_about_legacy_offers(payer: Payer) -> None:
         (EvmCover.find_second_version, "for an execution that is certain to fail"),
     ):
         legacy_contract = await find(payer.chain)
-        offers = () if legacy_contract is None else await legacy_contract.offers()
+        offers = () if legacy_contract is None else await legacy_contract.list_offers()
         free = sum(cover_offer.free_wei for cover_offer in offers if cover_offer.underwriter == payer.address)
         if free:
             print_note(
@@ -247,9 +249,9 @@ async def _warn_about_legacy_offers(payer: Payer) -> None:
 async def _withdraw(payer: Payer, covers: list[EvmCover], vault: str | None, output: Format) -> None:
     total_wei = 0
     for cover in covers:
-        amount = await cover.owed_wei(payer.address)
+        amount = await cover.withdrawable_wei(payer.address)
         if amount:
-            await payer.send(cover.call("withdraw"))
+            await payer.send(cover.build_call("withdraw"))
         total_wei += amount
     fees = await _collect_fees(payer, vault)
     fields = {"account": str(payer.address), "paid out": ETHER.format_amount(total_wei)}
@@ -270,7 +272,7 @@ async def _collect_fees(payer: Payer, vault_address: str | None) -> list[str]:
     if vault is None:
         return []
     try:
-        account = await (await EvmCover.find(chain)).account_of(payer.address)
+        account = await (await EvmCover.find(chain)).buyer_account_address(payer.address)
     except ConfigError:
         return []
     fees = []
@@ -280,5 +282,5 @@ async def _collect_fees(payer: Payer, vault_address: str | None) -> list[str]:
             await payer.send(
                 build_account_call(account, "collect", str(vault.address), str(token or ZERO_ADDRESS))
             )
-            fees.append((await currency_of(chain, token)).format_amount(credit))
+            fees.append((await read_currency(chain, token)).format_amount(credit))
     return fees

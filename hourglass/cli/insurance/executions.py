@@ -29,8 +29,8 @@ async def start_insured_execution(
 
     chain, fee_wei = payer.chain, 0
     cover = await EvmCover.find(chain)
-    offer = await cover.cheapest(workflow.workflow_id, amount_wei, payload)
-    account = await cover.account_of(payer.address)
+    offer = await cover.find_cheapest_offer(workflow.workflow_id, amount_wei, payload)
+    account = await cover.buyer_account_address(payer.address)
     vault = await FeeVault.find(chain)
     if vault is not None:
         phases = len(workflow.definition.phases)
@@ -74,7 +74,7 @@ async def build_insured_cancel_call(payer: Payer, execution_id: ExecutionId) -> 
     if view is None or view.initiator == payer.address:
         return None
     try:
-        account = await (await EvmCover.find(payer.chain)).account_of(payer.address)
+        account = await (await EvmCover.find(payer.chain)).buyer_account_address(payer.address)
     except ConfigError:
         return None
     return build_account_call(account, "cancel", execution_id) if view.initiator == account else None

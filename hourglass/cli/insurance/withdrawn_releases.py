@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from hourglass.chain.releases import open_releases
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import ConfigError
 from hourglass.extensions.insurance.contract import CoverOffer, EvmCover
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -24,9 +24,9 @@ async def require_uninsured(payer: Payer, versions: Sequence[RegisteredWorkflow]
     except ConfigError:
         return
     ids = {version.workflow_id for version in versions}
-    for offer in await cover.offers():
+    for offer in await cover.list_offers():
         if offer.workflow_id in ids and (offer.available_wei or offer.covered_wei):
-            raise invalid_config(
+            raise invalid_config_error(
                 f"Offer {offer.number} of {offer.underwriter} insures a version of this release, whose executions "
                 "would then fail and be paid out. Have the underwriter run `hourglass cover withdraw`, or pass --force."
             )
@@ -35,7 +35,7 @@ async def require_uninsured(payer: Payer, versions: Sequence[RegisteredWorkflow]
 async def require_announced(payer: Payer, workflow_id: WorkflowId) -> None:
     """Raise ConfigError if the version runs a release that is not announced."""
     if await _is_withdrawn(payer, workflow_id):
-        raise invalid_config(
+        raise invalid_config_error(
             f"The release of workflow 0x{workflow_id.hex()} is withdrawn, so every insured execution would be paid "
             "out: insure the workflow's latest version instead."
         )

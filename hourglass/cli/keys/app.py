@@ -15,8 +15,8 @@ from hourglass.certificate.key_registration import KeyRegistration, bn254_regist
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.confirmation import YesOption
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, show, show_record
-from hourglass.cli.common.usage_errors import invalid_config, unusable_key
+from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.cli.config.loading import load_node_settings
 from hourglass.cli.keys.files import (
     KeyPair,
@@ -28,10 +28,10 @@ from hourglass.cli.keys.files import (
     new_key,
     parse_unencrypted_key,
     read_key,
-    write_new,
+    write_private_file,
 )
 from hourglass.errors import ConfigError
-from hourglass.keystores.encryption import parse
+from hourglass.keystores.encryption import parse_keystore_json
 from hourglass.reasons import Reason
 from hourglass.secrets.files import decode_secret_text, read_key_file, read_plaintext_secret
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
@@ -68,7 +68,7 @@ def new(
 ) -> None:
     """Generate a key and write it to a keystore: EIP-2335 for bn254, or Ethereum keystore v3 for ecdsa."""
     key, form = new_key(kind), DEFAULT_FORMAT[kind]
-    write_new(
+    write_private_file(
         keystore,
         encrypt_keystore(key, form, _read_password(password_file, no_password, keystore, confirm=True)),
     )
@@ -111,7 +111,7 @@ def import_(
     else:
         key = parse_unencrypted_key(source, decode_secret_text(source, data), kind or KeyType.bn254)
     form = KeystoreFormat.eip2335 if isinstance(key, SecretKey) else KeystoreFormat.ethereum
-    write_new(
+    write_private_file(
         keystore,
         encrypt_keystore(key, form, _read_password(password_file, no_password, keystore, confirm=True)),
     )
@@ -139,7 +139,7 @@ def export(
 ) -> None:
     """Export a key to a keystore in another format, for use with other tools. The key is never written unencrypted."""
     _, key = read_key(keystore, lambda: _read_password(password_file, no_password, keystore))
-    write_new(
+    write_private_file(
         target,
         encrypt_keystore(key, form, _read_password(target_password_file, no_password, target, confirm=True)),
     )
@@ -170,8 +170,8 @@ def list_(
     try:
         files = sorted(path for path in folder.iterdir() if path.is_file())
     except OSError as error:
-        raise unusable_key(f"{folder}: {error.strerror}.") from error
-    show(
+        raise unusable_key_error(f"{folder}: {error.strerror}.") from error
+    print_rows(
         output, f"Keystores in {folder}", [row for path in files if (row := _keystore_row(path)) is not None]
     )
 
@@ -278,9 +278,9 @@ async def change(
         _, key = read_key(keystore, password)
     else:
         key = new_key(KeyType.bn254)
-        write_new(keystore, encrypt_keystore(key, KeystoreFormat.eip2335, password(confirm=True)))
+        write_private_file(keystore, encrypt_keystore(key, KeystoreFormat.eip2335, password(confirm=True)))
     if not isinstance(key, SecretKey):
-        raise unusable_key(f"{keystore} has no BLS key.")
+        raise unusable_key_error(f"{keystore} has no BLS key.")
     await rotate_key(context, key, operator_set, operator, yes, output)
 
 
@@ -309,7 +309,9 @@ def _read_password(file: Path | None, no_password: bool, keystore: Path, confirm
     if file is not None:
         if password := read_plaintext_secret(file):
             return password
-        raise unusable_key(f"{file} is empty. For a keystore without a password use --no-password instead.")
+        raise unusable_key_error(
+            f"{file} is empty. For a keystore without a password use --no-password instead."
+        )
     if no_password:
         return ""
     with warnings.catch_warnings():
@@ -320,7 +322,7 @@ def _read_password(file: Path | None, no_password: bool, keystore: Path, confirm
                 f"Password of {keystore.name}", hide_input=True, confirmation_prompt=confirm, err=True
             )
         except GetPassWarning as error:
-            raise invalid_config(
+            raise invalid_config_error(
                 "Without a terminal the command cannot prompt for the password: use --password-file."
             ) from error
     return entered
@@ -329,7 +331,7 @@ def _read_password(file: Path | None, no_password: bool, keystore: Path, confirm
 def _keystore_row(path: Path) -> dict[str, Any] | None:
     try:
         data = read_key_file(path)
-        form, keystore = detect_format(data), parse(data)
+        form, keystore = detect_format(data), parse_keystore_json(data)
     except ConfigError:
         return None
     key_field = {

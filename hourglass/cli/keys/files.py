@@ -11,10 +11,16 @@ from hourglass.bls.signatures import ENTROPY_BYTES, SecretKey, default_backend
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import invalid_config, unusable_key
+from hourglass.cli.common.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.errors import ConfigError
-from hourglass.keystores.bn254 import Bn254Keystore, kind_of, parse_scalar, read_keystore, write_keystore
-from hourglass.keystores.encryption import IV_BYTES, SALT_BYTES, parse
+from hourglass.keystores.bn254 import (
+    Bn254Keystore,
+    detect_keystore_format,
+    parse_scalar,
+    read_keystore,
+    write_keystore,
+)
+from hourglass.keystores.encryption import IV_BYTES, SALT_BYTES, parse_keystore_json
 from hourglass.keystores.ethereum import (
     is_ethereum_keystore,
     parse_secret,
@@ -72,14 +78,18 @@ def detect_format(data: bytes, kind: KeyType | None = None) -> KeystoreFormat:
 
     Raises ConfigError(KEY_UNUSABLE) if the data is not a keystore or holds another type of key.
     """
-    keystore = parse(data)
+    keystore = parse_keystore_json(data)
     is_account_keystore = is_ethereum_keystore(keystore) and "pubKey" not in keystore
     if is_account_keystore and (kind is not KeyType.bn254 or keystore.get("address")):
         form = KeystoreFormat.ethereum
     else:
-        form = KeystoreFormat.eip2335 if kind_of(keystore) is Bn254Keystore.EIP2335 else KeystoreFormat.legacy
+        form = (
+            KeystoreFormat.eip2335
+            if detect_keystore_format(keystore) is Bn254Keystore.EIP2335
+            else KeystoreFormat.legacy
+        )
     if kind not in (None, KEY_TYPE_BY_FORMAT[form]):
-        raise unusable_key(
+        raise unusable_key_error(
             f"The file holds a key of kind {KEY_TYPE_BY_FORMAT[form].value}, not {kind.value}: omit --kind."
         )
     return form
@@ -126,7 +136,7 @@ def parse_unencrypted_key(path: Path, text: str, kind: KeyType) -> KeyPair:
     except (ValueError, OverflowError):
         pass
     upper_bound = "r - 1" if kind is KeyType.bn254 else "n - 1"
-    raise unusable_key(
+    raise unusable_key_error(
         f"{path} has neither a keystore nor a {kind.value} key: {2 * WORD_BYTES} hexadecimal digits, or a number "
         f"from 1 to {upper_bound}."
     )
@@ -144,10 +154,10 @@ def encrypt_keystore(key: KeyPair, form: KeystoreFormat, password: str) -> bytes
                 return write_ethereum_keystore(secret, password, salt, iv)
         case _:
             expected_type = KEY_TYPE_BY_FORMAT[form].value
-            raise unusable_key(f"Format {form.value} is only for {expected_type} keys.")
+            raise unusable_key_error(f"Format {form.value} is only for {expected_type} keys.")
 
 
-def write_new(path: Path, data: bytes | Iterable[bytes]) -> None:
+def write_private_file(path: Path, data: bytes | Iterable[bytes]) -> None:
     """Create a file that only its owner can read, and flush it to disk.
 
     Never overwrites an existing file, because an overwritten key cannot be recovered. Raises
@@ -156,9 +166,9 @@ def write_new(path: Path, data: bytes | Iterable[bytes]) -> None:
     try:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except FileExistsError as error:
-        raise invalid_config(f"{path} exists already. Choose another name.") from error
+        raise invalid_config_error(f"{path} exists already. Choose another name.") from error
     except OSError as error:
-        raise invalid_config(f"{path}: {error.strerror}.") from error
+        raise invalid_config_error(f"{path}: {error.strerror}.") from error
     try:
         with os.fdopen(descriptor, "wb") as file:
             file.writelines([data] if isinstance(data, bytes) else data)
@@ -167,7 +177,7 @@ def write_new(path: Path, data: bytes | Iterable[bytes]) -> None:
         _sync_folder(path.parent)
     except OSError as error:
         path.unlink()
-        raise invalid_config(f"{path}: {error.strerror}.") from error
+        raise invalid_config_error(f"{path}: {error.strerror}.") from error
     except BaseException:
         path.unlink()
         raise

@@ -7,7 +7,7 @@ from typing import Any
 from hourglass.bls.curve import G1Point
 from hourglass.bls.signatures import LocalBlsSigner, SecretKey, default_backend
 from hourglass.certificate.key_registration import bn254_registration
-from hourglass.chain.block_time import measure_block_s
+from hourglass.chain.block_time import measure_block_time_s
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.operator_keys import KeyChangeStep, OperatorKeys, OperatorKeyState, open_operator_keys
@@ -18,7 +18,7 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, format_timestamp, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.sending import create_sender
-from hourglass.cli.common.usage_errors import unusable_key
+from hourglass.cli.common.usage_errors import unusable_key_error
 
 DAY_S = 86_400
 
@@ -37,25 +37,25 @@ class KeyRotation:
         """The new public key."""
         return self.new.public_key(default_backend()).g1
 
-    async def calls(self, state: OperatorKeyState, step: KeyChangeStep) -> Sequence[CallContract]:
+    async def build_step_calls(self, state: OperatorKeyState, step: KeyChangeStep) -> Sequence[CallContract]:
         """Return the contract calls that perform this step. Empty if the step needs no transaction."""
         if step is KeyChangeStep.LEAVE:
-            return [self.keys.leave_call()]
+            return [self.keys.build_deregister_call()]
         if step is not KeyChangeStep.EXCHANGE:
             return []
         keys, signer = self.keys, LocalBlsSigner(self.new, default_backend())
         registration_args = keys.registrar, keys.chain.chain_id, keys.operator, keys.operator_set
-        return await keys.exchange_calls(
+        return await keys.build_key_rotation_calls(
             state, bn254_registration(*registration_args, signer), self.public_key
         )
 
     async def describe_step(self, step: KeyChangeStep) -> str:
         """Describe a rotation step for the user, including which key the node should use."""
         head = await self.keys.chain.head()
-        block_s = await measure_block_s(self.keys.chain, head)
+        block_s = await measure_block_time_s(self.keys.chain, head)
         match step:
             case KeyChangeStep.LEAVE:
-                days = await self.keys.delay_blocks() * block_s / DAY_S
+                days = await self.keys.deallocation_delay_blocks() * block_s / DAY_S
                 return (
                     f"Leave the operator set. For {days:.1f} days after that the operator can still be slashed, and "
                     "EigenLayer accepts no new key. Keep the node running with the old key: phases that have "
@@ -71,14 +71,14 @@ class KeyRotation:
             case KeyChangeStep.EXCHANGE:
                 return "Register the new key in place of the old one, and join the operator set again."
             case KeyChangeStep.JOINED:
-                if await self._is_in_table():
+                if await self._is_key_in_operator_table():
                     return "Nothing: the latest operator table contains the new key."
                 return (
                     "Give the node the new key now, as `bls_key` in agent.yaml or signer.yaml, and restart it with "
                     "its existing journal. The next operator table will contain the new key."
                 )
 
-    async def _is_in_table(self) -> bool:
+    async def _is_key_in_operator_table(self) -> bool:
         table = (await operator_set_state(self.machine, self.keys.operator_set)).table
         rows = () if table is None else table.operators
         return any(getattr(row, "pubkey_g1", None) == self.public_key for row in rows)
@@ -96,7 +96,7 @@ async def rotate_key(
         state = await keys.read()
         step = state.next_step(change.public_key)
         if state.key != change.public_key and await keys.was_registered(change.public_key):
-            raise unusable_key(
+            raise unusable_key_error(
                 "The new key was registered before, and EigenLayer does not accept a key twice: generate another "
                 "key."
             )
@@ -107,7 +107,7 @@ async def rotate_key(
             "new key": "0x" + change.public_key.to_bytes().hex(),
             "next": await change.describe_step(step),
         }
-        calls = await change.calls(state, step)
+        calls = await change.build_step_calls(state, step)
         if calls and operator_address != context.account.address:
             printed_calls = [{"to": str(call.to), "data": "0x" + call.data.hex()} for call in calls]
             fields |= {f"call {number}": call_fields for number, call_fields in enumerate(printed_calls, 1)}

@@ -61,10 +61,10 @@ class ReloadWatcher:
             while True:
                 await asyncio.sleep(POLL_INTERVAL_S)
                 for node, log in logs:
-                    for record in _new_lines(log):
-                        await self._handle(node, record)
+                    for record in _read_new_log_records(log):
+                        await self._handle_log_record(node, record)
 
-    async def _handle(self, node: "LocalNode", record: object) -> None:
+    async def _handle_log_record(self, node: "LocalNode", record: object) -> None:
         from agent.performers.code_files import NOT_RELOADED, RELOADED
 
         match record:
@@ -76,14 +76,14 @@ class ReloadWatcher:
             case {"event": event, "code": code, "files": files, "redefined": redefined} if event == RELOADED:
                 reloaded_by = self._running_versions.setdefault(code, set())
                 reloaded_by.add(node.name)
-                running = {agent.name for agent in self.network.agents if agent.process.running}
+                running = {agent.name for agent in self.network.agents if agent.process.is_running}
                 if reloaded_by >= running:
                     # Forget this version, because a later edit may restore it.
                     del self._running_versions[code]
                     self._failed_versions.clear()
-                    await self._announce(files, redefined, len(reloaded_by))
+                    await self._announce_reload(files, redefined, len(reloaded_by))
 
-    async def _announce(self, files: Sequence[str], redefined: Sequence[str], operators: int) -> None:
+    async def _announce_reload(self, files: Sequence[str], redefined: Sequence[str], operators: int) -> None:
         names = ", ".join(_relative_paths(path) for path in files)
         _print_with_time(
             f"[green]{escape(names)} has changed: all {operators} operators run the new code.[/green]"
@@ -102,7 +102,7 @@ class ReloadWatcher:
                 )
                 _print_register_command(spec)
         for spec in self.served:
-            is_complete, consumers_changed = await self._review(spec)
+            is_complete, consumers_changed = await self._validate_edited_workflow(spec)
             if not is_complete or spec in released:
                 continue
             if spec in self.schedules:
@@ -128,7 +128,7 @@ class ReloadWatcher:
                     released[spec] = name
         return released
 
-    async def _review(self, spec: str) -> tuple[bool, bool]:
+    async def _validate_edited_workflow(self, spec: str) -> tuple[bool, bool]:
         """Validate the edited workflow and print the findings.
 
         Returns two flags: whether the network has all the required operator sets, and whether the consumers changed.
@@ -214,7 +214,7 @@ class ReloadWatcher:
         return bool(command.returncode), stdout.decode(), stderr.decode(errors="replace")
 
 
-def _new_lines(log: BinaryIO) -> Iterator[object]:
+def _read_new_log_records(log: BinaryIO) -> Iterator[object]:
     """Yield the JSON log records written since the last call. An incomplete last line is left for the next call."""
     while (line := log.readline()).endswith(b"\n"):
         with suppress(ValueError):

@@ -67,10 +67,10 @@ def demo(
     """
     require_no_running_network()
     preload()
-    asyncio.run(run_until_signal(_demo(template), SHUTDOWN_GRACE_S))
+    asyncio.run(run_until_signal(_run_demo(template), SHUTDOWN_GRACE_S))
 
 
-async def _demo(template: str) -> None:
+async def _run_demo(template: str) -> None:
     """Create the project in a temporary folder, run it on a local network, and shut everything down."""
     with TemporaryDirectory(prefix="hourglass-") as name:
         folder = Path(name)
@@ -79,11 +79,11 @@ async def _demo(template: str) -> None:
         code = ast.parse((folder / template / "workflow.py").read_text("utf-8"))
         out.print(f"{ast.get_docstring(code)}\n", style="bold")
         # Import after the first output, because the import takes almost a second.
-        from hourglass.testing.local_network import start_local
+        from hourglass.testing.local_network import start_local_network
 
         async with (
             serve_example_prices(PRICES_CENTS) as feed_url,
-            start_local(
+            start_local_network(
                 _plan_with_faulty_operator(feed_url, folder / template, project.specs),
                 lambda message: out.print(parse_markup(f"  [green]✓[/green] {escape(message)}")),
                 project.prepare,
@@ -125,16 +125,16 @@ async def _run(project: LocalProject, network: "LocalNetwork") -> None:
                         config, [workflow.name], contracts, _print_indented, display.executions.append
                     )
                 )
-                display_task = group.create_task(display.draw(live, network.name_of))
-                await project.play_story(network)
+                display_task = group.create_task(display.draw(live, network.operator_name))
+                await project.run_story_script(network)
                 await display.wait_until_ended()
                 events_task.cancel()
                 display_task.cancel()
         for name in sorted(
             {
-                network.name_of(address)
+                network.operator_name(address)
                 for progress in display.progress.values()
-                for address in progress.outvoted
+                for address in progress.outvoted_operators
             }
         ):
             message = "signed another value than the quorum; the phases completed without it."

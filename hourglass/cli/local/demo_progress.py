@@ -11,7 +11,7 @@ from rich.table import Table
 from rich.text import Text
 
 from hourglass.reasons import Reason
-from hourglass.records.status_answers import by_phase, describe_progress
+from hourglass.records.status_answers import best_snapshot_per_phase, describe_progress
 from hourglass.workflow.authored_phase import Phase
 
 WIDTH = 100
@@ -43,14 +43,14 @@ class ExecutionProgress:
     """The workflow's phases."""
 
     @property
-    def outvoted(self) -> set[str]:
+    def outvoted_operators(self) -> set[str]:
         """The addresses of operators that signed a different value than the quorum."""
         return {address for phase in self.aggregator_rows for address in _outvoted_operators(phase)}
 
 
 def progress_lines(execution: ExecutionProgress, name_of: Callable[[str], str]) -> RenderableType:
     """Render an execution as a panel with one line per phase."""
-    aggregator_rows = by_phase(execution.aggregator_rows)
+    aggregator_rows = best_snapshot_per_phase(execution.aggregator_rows)
     table = Table.grid(padding=(0, 1))
     for row in execution.rows:
         table.add_row(

@@ -18,7 +18,7 @@ from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.network import DEFAULT_NETWORK_FILE, load_network
 from hourglass.cli.common.screen import err, out, parse_markup, print_note
 from hourglass.cli.common.signals import run_until_signal
-from hourglass.cli.common.usage_errors import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.local.code_changes import ReloadWatcher
 from hourglass.cli.local.project import LocalProject
 from hourglass.project.workflow_files import load_workflow
@@ -173,7 +173,7 @@ def dev(
 
     async def plan(feed_url: str) -> "NetworkPlan":
         resolved_plan = network_plan(feed_url, served, operators, given, stakes)
-        require_known_sets(resolved_plan, ecdsa_sets or (), stakes)
+        require_known_operator_sets(resolved_plan, ecdsa_sets or (), stakes)
         declared = [load_workflow(spec).permissions for spec in served]
         resolved_plan = with_access(resolved_plan, declared, settings, secrets, mocks)
         for name in sorted(
@@ -189,18 +189,18 @@ def dev(
         )
         return replace(resolved_plan, ecdsa_sets=tuple(ecdsa_sets or ()), collector=collector, reload=True)
 
-    asyncio.run(run_until_signal(_dev(plan, served, project), SHUTDOWN_GRACE_S))
+    asyncio.run(run_until_signal(_run_dev_network(plan, served, project), SHUTDOWN_GRACE_S))
 
 
-async def _dev(
+async def _run_dev_network(
     plan: "Callable[[str], Awaitable[NetworkPlan]]", served: tuple[str, ...], project: LocalProject | None
 ) -> None:
-    from hourglass.testing.local_network import start_local
+    from hourglass.testing.local_network import start_local_network
 
     async with serve_example_prices() as feed_url:
         resolved_plan = await plan(feed_url)
         print_note("Starting a local network …")
-        async with start_local(
+        async with start_local_network(
             resolved_plan,
             lambda message: err.print(f"  {message}", style="dim"),
             None if project is None else project.prepare,
@@ -217,7 +217,7 @@ async def _dev(
                     group.create_task(changes.watch())
                     if project is not None:
                         group.create_task(project.watch_contracts(network))
-                        group.create_task(project.try_play_story(network))
+                        group.create_task(project.try_run_story_script(network))
 
 
 async def _create_schedules(
@@ -335,13 +335,13 @@ def network_plan(
     return NetworkPlan(tuple(plans), operator_sets=sets)
 
 
-def require_known_sets(
+def require_known_operator_sets(
     plan: "NetworkPlan", ecdsa_sets: "Iterable[OperatorSetRef]", stakes: "Iterable[OperatorSetRef]"
 ) -> None:
     """Raise ConfigError(UNKNOWN_NAME) if an option refers to an operator set that no workflow uses."""
     for option, set_names in (("--ecdsa-set", ecdsa_sets), ("--stake", stakes)):
         if unknown := [set_name for set_name in set_names if set_name not in plan.operator_sets]:
-            raise unknown_name(f"{option} {unknown[0]}: no phase of these workflows uses that set.")
+            raise unknown_name_error(f"{option} {unknown[0]}: no phase of these workflows uses that set.")
 
 
 def parse_stakes(options: Iterable[str], operators: int) -> "dict[OperatorSetRef, tuple[int, ...]]":
@@ -351,10 +351,10 @@ def parse_stakes(options: Iterable[str], operators: int) -> "dict[OperatorSetRef
         set_id, _, stake_list = option.partition("=")
         numbers = stake_list.split(",")
         if not all(text.isascii() and text.isdecimal() for text in (set_id, *numbers)):
-            raise invalid_config(f"--stake {option}: expected SET=STAKES, such as 2=0,100,100.")
+            raise invalid_config_error(f"--stake {option}: expected SET=STAKES, such as 2=0,100,100.")
         stakes = tuple(map(int, numbers))
         if len(stakes) != operators or not any(stakes):
-            raise invalid_config(
+            raise invalid_config_error(
                 f"--stake {option}: name a stake for each of the {operators} operators, at least one of them above "
                 "zero."
             )
@@ -389,7 +389,7 @@ def require_no_running_network() -> None:
     """Raise ConfigError(INVALID_CONFIG) if a local network is already running from this folder."""
     pointer = Path.cwd() / DEFAULT_NETWORK_FILE
     if pointer.exists():
-        raise invalid_config(
+        raise invalid_config_error(
             f"{pointer} exists: another local network runs from this folder. Stop it, or use another folder. If it "
             "was killed, delete the file."
         )
@@ -403,7 +403,7 @@ def _require_free_port(option: str, port: int | None) -> None:
         try:
             probe.bind(("127.0.0.1", port))
         except (OSError, OverflowError) as error:
-            raise invalid_config(
+            raise invalid_config_error(
                 f"{option} {port} is not available: {error}. Choose another port, or omit the option to use a free "
                 "one."
             ) from error

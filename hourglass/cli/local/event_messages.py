@@ -44,11 +44,11 @@ class EventMessages:
             self._running[execution] = workflow_id, workflow
 
     @property
-    def undelivered(self) -> frozenset[ExecutionId]:
+    def undelivered_executions(self) -> frozenset[ExecutionId]:
         """The executions that have an undelivered result."""
         return frozenset(execution for execution, _ in self._results)
 
-    def message_for(self, event: Any) -> str | None:
+    def message_for_event(self, event: Any) -> str | None:
         """Process a chain event, and return a message for the user, or None if there is nothing to report."""
         if isinstance(event, ConsumerSet):
             self._consumers[event.workflow_id, event.phase_index] = event.consumer
@@ -117,7 +117,7 @@ async def print_events(
                     if workflow is not None:
                         messages.track(item.event.execution_id, workflow.workflow_id, workflow.definition)
                         on_started(item.event.execution_id)
-                elif message := messages.message_for(item.event):
+                elif message := messages.message_for_event(item.event):
                     print_message(message)
 
 
@@ -125,7 +125,7 @@ async def _print_delivery_failures(
     messages: EventMessages, network: NetworkConfig, print_message: Callable[[str], None]
 ) -> None:
     """Query the aggregators for failed deliveries, and print each new failure."""
-    for execution in messages.undelivered:
+    for execution in messages.undelivered_executions:
         for delivery in await asyncio.to_thread(fetch_delivery_reports, network, execution):
             if message := messages.delivery_failure_message(
                 execution, PhaseIndex(delivery["phase"]), delivery["error"]

@@ -9,8 +9,8 @@ import subprocess
 import warnings
 from pathlib import Path
 
-from hourglass.chain.create2 import FACTORY, SALT, address_of_creation
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.project.artifacts import compiled_contract
 from hourglass.cli.project.contracts import creation_code
 from hourglass.cli.project.settings import load_project
@@ -39,7 +39,7 @@ def compile_if_changed(folder: Path) -> None:
         return
     build = subprocess.run([forge, "build"], cwd=out.parent, capture_output=True, text=True, check=False)
     if build.returncode:
-        raise invalid_config(f"`forge build` failed in {out.parent}:\n{build.stdout}{build.stderr}")
+        raise invalid_config_error(f"`forge build` failed in {out.parent}:\n{build.stdout}{build.stderr}")
 
 
 async def deploy_at_known_addresses(folder: Path, anvil: Anvil, deployment: Deployment) -> dict[str, Address]:
@@ -51,7 +51,7 @@ async def deploy_at_known_addresses(folder: Path, anvil: Anvil, deployment: Depl
     await anvil.fund(FACTORY, 10**21)
     for name, (contract, *arguments) in load_project(folder).all_contracts.items():
         for library in compiled_contract(folder, str(contract)).libraries:
-            await _construct(anvil, f"a library of {name}", address_of_creation(library, SALT), library)
+            await _construct(anvil, f"a library of {name}", compute_create2_address(library, SALT), library)
         code = creation_code(folder, str(contract), arguments, references | deployed)
         deployed[name] = recorded.get(name) or placeholder_address(name)
         await _construct(anvil, name, deployed[name], code)
@@ -67,9 +67,11 @@ async def _construct(anvil: Anvil, name: str, address: Address, creation: bytes)
         runtime = await anvil.request("eth_call", call, "latest")
         receipt = await anvil.request("eth_sendTransactionSync", call)
     except ChainError as error:
-        raise invalid_config(f"The constructor of {name} failed: {error.detail}") from error
+        raise invalid_config_error(f"The constructor of {name} failed: {error.detail}") from error
     if receipt["status"] != "0x1":
-        raise invalid_config(f"The constructor of {name} reverted.")
+        raise invalid_config_error(f"The constructor of {name} reverted.")
     if (size := len(runtime) // 2 - 1) > MAX_RUNTIME_BYTES:
-        raise invalid_config(f"{name} has {size:,} bytes of code, but Ethereum allows {MAX_RUNTIME_BYTES:,}.")
+        raise invalid_config_error(
+            f"{name} has {size:,} bytes of code, but Ethereum allows {MAX_RUNTIME_BYTES:,}."
+        )
     await anvil.request("anvil_setCode", str(address), runtime)

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import ConfigError
 from hourglass.workflow.declarations import is_secret_name
 from hourglass.workflow.permissions import Permissions, overlap
@@ -26,10 +26,14 @@ def parse_secrets(options: Iterable[str]) -> dict[str, str]:
         name, has_value, value = option.partition("=")
         # Do not quote the option: it may be a bare value.
         if not is_secret_name(name):
-            raise invalid_config("--secret: expected NAME=VALUE, or the NAME of an environment variable.")
+            raise invalid_config_error(
+                "--secret: expected NAME=VALUE, or the NAME of an environment variable."
+            )
         secrets[name] = value if has_value else os.environ.get(name, "")
         if not secrets[name]:
-            raise invalid_config("--secret: the value is empty, or the environment variable is not set.")
+            raise invalid_config_error(
+                "--secret: the value is empty, or the environment variable is not set."
+            )
     return secrets
 
 
@@ -49,7 +53,7 @@ def with_access(
     bindings = {name: _binding(name, declared, settings) for name in secrets}
     for host in mocks:
         if not any(overlap(permissions.hosts, [host.lower()]) for permissions in declared):
-            raise invalid_config(f"Cannot mock {host!r}: no workflow lists it in `hosts`.")
+            raise invalid_config_error(f"Cannot mock {host!r}: no workflow lists it in `hosts`.")
     operators = []
     for operator in plan.operators:
         try:
@@ -57,7 +61,7 @@ def with_access(
                 {host: url.replace("{name}", operator.name) for host, url in mocks.items()}
             )
         except ValueError as error:
-            raise invalid_config(f"--mock: {error}.") from error
+            raise invalid_config_error(f"--mock: {error}.") from error
         mock_hosts = {**operator.access.mock_hosts, **own}
         access = replace(operator.access, secrets=secrets, bindings=bindings, mock_hosts=mock_hosts)
         operators.append(replace(operator, access=access))
@@ -67,7 +71,9 @@ def with_access(
 def _binding(name: str, declared: Sequence[Permissions], settings: "DevConfig") -> dict[str, Any]:
     hosts = sorted({host for own in declared if name in own.secrets for host in own.hosts})
     if not hosts:
-        raise invalid_config(f"No workflow lists {name} in `secrets`, together with `hosts` to send it to.")
+        raise invalid_config_error(
+            f"No workflow lists {name} in `secrets`, together with `hosts` to send it to."
+        )
     placement = settings.secrets[name].model_dump(mode="json") if name in settings.secrets else {}
     return placement | {"hosts": placement.get("hosts") or hosts}
 

@@ -48,14 +48,14 @@ class LocalProject:
             self.say(f"[dim]{escape(contract.name)} is at {contract.address}[/dim]")
         await self.run_story_hook("prepare", network)
 
-    async def play_story(self, network: "LocalNetwork") -> None:
+    async def run_story_script(self, network: "LocalNetwork") -> None:
         """Run `play` from `story.py` once the network is ready. Raises ConfigError if the script fails."""
         await self.run_story_hook("play", network)
 
-    async def try_play_story(self, network: "LocalNetwork") -> None:
+    async def try_run_story_script(self, network: "LocalNetwork") -> None:
         """Run `play` from `story.py`, but print a failure instead of raising, so that the network keeps running."""
         try:
-            await self.play_story(network)
+            await self.run_story_script(network)
         except HourglassError as error:
             self.say(f"[red]✗[/red] {escape(str(error))}")
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.usage_errors import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.local.dev import MAX_OPERATORS, SCHEDULE_DEPOSIT_ETHER, network_plan
 from hourglass.cli.local.fixed_addresses import compile_if_changed, deploy_at_known_addresses
 from hourglass.cli.local.handler_access import with_access, with_sandbox
@@ -21,10 +21,10 @@ from hourglass.cli.schedule.declared import start_declared_schedules
 from hourglass.client.connection import Connection
 from hourglass.client.execution import Execution, start
 from hourglass.client.registration import register
-from hourglass.extensions.delivery.contracts.consumers import deliveries_for
+from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.project.workflow_files import load_workflow
 from hourglass.records.sources import Sources
-from hourglass.testing.local_network import POLL_INTERVAL_S, LocalNetwork, start_local
+from hourglass.testing.local_network import POLL_INTERVAL_S, LocalNetwork, start_local_network
 from hourglass.testing.mock_http import MockHttp
 from hourglass.testing.mock_server import serve_mock
 from hourglass.testing.story import LocalChain
@@ -63,7 +63,7 @@ class ProjectNetwork:
         chain, sender = self._connection.chain, self._connection.required_sender
         registered = await chain.latest_workflow(sender.account.address, workflow.name)
         if registered is None:
-            raise unknown_name(f"Workflow {workflow.name!r} is not in `workflows` of hourglass.yaml.")
+            raise unknown_name_error(f"Workflow {workflow.name!r} is not in `workflows` of hourglass.yaml.")
         return Execution(await start(chain, sender, registered, payload), workflow, self._connection)
 
     async def advance(self, duration: int | str | timedelta) -> None:
@@ -103,7 +103,9 @@ async def start_project_network(
         ConfigError: The project does not compile, deploy or load, or an argument is invalid.
     """
     if not 1 <= operators <= MAX_OPERATORS:
-        raise invalid_config(f"`operators` is {operators}, but a local network has 1 to {MAX_OPERATORS}.")
+        raise invalid_config_error(
+            f"`operators` is {operators}, but a local network has 1 to {MAX_OPERATORS}."
+        )
     settings, project = load_project(folder), LocalProject(folder, lambda _: None)
     await asyncio.to_thread(compile_if_changed, folder)
     workflows = [load_workflow(spec) for spec in project.specs]
@@ -122,7 +124,7 @@ async def start_project_network(
         )
         if settings.dev.sandbox:
             plan = await with_sandbox(plan, folder, warnings.warn)
-        nodes = await stack.enter_async_context(start_local(plan, prepare=prepare))
+        nodes = await stack.enter_async_context(start_local_network(plan, prepare=prepare))
         config = load_network(nodes.network_file)
         chain = await stack.enter_async_context(EvmChain.connect(config.chain))
         sender = TransactionSender.from_config(chain, nodes.deployment.admin, config.chain)
@@ -131,7 +133,7 @@ async def start_project_network(
                 await start_declared_schedules(config, workflow, SCHEDULE_DEPOSIT_ETHER)
             else:
                 definition = workflow.compile()
-                deliveries = await deliveries_for(definition, chain, config.chain)
+                deliveries = await deliveries_client_or_none(definition, chain, config.chain)
                 await register(chain, sender, definition, deliveries=deliveries)
         sources = Sources(
             config.aggregators, "", {str(address): name for address, name in config.names.items()}

@@ -76,7 +76,7 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
         initiators = EvmInitiators(chain, deliveries, schedules) if deliveries or schedules else None
         remotes = {
             ChainId(destination.chain_id): await stack.enter_async_context(
-                open_remote_deliveries(destination.settings())
+                open_remote_deliveries(destination.to_chain_config())
             )
             for destination in config.chains
         }

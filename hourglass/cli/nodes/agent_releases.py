@@ -13,11 +13,11 @@ from agent.releases.policy import WAITING, Decision
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument
 from hourglass.cli.common.confirmation import YesOption, require_consent
-from hourglass.cli.common.output import Format, Output, format_timestamp, print_wrapped, show
+from hourglass.cli.common.output import Format, Output, format_timestamp, print_rows, print_wrapped
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.config.loading import load_node_settings
-from hourglass.cli.nodes.node_start import remember_secrets
+from hourglass.cli.nodes.node_start import register_secrets_for_redaction
 from hourglass.cli.nodes.release_review import (
     Bundles,
     KnownRelease,
@@ -53,7 +53,7 @@ async def releases(config: ConfigFile = None, output: Output = Format.table) -> 
         rows = [_row(release) for release in await _read(settings)]
     if output is Format.table:
         rows = [_for_table(row) for row in rows]
-    show(output, "Releases" if rows else "The accepted creators have announced no release.", rows)
+    print_rows(output, "Releases" if rows else "The accepted creators have announced no release.", rows)
 
 
 async def review(
@@ -104,7 +104,7 @@ def reject(digest: DigestArgument, config: ConfigFile = None, creator: CreatorOp
     accepted = [Address.parse(entry.address) for entry in setting.creators]
     creators = accepted if creator is None else [parse_address_argument(creator)]
     if not creators:
-        raise invalid_config("`releases.creators` is empty: name the release's creator with --creator.")
+        raise invalid_config_error("`releases.creators` is empty: name the release's creator with --creator.")
     folders = [CreatorFolder(setting.directory, address) for address in creators]
     for folder in folders:
         _decide(folder, rejected, Decision.REJECTED)
@@ -115,7 +115,7 @@ def reject(digest: DigestArgument, config: ConfigFile = None, creator: CreatorOp
 
 def _load(path: Path | None) -> AgentConfig:
     settings = load_node_settings(path, AgentConfig)
-    remember_secrets(settings)
+    register_secrets_for_redaction(settings)
     releases_setting(settings)
     return settings
 
@@ -137,12 +137,12 @@ async def _compare(
             if release.announcement.digest == wanted and address in (None, release.announcement.creator)
         ]
         if not found:
-            raise invalid_config(
+            raise invalid_config_error(
                 f"No accepted creator has announced 0x{wanted.hex()}. `hourglass agent releases` lists the releases."
             )
         if len(found) > 1:
             names = " and ".join(release.creator.address for release in found)
-            raise invalid_config(f"{names} have announced this digest: choose one with --creator.")
+            raise invalid_config_error(f"{names} have announced this digest: choose one with --creator.")
         async with Bundles.open(settings) as bundles:
             return found[0], *await _bundles(found[0], bundles)
 
@@ -174,14 +174,14 @@ def _verdict(release: KnownRelease, old: Bundle | None, new: Bundle) -> str:
 def _decide(folder: CreatorFolder, digest: bytes, decision: Decision) -> None:
     if not folder.directory.is_dir():
         # A relative path or a typo would otherwise record the decision where the agent never looks.
-        raise invalid_config(
+        raise invalid_config_error(
             f"releases.directory: {folder.directory.absolute()} does not exist. Run the command on the agent's "
             "machine and in its working directory, after its first start."
         )
     try:
         folder.write_decision(digest, decision)
     except OSError as error:
-        raise invalid_config(
+        raise invalid_config_error(
             f"Cannot write to {folder.directory}: {error.strerror}. Run the command as the agent's user."
         ) from error
 

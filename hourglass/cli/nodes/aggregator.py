@@ -110,7 +110,7 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
             mailbox=mailbox,
             initiators=initiators,
             committed_at=committed_at,
-            number_of=None if deliveries is None else deliveries.number_of,
+            get_execution_number=None if deliveries is None else deliveries.get_execution_number,
         )
         extensions = aggregator_extensions(
             deliveries=deliveries,
@@ -118,7 +118,7 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
             other_chains=other_chains,
             payers=initiators,
             schedules=schedules,
-            schedule_creations=None if schedules is None else schedules.creations,
+            schedule_creations=None if schedules is None else schedules.creation_tracker,
         )
         await run_aggregator(config, chain, bus, account, ready, contracts, stop.requested, extensions)
 
@@ -131,7 +131,7 @@ async def _open_destination_chains(
     async with AsyncExitStack() as stack:
         destinations = []
         for destination in config.chains:
-            settings = destination.settings()
+            settings = destination.to_chain_config()
             deliveries = await stack.enter_async_context(open_remote_deliveries(settings))
             paying_account = account if destination.key is None else await open_account(destination.key)
             # Reserve at least half of the budget for executions that workflow creators started.

@@ -11,7 +11,7 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.sending import Payer, create_sender
-from hourglass.cli.common.usage_errors import invalid_config, unusable_key
+from hourglass.cli.common.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address
@@ -30,7 +30,7 @@ async def change_account(
 ) -> None:
     """Run the next rotation step: allowlist the new account, or else move the funds and remove the old account."""
     if new == former.address:
-        raise unusable_key(
+        raise unusable_key_error(
             f"Both files contain the key of {new}: create a new key with `hourglass keys new`."
         )
     admin = await context.payer()
@@ -58,7 +58,7 @@ async def change_account(
 async def _set_aggregators(admin: Payer, aggregators: Sequence[Address]) -> dict[str, Any]:
     """Set the state machine's aggregator list. If the account is not an admin, return the call for an admin."""
     chain = admin.chain
-    call = chain.machine.call("setAggregators", [str(address) for address in aggregators])
+    call = chain.machine.encode_call("setAggregators", [str(address) for address in aggregators])
     (is_admin,) = await chain.view(
         chain.machine, chain.state_machine, "hasRole", ADMIN_ROLE, str(admin.address)
     )
@@ -68,7 +68,9 @@ async def _set_aggregators(admin: Payer, aggregators: Sequence[Address]) -> dict
     receipt = await admin.send(CallContract(chain.state_machine, call), "Updating the aggregator list")
     block = await chain.block(receipt.block)
     assert block is not None
-    return_data = await chain.call_at(chain.state_machine, chain.machine.call("aggregators"), block)
+    return_data = await chain.call_at_block(
+        chain.state_machine, chain.machine.encode_call("aggregators"), block
+    )
     (actual,) = chain.machine.decode_result("aggregators", return_data)
     if tuple(actual) != tuple(aggregators):
         detail = f"After the update, the state machine lists {', '.join(map(str, actual))} in block {receipt.block}."
@@ -83,13 +85,15 @@ async def _transfer_funds(admin: Payer, former: SigningAccount, new: Address) ->
     """
     chain, address = admin.chain, former.address
     if await chain.next_nonce(address) != await chain.mined_nonce(address):
-        raise invalid_config(f"{address} has pending transactions: wait until they are mined.")
+        raise invalid_config_error(f"{address} has pending transactions: wait until they are mined.")
     sender = create_sender(chain, admin.network, former)
     vault = await FeeVault.find(chain)
     if vault is not None:
         for token in await vault.tokens():
             if await vault.credit(token, address):
-                await await_with_progress("Paying out credit", sender.send(vault.withdraw(token, new)))
+                await await_with_progress(
+                    "Paying out credit", sender.send(vault.build_withdraw_call(token, new))
+                )
     quote = await chain.fees()
     if not (balance := await chain.balance(address)):
         return 0

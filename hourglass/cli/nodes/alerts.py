@@ -9,7 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.cli.common.arguments import ConfigFile
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.config.loading import check_settings, read_raw_node_settings
 from hourglass.cli.config.models import NodeType, load_settings_model
 from hourglass.monitoring.alerts.alert_group import Alert, Notification, webhook_payload
@@ -34,14 +34,14 @@ async def send_test_alert(
     settings = check_settings(read_raw_node_settings(config, model, os.environ), model)
     alerts_config = getattr(settings, "alerts", None)
     if alerts_config is None:
-        raise invalid_config("`alerts` is not configured.")
+        raise invalid_config_error("`alerts` is not configured.")
     webhook = Webhook.from_config(alerts_config)
-    for notice in _test_notices(node, time.time()):
+    for notice in _test_notifications(node, time.time()):
         await webhook.post(webhook_payload(notice))
     typer.echo(f"{webhook.host} accepted the test alert and its resolution.")
 
 
-def _test_notices(node: NodeType, now: float) -> Iterator[Notification]:
+def _test_notifications(node: NodeType, now: float) -> Iterator[Notification]:
     """Yield the two notifications of a test alert: firing, then resolved."""
     labels = {"alertname": "HourglassTest", "severity": "warning", "instance": node.value}
     texts = {

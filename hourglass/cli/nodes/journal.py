@@ -10,8 +10,8 @@ from agent.journal.sqlite import Journal
 from hourglass.cli.common.arguments import parse_address_argument, read_file
 from hourglass.cli.common.output import Format, Output, format_timestamp, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import invalid_config
-from hourglass.cli.keys.files import write_new
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.keys.files import write_private_file
 
 SQLITE_HEADER = b"SQLite format 3\0"
 """The SQLite file header, with which every journal starts."""
@@ -56,7 +56,7 @@ def export(journal: JournalPath, file: InterchangeFile, operator: OperatorOption
     owner = parse_address_argument(operator)
     with show_progress("Reading the journal"), Journal.open(journal) as opened:
         opened.check_owner(owner)
-        write_new(file, encode_journal(journal_contents(owner, opened, *opened.iter_contents())))
+        write_private_file(file, encode_journal(journal_contents(owner, opened, *opened.iter_contents())))
 
 
 @app.command(name="import")
@@ -87,7 +87,7 @@ def _require_journal(journal: Path) -> None:
     Opening a missing journal would create an empty one, which would look like an operator that has signed nothing.
     """
     if not journal.exists():
-        raise invalid_config(f"There is no journal at {journal}.")
+        raise invalid_config_error(f"There is no journal at {journal}.")
     with journal.open("rb") as opened:
         if opened.read(len(SQLITE_HEADER)) != SQLITE_HEADER:
-            raise invalid_config(f"{journal} is not a journal.")
+            raise invalid_config_error(f"{journal} is not a journal.")

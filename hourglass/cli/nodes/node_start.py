@@ -14,7 +14,7 @@ from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, slow_backend_warning
 from hourglass.cli.common.log_setup import redact_tracebacks, set_up_logs
 from hourglass.cli.config.loading import load_node_settings, referenced_files
 from hourglass.cli.config.model_fields import format_setting_path, iter_setting_values
-from hourglass.secrets.files import is_world_accessible, remember_environment, remember_file
+from hourglass.secrets.files import is_world_accessible, register_environment_secrets, register_secret_file
 from hourglass.secrets.known import KNOWN
 from hourglass.secrets.settings import secrets_in_command, secrets_in_urls
 from hourglass.secrets.slow_keystores import log_slow_keystores
@@ -49,7 +49,7 @@ def prepare_node(path: Path | None, model: type[Model]) -> Model:
     log_slow_keystores()
     protect_process_memory()
     settings = load_node_settings(path, model)
-    remember_secrets(settings)
+    register_secrets_for_redaction(settings)
     redact_tracebacks()
     warn_of_exposed_secrets(settings)
     if (warning := slow_backend_warning()) is not None:
@@ -57,18 +57,18 @@ def prepare_node(path: Path | None, model: type[Model]) -> Model:
     return settings
 
 
-def remember_secrets(settings: BaseModel) -> None:
+def register_secrets_for_redaction(settings: BaseModel) -> None:
     """Register the secrets in the settings for redaction. Most secret files are registered when they are read."""
     for path, value in iter_setting_values(settings):
         match path, value:
             case (*_, "environment"), dict():
-                remember_environment(format_setting_path(path), value)
+                register_environment_secrets(format_setting_path(path), value)
             case (*_, "command"), tuple():
-                KNOWN.remember(format_setting_path(path), secrets_in_command(value))
+                KNOWN.register(format_setting_path(path), secrets_in_command(value))
             case _, str() if "://" in value and not value.startswith("ipc://"):
-                KNOWN.remember(format_setting_path(path), secrets_in_urls(value))
+                KNOWN.register(format_setting_path(path), secrets_in_urls(value))
     for file in referenced_files(settings, TLS_KEY_SETTINGS):
-        remember_file(file)
+        register_secret_file(file)
 
 
 def protect_process_memory() -> None:

@@ -9,7 +9,7 @@ import typer
 
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.signals import print_ready, run_until_signal
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 
 GRACE_S = 10.0
 """How long running handlers may take to finish after a stop signal."""
@@ -67,23 +67,23 @@ async def _serve(workflow: str, listen: str, timeout_s: float, egress_file: Path
     from agent.performers.python import PythonPerformer
     from hourglass.cli.common.log_setup import set_up_logs
     from hourglass.cli.config.loading import load_settings
-    from hourglass.secrets.files import remember_environment
+    from hourglass.secrets.files import register_environment_secrets
 
     try:
-        from agent.performers.grpc_server import serving
+        from agent.performers.grpc_server import serve_performer
     except ImportError as error:
-        raise invalid_config(
+        raise invalid_config_error(
             f"`performer serve` needs {error.name}: install hourglass-workflow[grpc]."
         ) from error
     set_up_logs()
-    remember_environment(
+    register_environment_secrets(
         "environment", {name: os.environ[name] for name in os.environ.keys() - INHERITED_VARIABLES}
     )
     policy = EgressConfig() if egress_file is None else load_settings(egress_file, EgressConfig)
     async with (
         Gateway(policy) as gateway,
         PythonPerformer.start((workflow,), dict(os.environ), egress=LocalEgress(gateway)) as performer,
-        serving(performer, listen, timeout_s, GRACE_S) as port,
+        serve_performer(performer, listen, timeout_s, GRACE_S) as port,
     ):
         print_ready(port)
         await asyncio.Event().wait()

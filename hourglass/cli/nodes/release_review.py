@@ -16,7 +16,7 @@ from hourglass.bus.nats_store import NatsStore
 from hourglass.bus.store import BundleStore
 from hourglass.chain.client import EvmChain
 from hourglass.chain.releases import Announcement, open_releases
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import BusError
 from hourglass.releases.bundle import Bundle, open_bundle
 from hourglass.releases.manifest import Manifest
@@ -42,7 +42,7 @@ class KnownRelease:
 def releases_setting(config: AgentConfig) -> ReleasesConfig:
     """Return the `releases` setting. Raises ConfigError if there is none."""
     if config.releases is None:
-        raise invalid_config("The settings have no `releases`. See docs/operators/releases.md.")
+        raise invalid_config_error("The settings have no `releases`. See docs/operators/releases.md.")
     return config.releases
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from agent.config import AgentConfig
 from agent.releases.config import ReleasesConfig
 from hourglass.cli.config.loading import load_node_settings
-from hourglass.cli.nodes.node_start import remember_secrets
+from hourglass.cli.nodes.node_start import register_secrets_for_redaction
 
 
 @dataclass(slots=True)
@@ -33,5 +33,5 @@ class SettingsFile:
         self._applied = content
         config = load_node_settings(self.path, AgentConfig)
         self.latest = config.releases or self.latest.model_copy(update={"creators": ()})
-        remember_secrets(self.latest)
+        register_secrets_for_redaction(self.latest)
         return self.latest

@@ -7,7 +7,7 @@ import typer
 
 from agent.config import SignerConfig
 from agent.signer.opening import open_local_signer
-from agent.signer.server import serving
+from agent.signer.server import serve_signer
 from hourglass.bls.signatures import default_backend
 from hourglass.cli.common.arguments import ConfigFile
 from hourglass.cli.common.signals import print_ready, run_until_signal
@@ -30,7 +30,7 @@ async def _serve(path: Path | None) -> None:
     config = prepare_node(path, SignerConfig)
     async with (
         open_local_signer(config, config.journal, default_backend()) as signer,
-        serving(config, signer) as port,
+        serve_signer(config, signer) as port,
     ):
         print_ready(port)
         await asyncio.Event().wait()

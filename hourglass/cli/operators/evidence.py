@@ -8,7 +8,7 @@ import typer
 from agent.config import AgentConfig
 from agent.signer.opening import open_signer
 from hourglass.bls.signatures import default_backend
-from hourglass.certificate.evidence import Equivocation, Statement, is_covered
+from hourglass.certificate.evidence import Equivocation, Statement, is_covered_by_commitment
 from hourglass.certificate.evidence_file import MAX_FILE_BYTES, decode_evidence
 from hourglass.chain.equivocation_judge import Judge
 from hourglass.chain.tables.operator_sets import operator_set_state
@@ -17,11 +17,11 @@ from hourglass.cli.common.arguments import ConfigFile, parse_address_argument, p
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, format_timestamp, show, show_record
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.output import Format, Output, format_timestamp, print_rows, show_record
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.config.loading import load_node_settings
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.speculation import round_name
+from hourglass.workflow.speculation import format_round
 
 app = typer.Typer()
 
@@ -77,8 +77,8 @@ async def submit(
     if await contract.has_judged(evidence):
         show_record(output, {"operator": str(evidence.operator), "judged": "before, for this very slot"})
         raise typer.Exit(Exit.FAILED)
-    call = contract.call(evidence)
-    await contract.check_owner(evidence)
+    call = contract.build_judge_call(evidence)
+    await contract.check_key_owner(evidence)
     receipt = await payer.send(call, "Submitting the evidence")
     shown = {"operator": str(evidence.operator), "judged": "guilty"}
     show_record(output, shown | {"transaction": "0x" + receipt.tx_hash.hex(), "gas used": receipt.gas_used})
@@ -100,14 +100,14 @@ async def commit(
     """
     settings = load_node_settings(config, AgentConfig)
     if not settings.committed_to_judge:
-        raise invalid_config(
+        raise invalid_config_error(
             "The agent's settings lack `committed_to_judge: true`, without which an honest operator could be "
             "slashed: add it, restart the agent, and run this command again."
         )
     operator = await _resolve_operator_address(settings)
     address, payer = _judge_address(context, judge), await context.payer()
     if payer.address != operator:
-        raise invalid_config(
+        raise invalid_config_error(
             f"The account is {payer.address}, but the agent's operator is {operator}: give its key with --key."
         )
     contract = Judge(payer.chain, address)
@@ -118,7 +118,7 @@ async def commit(
             f"Do all agents of {operator} run with `committed_to_judge`? The commitment cannot be undone.",
             yes,
         )
-        await payer.send(contract.commit(), "Committing")
+        await payer.send(contract.build_commit_call(), "Committing")
         committed_at = await contract.committed_at(operator)
     show_record(
         output, {"operator": str(operator), "committed": committed_at and format_timestamp(committed_at)}
@@ -145,7 +145,7 @@ async def commitments(
     await _require_cross_round_support(contract)
     table = (await operator_set_state(chain, set_id)).table
     if table is None:
-        raise invalid_config(f"Operator set {set_id} has no operator table: check its AVS and number.")
+        raise invalid_config_error(f"Operator set {set_id} has no operator table: check its AVS and number.")
     rows = []
     for member in table.operators:
         committed_at = await contract.committed_at(member.address)
@@ -154,10 +154,10 @@ async def commitments(
                 "operator": str(member.address),
                 "stake": str(member.weights[0]),
                 "committed": committed_at and format_timestamp(committed_at),
-                "slashable": is_covered(table.reference_timestamp, committed_at),
+                "slashable": is_covered_by_commitment(table.reference_timestamp, committed_at),
             }
         )
-    show(output, "Commitments", rows)
+    print_rows(output, "Commitments", rows)
     if not all(row["slashable"] for row in rows):
         raise typer.Exit(Exit.FAILED)
 
@@ -165,13 +165,13 @@ async def commitments(
 def _judge_address(context: Context, option: str | None) -> Address:
     address = option or context.network.judge
     if address is None:
-        raise invalid_config("The network file has no `judge` setting: pass --judge ADDRESS.")
+        raise invalid_config_error("The network file has no `judge` setting: pass --judge ADDRESS.")
     return parse_address_argument(address)
 
 
 async def _require_cross_round_support(contract: Judge) -> None:
-    if not await contract.judges_across_rounds():
-        raise invalid_config(
+    if not await contract.supports_cross_round_evidence():
+        raise invalid_config_error(
             f"The judge at {contract.address} is from an earlier release and does not support cross-round evidence: "
             "ask the AVS to deploy a new EquivocationJudge."
         )
@@ -199,7 +199,7 @@ def _evidence_fields(evidence: Equivocation) -> dict[str, Any]:
         "chain": slot.chain_id,
         "contract": str(slot.state_machine),
         slot.kind.value: "0x" + slot.execution_id.hex(),
-        "slot": f"phase {slot.phase_index}, attempt {slot.attempt}, tick {slot.tick}, {round_name(slot.round)}",
+        "slot": f"phase {slot.phase_index}, attempt {slot.attempt}, tick {slot.tick}, {format_round(slot.round)}",
         **rounds,
         "first": _format_statement(evidence.first, first),
         "second": _format_statement(evidence.second, second),

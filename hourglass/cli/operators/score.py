@@ -8,14 +8,14 @@ from typing import Annotated
 import typer
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.execution_events import block_at
+from hourglass.chain.execution_events import find_block_at_time
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.cli.common.arguments import WorkflowOption, parse_since, read_file, resolve_operator
 from hourglass.cli.common.completion import complete_operators
 from hourglass.cli.common.context import Context, find_versions
 from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.common.output import Format, Output, print_wrapped, show
+from hourglass.cli.common.output import Format, Output, print_rows, print_wrapped
 from hourglass.cli.common.progress import show_progress, update_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.executions.open_records import read_from_bus
@@ -26,7 +26,7 @@ from hourglass.records.chain import EndedAttemptReader
 from hourglass.records.event_log import EventLog
 from hourglass.records.participation_record import Record, decode_record, encode_record, merge_records
 from hourglass.records.scores import compute_scores
-from hourglass.records.standings import JudgedAttempt, Participation, judge_all
+from hourglass.records.standings import ClassifiedAttempt, Participation, classify_attempts
 from hourglass.workflow.identifiers import ChainTime
 from hourglass.workflow.validation import MAX_TIMEOUT_S
 
@@ -90,7 +90,7 @@ async def score(
     files = [*(from_ or ()), *([record] if record is not None and record.exists() else ())]
     saved = merge_records(*(read_file(path, decode_record, RECORD_DESCRIPTION) for path in files))
     with show_progress("Reading the chain and the bus"):
-        judged = await _judge_attempts(network, since, workflow_id, saved, with_bus=not from_)
+        judged = await _classify_participation(network, since, workflow_id, saved, with_bus=not from_)
     if record is not None:
         # Replace the file atomically, so that a failed write cannot destroy the existing history.
         temp_file = record.with_name(record.name + ".new")
@@ -114,7 +114,7 @@ async def score(
             for participation in counted
             if participation.standing.value != "in_time"
         ]
-        show(output, f"{len(missed)} of {len(counted)} responses were not in time", missed)
+        print_rows(output, f"{len(missed)} of {len(counted)} responses were not in time", missed)
         return
     scores = sorted(
         compute_scores(participations),
@@ -129,12 +129,12 @@ async def score(
         if is_table
         else [score_to_json(operator_score, network.names) for operator_score in scores]
     )
-    show(output, f"{len(judged)} phase attempts", rows)
+    print_rows(output, f"{len(judged)} phase attempts", rows)
 
 
-async def _judge_attempts(
+async def _classify_participation(
     network: NetworkConfig, since: str, workflow: str | None, saved: Record, with_bus: bool
-) -> list[JudgedAttempt]:
+) -> list[ClassifiedAttempt]:
     """Classify each operator's participation in the period's attempts, using the chain, the bus and `saved` records."""
     async with EvmChain.connect(network.chain) as chain:
         now = (await chain.head()).timestamp
@@ -144,7 +144,7 @@ async def _judge_attempts(
         from_bus = await read_from_bus(
             network, lambda bus: read_participation(bus, attempts, now), NO_BUS_WARNING
         )
-    return judge_all(attempts, merge_records(saved, from_bus or {}), secrets.token_bytes)
+    return classify_attempts(attempts, merge_records(saved, from_bus or {}), secrets.token_bytes)
 
 
 async def _read_ended_attempts(
@@ -153,13 +153,13 @@ async def _read_ended_attempts(
     """Read the ended attempts of one workflow, or of all workflows plus any TaskMailbox tasks."""
     log = EventLog(chain, on_progress=update_progress)
     # An attempt that ended after `since` may have started up to the maximum phase timeout earlier.
-    await log.read_since(await block_at(chain, ChainTime(since - MAX_TIMEOUT_S)))
+    await log.read_since(await find_block_at_time(chain, ChainTime(since - MAX_TIMEOUT_S)))
     ended = EndedAttemptReader(chain, log, since)
     if workflow is not None:
         found = await ended.phases(await find_versions(chain, network, workflow))
     else:
         found, mailbox = await ended.phases(None), await open_mailbox(chain, network.chain)
-        found += [] if mailbox is None else await ended.tasks(mailbox)
+        found += [] if mailbox is None else await ended.read_task_attempts(mailbox)
     for (operator_set, reason), number in ended.unreadable.items():
         print_note(f"Skipped {number} phase attempts of operator set {operator_set}. {reason.summary}")
     return found

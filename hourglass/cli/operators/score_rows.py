@@ -23,15 +23,15 @@ def score_to_json(score: Score, names: Mapping[str, str]) -> dict[str, Any]:
         "operator": str(score.operator),
         "name": names.get(str(score.operator), ""),
         "operator_set": str(score.operator_set),
-        "asked": score.asked,
+        "asked": score.assigned_count,
         **{standing.value: number for standing, number in score.standings.items()},
-        "counted": score.counted,
+        "counted": score.scored_count,
         "share_bps": score.share_bps,
         "stake_share_bps": score.stake_share_bps,
         "stake_in_time": str(score.stake_in_time),
         "stake_counted": str(score.stake_counted),
         **{f"latency_p{percent}_ms": score.latency_ms(percent) for percent in PERCENTILES},
-        "latency_is_measured": score.is_measured,
+        "latency_is_measured": score.has_exact_latencies,
         "ticks": score.ticks,
         "ticks_certified": score.ticks_certified,
         "refusals": dict(score.reasons),
@@ -52,7 +52,7 @@ def format_score_table(scores: Sequence[Score], names: Mapping[str, str]) -> lis
         {
             "operator": names.get(str(score.operator), str(score.operator)),
             "set": score.operator_set.number if one_avs else score.operator_set,
-            "asked": score.asked,
+            "asked": score.assigned_count,
             **{standing.value.replace("_", " "): _format_count(score, standing) for standing in shown},
             "in time": score.standings[ParticipationOutcome.IN_TIME],
             "share": _format_share(score.share_bps),
@@ -100,4 +100,4 @@ def _format_latencies(score: Score) -> str:
     if not score.latencies:
         return "–"
     formatted = ", ".join(f"{(score.latency_ms(percent) or 0) / SECOND_MS:.2f}" for percent in PERCENTILES)
-    return f"{formatted} s" if score.is_measured else f"≤ {formatted} s"
+    return f"{formatted} s" if score.has_exact_latencies else f"≤ {formatted} s"

@@ -7,8 +7,8 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from hourglass.chain.codec import Contract, load_contract
-from hourglass.chain.create2 import address_of_creation
-from hourglass.cli.common.usage_errors import invalid_config, unknown_name
+from hourglass.chain.create2 import compute_create2_address
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.project.foundry_output import foundry_output
 
 
@@ -50,17 +50,19 @@ def compiled_contract(folder: Path, name: str) -> CompiledContract:
         try:
             return CompiledContract(load_contract(name))
         except FileNotFoundError as error:
-            raise unknown_name(f"{out} has no {name}: compile it with `forge build`.") from error
+            raise unknown_name_error(f"{out} has no {name}: compile it with `forge build`.") from error
     usable = [artifact for artifact in artifacts if artifact.code]
     if not usable:
-        raise invalid_config(f"{artifacts[0]} has no bytecode: it is an interface or an abstract contract.")
+        raise invalid_config_error(
+            f"{artifacts[0]} has no bytecode: it is an interface or an abstract contract."
+        )
     # Prefer the project's sources, because tests and dependencies may define a contract with the same name.
     chosen = [
         artifact for artifact in usable if PurePosixPath(artifact.source).is_relative_to(sources)
     ] or usable
     if len(chosen) > 1:
         choice = " or ".join(map(str, chosen))
-        raise invalid_config(f"{out} has several contracts named {name}: write {choice}.")
+        raise invalid_config_error(f"{out} has several contracts named {name}: write {choice}.")
     return _link_libraries(out, chosen[0])
 
 
@@ -91,12 +93,12 @@ def _link_libraries(out: Path, artifact: _Artifact) -> CompiledContract:
         for name, references in names.items():
             artifacts = _find_artifacts(out, f"{file}:{name}")
             if not artifacts:
-                raise unknown_name(
+                raise unknown_name_error(
                     f"{artifact} calls the library {file}:{name}, which {out} lacks: run `forge build`."
                 )
             library = _link_libraries(out, artifacts[0])
             libraries += (*library.libraries, library.contract.bytecode)
-            address = bytes(address_of_creation(library.contract.bytecode)).hex()
+            address = bytes(compute_create2_address(library.contract.bytecode)).hex()
             for reference in references:
                 start, end = 2 * reference["start"], 2 * (reference["start"] + reference["length"])
                 code = code[:start] + address + code[end:]

@@ -5,16 +5,16 @@ from contextlib import suppress
 from pathlib import Path
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.create2 import address_of_creation
-from hourglass.cli.project.contracts import creation_code, salt_of
+from hourglass.chain.create2 import compute_create2_address
+from hourglass.cli.project.contracts import create2_salt, creation_code
 from hourglass.cli.project.settings import load_project
 from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import (
     ADDRESSES,
     LOCAL_CHAIN,
     PROJECT,
-    looked_up_contracts,
     read_addresses,
+    resolved_contract_addresses,
 )
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
@@ -38,7 +38,7 @@ def changed_contracts(
     for name, (contract, *arguments) in contracts.items():
         with suppress(ConfigError):
             code = creation_code(folder, str(contract), arguments, {k: v for k, v in addresses.items() if v})
-            if name in deployed and address_of_creation(code, salt_of(name)) != deployed[name]:
+            if name in deployed and compute_create2_address(code, create2_salt(name)) != deployed[name]:
                 changed[name] = deployed[name]
     return changed
 
@@ -58,7 +58,7 @@ async def review_contracts(
     """Return a warning for each project contract that the workflow refers to and that has changed or is missing."""
     findings = []
     phases = {consumer.account: index for index, consumer in definition.consumers.items()}
-    for folder, contracts in looked_up_contracts(chain.chain_id).items():
+    for folder, contracts in resolved_contract_addresses(chain.chain_id).items():
         changed = changed_contracts(folder, chain.chain_id, creator, deliveries)
         for name, address in contracts.items():
             if name in changed:

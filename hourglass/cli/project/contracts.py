@@ -10,10 +10,10 @@ from yaml import SafeLoader
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.create2 import address_of_creation, deploy_once
+from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.abi_values import parse_value
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.project.artifacts import compiled_contract
 from hourglass.cli.project.settings import load_project
 from hourglass.common.keccak import keccak
@@ -49,7 +49,7 @@ async def deploy_contracts(
     is_local = chain.chain_id == LOCAL_CHAIN
     known = {} if is_local else read_addresses(folder, chain.chain_id)
     if missing := [name for name in project.stand_ins if name not in known and not is_local]:
-        raise invalid_config(
+        raise invalid_config_error(
             f"{missing[0]} is only deployed on local networks: write its address on chain {chain.chain_id} into "
             f"{folder / ADDRESSES}."
         )
@@ -62,11 +62,11 @@ async def deploy_contracts(
         if deliveries is not None:
             addresses["deliveries"] = deliveries
         code = creation_code(folder, str(contract), arguments, addresses)
-        salt = salt_of(name)
+        salt = create2_salt(name)
         libraries = compiled_contract(folder, str(contract)).libraries
-        gas_used = sum([await deploy_once(chain, sender, library) for library in libraries])
-        gas_used += await deploy_once(chain, sender, code, salt)
-        known[name] = address_of_creation(code, salt)
+        gas_used = sum([await deploy_if_missing(chain, sender, library) for library in libraries])
+        gas_used += await deploy_if_missing(chain, sender, code, salt)
+        known[name] = compute_create2_address(code, salt)
         write_addresses(folder, chain.chain_id, known)
         deployed.append(DeployedProjectContract(name, known[name], gas_used))
     return deployed
@@ -86,7 +86,7 @@ async def deploy_locally(folder: Path, network: "LocalNetwork") -> list[Deployed
         return await deploy_contracts(folder, chain, sender, deployment.deliveries)
 
 
-def salt_of(name: str) -> bytes:
+def create2_salt(name: str) -> bytes:
     """Derive a CREATE2 salt from a contract's name, so that identical contracts get different addresses."""
     return bytes(keccak(name.encode()))
 
@@ -107,9 +107,11 @@ def creation_code(
             _convert_argument(parse_type(kind), argument, addresses)
             for kind, argument in zip(kinds, arguments, strict=True)
         ]
-        return contract.creation(*values)
+        return contract.encode_creation_code(*values)
     except ValueError as error:
-        raise invalid_config(f"The constructor of {name} takes ({', '.join(kinds)}): {error}.") from error
+        raise invalid_config_error(
+            f"The constructor of {name} takes ({', '.join(kinds)}): {error}."
+        ) from error
 
 
 def _convert_argument(kind: AbiType, given: Any, addresses: Mapping[str, Address]) -> Any:

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from hourglass.cli.common.screen import out
-from hourglass.cli.common.usage_errors import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.project.contract_addresses import PROJECT
 
 TEMPLATES = Path(__file__).resolve().parents[2] / "templates"
@@ -65,12 +65,14 @@ def write_project(folder: Path, template: str) -> None:
     Raises ConfigError for an unknown template, an invalid workflow name, or a folder that is not empty.
     """
     if template not in templates():
-        raise unknown_name(f"Unknown template {template!r}; there are {', '.join(templates())}.")
+        raise unknown_name_error(f"Unknown template {template!r}; there are {', '.join(templates())}.")
     name = folder.resolve().name
     if not VALID_NAME.fullmatch(name):
-        raise invalid_config(f"{name!r} is not a valid workflow name: use up to 64 letters, digits, - and _.")
+        raise invalid_config_error(
+            f"{name!r} is not a valid workflow name: use up to 64 letters, digits, - and _."
+        )
     if folder.exists() and any(folder.iterdir()):
-        raise invalid_config(f"{folder} is not empty. Choose a new folder.")
+        raise invalid_config_error(f"{folder} is not empty. Choose a new folder.")
     folder.mkdir(parents=True, exist_ok=True)
     for path in TEMPLATES.iterdir():
         if path.is_file():
@@ -91,7 +93,7 @@ def _add_contracts(folder: Path) -> None:
 
     for contract in {str(code[0]) for code in load_project(folder).all_contracts.values()}:
         (source,) = CONTRACT_SOURCES.rglob(f"{contract}.sol")
-        for source_file in _with_imports(source, set()):
+        for source_file in _iter_sources_with_imports(source, set()):
             copy = folder / "contracts" / source_file.relative_to(CONTRACT_SOURCES)
             copy.parent.mkdir(parents=True, exist_ok=True)
             shutil.copyfile(source_file, copy)
@@ -100,10 +102,10 @@ def _add_contracts(folder: Path) -> None:
         shutil.copyfile(source.with_suffix(".json"), artifact_path)
 
 
-def _with_imports(source: Path, seen: set[Path]) -> Iterator[Path]:
+def _iter_sources_with_imports(source: Path, seen: set[Path]) -> Iterator[Path]:
     if source in seen:
         return
     seen.add(source)
     yield source
     for imported in SOLIDITY_IMPORT.findall(source.read_text("utf-8")):
-        yield from _with_imports((source.parent / imported).resolve(), seen)
+        yield from _iter_sources_with_imports((source.parent / imported).resolve(), seen)

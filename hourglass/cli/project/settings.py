@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.config.loading import check_settings, read_raw_settings
 from hourglass.cli.project.dev_settings import DevConfig
 from hourglass.project.contract_addresses import ADDRESSES, PROJECT, project_folder, requested_contracts
@@ -113,7 +113,7 @@ def require_project() -> Path:
     """Return the root of the current project. Raises ConfigError(INVALID_CONFIG) outside a project."""
     folder = find_project()
     if folder is None:
-        raise invalid_config(
+        raise invalid_config_error(
             f"{PROJECT} is missing in this folder and its parents: create a project with `hourglass new`."
         )
     return folder

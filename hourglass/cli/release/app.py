@@ -11,7 +11,7 @@ from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, show_record
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
     from hourglass.cli.release.switching import SwitchOptions
@@ -223,7 +223,7 @@ async def withdraw(
     payer, history = await context.payer(), await load_history(context, None)
     entry = history.find(digest)
     if current := [version for version in history.versions_of(entry.digest) if history.is_latest(version)]:
-        raise invalid_config(
+        raise invalid_config_error(
             f"The latest version of {current[0].definition.name!r} runs release {short_digest(entry.digest)}: "
             "publish another release, or roll back, first."
         )

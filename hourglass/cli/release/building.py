@@ -8,8 +8,8 @@ from typing import Any
 
 import typer
 
-from hourglass.cli.common.output import Format, print_error, show, show_record
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.output import Format, print_error, print_rows, show_record
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.project.settings import load_project
 from hourglass.releases.build import build_bundle
 from hourglass.releases.bundle import Bundle
@@ -26,12 +26,14 @@ def write_bundle(bundle: Bundle, file: Path, folder: Path) -> None:
     """Save the archive. Raises ConfigError if that fails, or if the file would change the project's next bundle."""
     root, target = folder.resolve(), file.resolve()
     if target.is_relative_to(root) and would_select(target.relative_to(root), load_project(root).release):
-        raise invalid_config(f"{file} would be part of the next bundle: write to dist/release.tar instead.")
+        raise invalid_config_error(
+            f"{file} would be part of the next bundle: write to dist/release.tar instead."
+        )
     try:
         target.parent.mkdir(parents=True, exist_ok=True)
         target.write_bytes(bundle.data)
     except OSError as error:
-        raise invalid_config(f"Cannot write {file}: {error.strerror}.") from error
+        raise invalid_config_error(f"Cannot write {file}: {error.strerror}.") from error
 
 
 def bundle_fields(bundle: Bundle) -> dict[str, Any]:
@@ -54,7 +56,9 @@ def show_bundle(bundle: Bundle, output: Format) -> None:
         typer.echo(json.dumps(bundle_fields(bundle), indent=2))
     else:
         manifest = bundle.manifest
-        show(output, "", [{"file": path, "bytes": f"{len(data):,}"} for path, data in bundle.files.items()])
+        print_rows(
+            output, "", [{"file": path, "bytes": f"{len(data):,}"} for path, data in bundle.files.items()]
+        )
         fields = {
             "digest": f"0x{bundle.digest.hex()}",
             "size": f"{len(bundle.data):,} bytes",

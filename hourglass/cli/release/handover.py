@@ -28,7 +28,7 @@ from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId
-from hourglass.workflow.series import decode_continuous
+from hourglass.workflow.series import decode_continuous_metadata
 
 MAX_VERSIONS = 64
 """The number of recent versions that are searched for running streams."""
@@ -115,7 +115,7 @@ class StreamMover:
         if not versions.keys() - {latest.workflow_id}:
             return
         longest_s = max(
-            sum(phase.timeout_s * phase.options.attempts for phase in version.definition.phases)
+            sum(phase.timeout_s * phase.options.effective_max_attempts for phase in version.definition.phases)
             for version in versions.values()
         )
         since = ChainTime(max(0, (await chain.head()).timestamp - longest_s))
@@ -178,7 +178,7 @@ class StreamMover:
 
         async def wait_for_values(payload: bytes) -> None:
             for index in definition.first_phases:
-                interval_s = decode_continuous(definition.phases[index].metadata).interval_s
+                interval_s = decode_continuous_metadata(definition.phases[index].metadata).interval_s
                 async with aclosing(verified_proofs(connection, self.latest, index, payload)) as proofs:
                     async for proof in proofs:
                         if proof.signed.time + interval_s >= since:

@@ -7,11 +7,11 @@ from functools import partial
 from hourglass.chain import decoding
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
-from hourglass.chain.execution_events import block_at
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.execution_events import find_block_at_time
 from hourglass.chain.releases import Announcement, EvmReleases, open_releases
 from hourglass.cli.common.progress import update_progress
-from hourglass.cli.common.usage_errors import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.releases.text import quoted
@@ -47,12 +47,12 @@ class ReleaseHistory:
         """Return the announcement with this digest, or digest prefix. Raises ConfigError."""
         prefix = text.lower().removeprefix("0x").removeprefix("sha256:")
         if len(prefix) < MIN_PREFIX_DIGITS:
-            raise invalid_config(
+            raise invalid_config_error(
                 f"{quoted(text)} is too short: write at least {MIN_PREFIX_DIGITS} hex digits."
             )
         matches = [entry for entry in self.announcements if entry.digest.hex().startswith(prefix)]
         if len(matches) != 1:
-            raise unknown_name(
+            raise unknown_name_error(
                 f"{self.creator} has {len(matches) or 'no'} announced releases whose digest starts with "
                 f"{quoted(text)}: see `hourglass release list`."
             )
@@ -77,7 +77,7 @@ class ReleaseHistory:
             if digest in announced and project in (None, announced[digest].project)
         }
         if len(projects := sorted({announced[digest].project for digest in own})) > 1:
-            raise invalid_config(
+            raise invalid_config_error(
                 f"{self.creator} has several projects ({', '.join(projects)}): pass --project, or a digest."
             )
         # A withdrawal deletes the label, so the workflows' names identify the project of a withdrawn release.
@@ -86,12 +86,12 @@ class ReleaseHistory:
         registered = [digest for _, digest in released if digest in own]
         by_first_registration = list(dict.fromkeys(registered))
         if len(by_first_registration) <= 1:
-            raise unknown_name(
+            raise unknown_name_error(
                 f"{self.creator} has no earlier release to return to: see `hourglass release list`."
             )
         target = next(digest for digest in reversed(registered) if digest != by_first_registration[-1])
         if target not in announced:
-            raise unknown_name(
+            raise unknown_name_error(
                 f"The previous release, {short_digest(target)}, was withdrawn: name a digest from "
                 "`hourglass release list`."
             )
@@ -127,15 +127,15 @@ async def events_since(
     """Yield the state machine's events with this name. `indexed` lists the accepted values of each indexed field."""
     topics = [
         None if values is None else [f"0x{value.hex()}" for value in values]
-        for values in ([chain.machine.topic(name)], *indexed)
+        for values in ([chain.machine.event_topic(name)], *indexed)
     ]
 
     async def read(first: BlockNumber, last: BlockNumber) -> tuple[LoggedEvent, ...]:
         query = {"address": str(chain.state_machine), "fromBlock": hex(first), "toBlock": hex(last)}
-        return await chain.logs(query | {"topics": topics}, partial(decoding.events, chain.machine))
+        return await chain.logs(query | {"topics": topics}, partial(decoding.decode_events, chain.machine))
 
-    first, last = await block_at(chain, since), (await chain.head()).number
-    async for start, events in read_in_ranges(read, first, last, size=wide_ranges()):
+    first, last = await find_block_at_time(chain, since), (await chain.head()).number
+    async for start, events in read_in_ranges(read, first, last, size=sparse_search_range_size()):
         update_progress(start - first, last + 1 - first)
         for logged in events:
             yield logged

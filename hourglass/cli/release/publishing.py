@@ -22,7 +22,7 @@ from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.progress import await_with_progress, update_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.executions.open_records import open_optional_bus
 from hourglass.cli.project.changes import review_contracts
 from hourglass.cli.project.settings import load_project
@@ -30,12 +30,12 @@ from hourglass.cli.release.building import build_project
 from hourglass.cli.release.history import require_releases, short_digest
 from hourglass.cli.release.switching import Switch, SwitchOptions, switch_to
 from hourglass.cli.schedule.account import open_schedule_account
-from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStarts, parse_limits
+from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules, parse_limits
 from hourglass.cli.workflow.network_checks import PlannedRegistration
 from hourglass.cli.workflow.review import offline_findings, print_warnings
 from hourglass.errors import BusError, ConfigError
-from hourglass.extensions.delivery.contracts.consumers import deliveries_for
-from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
+from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
+from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle
@@ -78,11 +78,13 @@ async def publish_project(
     releases = await require_releases(payer.chain, payer.network.chain)
     bundle, workflows = build_project(folder), load_workflows(folder)
     if not workflows:
-        raise invalid_config("The project has only TaskMailbox handlers, and a task cannot name a release.")
+        raise invalid_config_error(
+            "The project has only TaskMailbox handlers, and a task cannot name a release."
+        )
     announced = await releases.announcements(payer.address)
     known = next((entry for entry in announced if entry.digest == bundle.digest), None)
     if known is None and len(announced) >= MAX_ANNOUNCEMENTS:
-        raise invalid_config(
+        raise invalid_config_error(
             f"{payer.address} has {MAX_ANNOUNCEMENTS} announced releases, which is the limit: remove one with "
             "`hourglass release withdraw`."
         )
@@ -99,7 +101,7 @@ async def publish_project(
         await _announce(payer, releases, switch.project, bundle, tuple(mirrors), known)
         await switch_to(payer, bus, switch, definitions, options)
     for workflow in workflows if switch.registrations else ():
-        starts = WorkflowStarts.from_workflow(workflow)
+        starts = WorkflowStartRules.from_workflow(workflow)
         if starts and limits is not None:
             creator = ScheduleCreator(
                 await open_schedule_account(payer), payer.address, workflow.name, *limits
@@ -130,7 +132,7 @@ def project_label(given: str | None, first_workflow: str) -> str:
     if given is None:
         return re.sub(r"[^!-~]", "-", first_workflow)[:MAX_PROJECT_BYTES]
     if not re.fullmatch(rf"[!-~]{{1,{MAX_PROJECT_BYTES}}}", given):
-        raise invalid_config(
+        raise invalid_config_error(
             f"--project {quoted(given)} must have 1 to {MAX_PROJECT_BYTES} ASCII characters, without spaces."
         )
     return given
@@ -139,7 +141,7 @@ def project_label(given: str | None, first_workflow: str) -> str:
 def check_mirrors(mirrors: Sequence[str]) -> None:
     """Raise ConfigError if the contract or agents would reject a mirror, or if its URL would publish a password."""
     if len(mirrors) > MAX_MIRRORS:
-        raise invalid_config(f"There are {len(mirrors)} mirrors, and the limit is {MAX_MIRRORS}.")
+        raise invalid_config_error(f"There are {len(mirrors)} mirrors, and the limit is {MAX_MIRRORS}.")
     for number, url in enumerate(mirrors, 1):
         try:
             parts = urlsplit(url)
@@ -148,7 +150,7 @@ def check_mirrors(mirrors: Sequence[str]) -> None:
             is_valid = False
         if not is_valid or not re.fullmatch(rf"[!-~]{{1,{MAX_MIRROR_BYTES}}}", url):
             # The URL is not quoted, because it may contain a password.
-            raise invalid_config(
+            raise invalid_config_error(
                 f"Mirror {number} must be an https URL of at most {MAX_MIRROR_BYTES} ASCII characters, without "
                 "spaces or a user name. It becomes public on the chain."
             )
@@ -162,7 +164,7 @@ async def open_bus(network: NetworkConfig, options: SwitchOptions) -> AsyncItera
         async with open_optional_bus(network) as optional:
             yield optional if isinstance(optional, NatsBus) else None
     elif network.bus is None:
-        raise invalid_config(
+        raise invalid_config_error(
             "The network file has no `bus` setting, so operators' readiness cannot be read. Add it, or pass --force "
             "to register without that check."
         )
@@ -185,8 +187,8 @@ async def _review(
     triggers = options.trigger_sources
     if triggers is None:
         triggers = () if latest is None else latest.authorized_triggers
-    deliveries = await deliveries_for(definition, chain, config)
-    await reports_for(definition, chain, config)
+    deliveries = await deliveries_client_or_none(definition, chain, config)
+    await reports_client_or_none(definition, chain, config)
     deliveries_address = None if deliveries is None else deliveries.address
     review = await PlannedRegistration(
         chain, definition, triggers, payer.address, deliveries_address
@@ -203,7 +205,9 @@ async def _review(
 async def _upload(payer: Payer, bus: NatsBus | None, bundle: Bundle, has_mirrors: bool) -> None:
     if bus is None:
         if not has_mirrors:
-            raise invalid_config("Without the bus, operators cannot download the release: pass --mirror.")
+            raise invalid_config_error(
+                "Without the bus, operators cannot download the release: pass --mirror."
+            )
         return
     try:
         await await_with_progress(

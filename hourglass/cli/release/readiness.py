@@ -19,7 +19,7 @@ from hourglass.cli.workflow.network_checks import operator_sets_of
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, BasisPoints, OperatorSetId
 from messages.releases import ReleaseState, ReleaseStatus, decode_release_state
-from messages.subjects import PHASES, agent_consumer
+from messages.subjects import PHASES, agent_consumer_name
 
 AgentNotes = Mapping[Address, Mapping[str, str] | None]
 """The consumer metadata of each operator's agent, or None if the agent is offline."""
@@ -175,10 +175,10 @@ async def read_agent_notes(bus: StreamReader, operators: Iterable[Address]) -> A
 
     async def read(operator: Address) -> Mapping[str, str] | None:
         async with semaphore:
-            consumer = await bus.consumer_state(PHASES.name, agent_consumer(operator))
+            consumer = await bus.consumer_state(PHASES.name, agent_consumer_name(operator))
             if consumer is not None and not consumer.is_listening:
                 await asyncio.sleep(RECHECK_DELAY_S)
-                consumer = await bus.consumer_state(PHASES.name, agent_consumer(operator))
+                consumer = await bus.consumer_state(PHASES.name, agent_consumer_name(operator))
         return consumer.notes if consumer is not None and consumer.is_listening else None
 
     listed = list(operators)

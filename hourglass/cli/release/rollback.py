@@ -7,7 +7,7 @@ from typing import TypeVar
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import unknown_name
+from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.cli.release.history import read_history, require_releases, short_digest
 from hourglass.cli.release.publishing import open_bus
 from hourglass.cli.release.switching import Switch, SwitchOptions, switch_to
@@ -29,7 +29,7 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
     target = history.rollback_target(project) if digest is None else history.find(digest)
     versions = {version.definition.name: version for version in history.versions_of(target.digest)}
     if not versions:
-        raise unknown_name(
+        raise unknown_name_error(
             f"Release {short_digest(target.digest)} has not been registered since its announcement, so the chain "
             "does not have its workflows: run `hourglass release publish` from its source."
         )
@@ -83,14 +83,14 @@ async def _with_settings(payer: Payer, versions: Sequence[RegisteredWorkflow]) -
     phases = []
     for index, phase in enumerate(definition.phases):
         remote = [
-            await newest(reports.consumer_of, index, destination.chain_id)
+            await newest(reports.get_consumer, index, destination.chain_id)
             for destination in network.chains
             if reports is not None
         ]
-        local = None if deliveries is None else await newest(deliveries.consumer_of, index)
+        local = None if deliveries is None else await newest(deliveries.get_consumer, index)
         phases.append(replace(phase, consumer=local, remote_consumers=tuple(filter(None, remote))))
         for consumer in filter(None, (local, *remote)):
             where = "" if consumer is local else f" on chain {consumer.chain_id}"
             print_note(f"{definition.name} delivers {phase.name} to {consumer.account}{where}.")
     hash_only = await newest(chain.hash_only_phases)
-    return replace(definition, phases=tuple(phases)).with_hash_only(hash_only or frozenset())
+    return replace(definition, phases=tuple(phases)).with_hash_only_phases(hash_only or frozenset())

@@ -8,7 +8,7 @@ import typer
 
 from hourglass.chain.releases import Announcement
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, format_timestamp, print_wrapped, show
+from hourglass.cli.common.output import Format, format_timestamp, print_rows, print_wrapped
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.executions.open_records import read_from_bus
 from hourglass.cli.project.settings import find_project
@@ -31,7 +31,7 @@ def show_list(history: ReleaseHistory, output: Format) -> None:
     """Print one row per release, newest first."""
     entries = history.announcements[::-1]
     if output is Format.json:
-        show(output, "", [_json_fields(history, entry) for entry in entries])
+        print_rows(output, "", [_json_fields(history, entry) for entry in entries])
         return
     rows = [
         {
@@ -43,7 +43,7 @@ def show_list(history: ReleaseHistory, output: Format) -> None:
         }
         for entry in entries
     ]
-    show(output, "" if rows else NO_RELEASES, rows)
+    print_rows(output, "" if rows else NO_RELEASES, rows)
 
 
 async def show_status(context: Context, history: ReleaseHistory, digest: str | None, output: Format) -> None:

@@ -18,8 +18,8 @@ from hourglass.cli.insurance.executions import print_fee
 from hourglass.cli.release.handover import Handover, StreamMover
 from hourglass.cli.release.readiness import Readiness, operators_of, read_agent_notes, read_quorums
 from hourglass.client.registration import Registration, is_already_registered, register
-from hourglass.extensions.delivery.contracts.consumers import deliveries_for
-from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
+from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
+from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 
@@ -99,8 +99,8 @@ async def switch_to(
             kept_sources if options.trigger_sources is None else options.trigger_sources,
             options.max_fee,
             tell=print_fee,
-            deliveries=await deliveries_for(definition, chain, network.chain),
-            reports=await reports_for(definition, chain, network.chain),
+            deliveries=await deliveries_client_or_none(definition, chain, network.chain),
+            reports=await reports_client_or_none(definition, chain, network.chain),
             other_chains=[destination.chain_id for destination in network.chains],
         )
         switch.registrations[definition.name] = await await_with_progress("Registering", registering)

@@ -6,7 +6,7 @@ from pathlib import Path
 import typer
 
 from hourglass.cli.common.output import Format, print_wrapped
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.project.settings import load_project, require_project
 from hourglass.cli.release.building import build_project, bundle_fields
 from hourglass.releases.build import rebuild_bundle
@@ -46,5 +46,5 @@ def _read_bundle(file: Path, digest: bytes) -> Bundle:
         with file.open("rb") as stream:
             data = stream.read(MAX_BUNDLE_BYTES + 1)
     except OSError as error:
-        raise invalid_config(f"Cannot read {file}: {error.strerror}.") from error
+        raise invalid_config_error(f"Cannot read {file}: {error.strerror}.") from error
     return open_bundle(data, digest)

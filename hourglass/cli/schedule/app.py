@@ -9,13 +9,13 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.arguments import CreatorOption, parse_address_argument, parse_payload
 from hourglass.cli.common.context import AccountContext, Context
-from hourglass.cli.common.output import Format, Output, show, show_record
+from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.schedule.account import open_schedule_account
-from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStarts, parse_limits
-from hourglass.cli.schedule.funding import print_funding_warnings_for
+from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules, parse_limits
+from hourglass.cli.schedule.funding import print_existing_schedule_warnings
 from hourglass.cli.schedule.rows import (
     schedule_details,
     schedule_row,
@@ -24,12 +24,12 @@ from hourglass.cli.schedule.rows import (
 )
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
-from hourglass.extensions.schedules.contracts.port import Limits
+from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.schedules import schedule
+from hourglass.workflow.schedules import build_schedule
 
 app = typer.Typer()
 
@@ -115,21 +115,21 @@ async def create(
         loaded = load_workflow(workflow)
         if not loaded.runs_by_itself:
             name = workflow.rpartition(":")[2]
-            raise invalid_config(
+            raise invalid_config_error(
                 f"{workflow} has no schedule: write `{name}.every(…)` in its file, or use --every."
             )
-        name, starts = loaded.name, WorkflowStarts.from_workflow(loaded)
+        name, starts = loaded.name, WorkflowStartRules.from_workflow(loaded)
     else:
         end_time = None if ends is None else ends.replace(tzinfo=ends.tzinfo or UTC)
         name = load_workflow(workflow).name if ".py" in workflow or ":" in workflow else workflow
-        timed_schedule = schedule(
+        timed_schedule = build_schedule(
             every, payload=parse_payload(input), overlap=overlap, catch_up=catch_up, ends=end_time, runs=runs
         )
-        starts = WorkflowStarts((timed_schedule,))
+        starts = WorkflowStartRules((timed_schedule,))
     account = await open_schedule_account(await context.payer())
     terms = parse_limits(network, deposit, per_day, max_gas_price)
     schedule_creator = ScheduleCreator(account, context.address(creator), name, *terms)
-    show(output, "", await schedule_creator.create(starts, again))
+    print_rows(output, "", await schedule_creator.create(starts, again))
 
 
 @app.command(name="list")
@@ -142,7 +142,10 @@ async def list_(
 ) -> None:
     """List the account's schedules with their next occurrence and remaining deposit."""
     account = await open_schedule_account(await context.payer())
-    overviews = *await account.schedules.overview(), *await account.schedules.event_overview()
+    overviews = (
+        *await account.schedules.list_timed_overviews(),
+        *await account.schedules.list_event_overviews(),
+    )
     shown_schedules = [
         overview
         for overview in overviews
@@ -151,7 +154,7 @@ async def list_(
     now = (await account.chain.head()).timestamp
     rows = [schedule_row(await account.schedules.add_trigger_names(overview)) for overview in shown_schedules]
     empty_message = "There is no schedule yet: create one with `hourglass schedule create`."
-    show(output, "" if rows else empty_message, rows)
+    print_rows(output, "" if rows else empty_message, rows)
     warn_about_low_deposits(shown_schedules, now)
 
 
@@ -225,12 +228,12 @@ async def limit(
     """Change a schedule's spending limits and its number of occurrences."""
     account = await open_schedule_account(await context.payer())
     current = await account.schedules.limits(parse_address_argument(address))
-    changed = Limits(
+    changed = SpendingLimits(
         current.per_day_wei if per_day is None else ETHER.parse_amount(per_day, "--per-day"),
         current.max_gas_price_wei if max_gas_price is None else int(max_gas_price * WEI_PER_GWEI),
         current.runs if runs is None else runs,
     )
-    await print_funding_warnings_for(account, parse_address_argument(address), changed)
+    await print_existing_schedule_warnings(account, parse_address_argument(address), changed)
     await account.send_owner_call(address, "setLimits", changed.as_tuple())
     print_note("The schedule's limits were changed.")
 
@@ -244,7 +247,7 @@ async def trust(context: AccountContext, address: ScheduleAddress) -> None:
     account = await open_schedule_account(await context.payer())
     schedule = await account.schedules.get_overview(parse_address_argument(address))
     if schedule.creator != account.address:
-        raise invalid_config(
+        raise invalid_config_error(
             f"Only {schedule.creator}, the account that registered {schedule.workflow!r}, can run this command."
         )
     deliveries = await require_deliveries(account.chain, account.network.chain)
@@ -257,7 +260,7 @@ async def delete(context: AccountContext, address: ScheduleAddress) -> None:
     """End a schedule, and withdraw the rest of its deposit."""
     account = await open_schedule_account(await context.payer())
     current = await account.schedules.limits(parse_address_argument(address))
-    ended = Limits(current.per_day_wei, current.max_gas_price_wei, 0)
+    ended = SpendingLimits(current.per_day_wei, current.max_gas_price_wei, 0)
     await account.send_owner_call(address, "setLimits", ended.as_tuple())
     await account.send_owner_call(address, "withdraw", WITHDRAW_ALL)
     print_note(f"The schedule has ended, and {account.address} has received the rest of its deposit.")

@@ -11,14 +11,14 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.schedule.account import ScheduleAccount
 from hourglass.cli.schedule.funding import print_funding_warnings
 from hourglass.cli.schedule.rows import schedule_row
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.calls import decode_terms
-from hourglass.extensions.schedules.contracts.port import Limits, Overview
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether, is_active
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
@@ -36,7 +36,7 @@ DEFAULT_DEPOSIT_DAYS = 10
 
 
 @dataclass(frozen=True, slots=True)
-class WorkflowStarts:
+class WorkflowStartRules:
     """The timed schedules, chain events and other workflows' results that start a workflow."""
 
     times: tuple[Schedule, ...]
@@ -44,7 +44,7 @@ class WorkflowStarts:
     results: tuple[AwaitedResult, ...] = ()
 
     @classmethod
-    def from_workflow(cls, workflow: Workflow) -> "WorkflowStarts":
+    def from_workflow(cls, workflow: Workflow) -> "WorkflowStartRules":
         """Collect the schedules, events and awaited results that a workflow's code declares."""
         return cls(tuple(workflow.schedules), tuple(workflow.awaited), tuple(workflow.awaited_results))
 
@@ -72,7 +72,7 @@ class ScheduleCreator:
     creator: Address
     """The account that registered the workflow."""
     workflow: str
-    limits: Limits
+    limits: SpendingLimits
     deposit_wei: int
     """The deposit of each schedule."""
 
@@ -80,43 +80,53 @@ class ScheduleCreator:
         """Return the workflow's latest version. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
         found = await self.account.chain.latest_workflow(self.creator, self.workflow)
         if found is None:
-            raise unknown_name(
+            raise unknown_name_error(
                 f"{self.creator} has not registered {self.workflow!r}: use `hourglass workflow register`."
             )
         return found
 
-    async def create(self, starts: WorkflowStarts, again: bool = False) -> list[dict[str, Any]]:
+    async def create(self, starts: WorkflowStartRules, again: bool = False) -> list[dict[str, Any]]:
         """Create the schedules, and return a table row for each. Identical existing schedules are reused unless
         `again`.
         """
         workflow = await self._latest_workflow()
-        await self._require_at_least_support(starts.events)
-        planned = await self._plan(starts, () if again else await self._active_schedules())
+        await self._require_minimum_value_support(starts.events)
+        planned = await self._plan_schedules(starts, () if again else await self._active_schedules())
         await self._check_funds(workflow, [plan for plan in planned if plan.existing is None])
         return [await self._create(plan) for plan in planned]
 
-    async def _plan(self, starts: WorkflowStarts, existing: Sequence[Overview]) -> list[_PlannedSchedule]:
+    async def _plan_schedules(
+        self, starts: WorkflowStartRules, existing: Sequence[ScheduleOverview]
+    ) -> list[_PlannedSchedule]:
         schedules, now = self.account.schedules, (await self.account.chain.head()).timestamp
         planned, terms = [], (self.creator, self.workflow)
         for schedule in starts.times:
             limits = replace(self.limits, runs=schedule.runs)
-            call = schedules.create(*terms, schedule, limits, now, self.deposit_wei)
-            planned.append(_PlannedSchedule(call, await self._find_equal(schedule, call, existing), schedule))
+            call = schedules.build_create_timed_schedule_call(*terms, schedule, limits, now, self.deposit_wei)
+            planned.append(
+                _PlannedSchedule(
+                    call, await self._find_identical_schedule(schedule, call, existing), schedule
+                )
+            )
         awaited: list[tuple[ChainEvent | ResultEvent, str]] = [(event, "") for event in starts.events]
         for result in starts.results:
             # Keep the name locally, because the other workflow may not be registered on-chain yet.
             completed = result.event(self.creator, self.account.chain.state_machine)
             awaited.append((completed, f"result of {result.workflow}: {result.phase}"))
         for event, name in awaited:
-            call = schedules.create_for_events(*terms, event, self.limits, self.deposit_wei)
+            call = schedules.build_create_event_schedule_call(*terms, event, self.limits, self.deposit_wei)
             check_addresses_match_chain(call.data, self.account.chain.chain_id)
-            planned.append(_PlannedSchedule(call, await self._find_for_event(event, existing), name=name))
+            planned.append(
+                _PlannedSchedule(call, await self._find_event_schedule(event, existing), name=name)
+            )
         return planned
 
     async def _create(self, planned: _PlannedSchedule) -> dict[str, Any]:
         schedules, address = self.account.schedules, planned.existing
         if address is None:
-            address = await schedules.created_in((await self.account.send(planned.call)).tx_hash)
+            address = await schedules.created_schedule_address(
+                (await self.account.send(planned.call)).tx_hash
+            )
         else:
             print_note(
                 f"{address} has the same terms, so no new schedule was created. Use --again to create another."
@@ -155,7 +165,7 @@ class ScheduleCreator:
             return
         workflow = await self._latest_workflow()
         for index in map(PhaseIndex, range(len(workflow.definition.phases))):
-            consumer = await deliveries.consumer_of(workflow.workflow_id, index)
+            consumer = await deliveries.get_consumer(workflow.workflow_id, index)
             if consumer is not None:
                 print_note(
                     f"! {consumer.account} rejects the results of this schedule's executions until {self.creator} "
@@ -163,7 +173,7 @@ class ScheduleCreator:
                 )
                 return
 
-    async def _require_at_least_support(self, events: Sequence[ChainEvent]) -> None:
+    async def _require_minimum_value_support(self, events: Sequence[ChainEvent]) -> None:
         """Raise ConfigError if an event uses `at_least` and the deployed `Schedules` contract does not support it."""
         if not any(isinstance(event, MinimumAmountEvent) for event in events):
             return
@@ -171,7 +181,7 @@ class ScheduleCreator:
         try:
             await self.account.chain.view(load_contract("Schedules"), schedules.address, "eventCount")
         except RevertedError as error:
-            raise invalid_config(
+            raise invalid_config_error(
                 f"The Schedules contract at {schedules.address} is from an older release and does not support "
                 "`at_least`: remove `schedules` from the network file, run `hourglass deploy schedules`, and add "
                 "the setting that it prints."
@@ -179,7 +189,7 @@ class ScheduleCreator:
 
     # ── Finding existing schedules ────────────────────────────────────────────────────────────────────
 
-    async def _active_schedules(self) -> tuple[Overview, ...]:
+    async def _active_schedules(self) -> tuple[ScheduleOverview, ...]:
         """Return the account's active, funded schedules for this workflow."""
         chain, address = self.account.chain, self.account.address
         with suppress(TimeoutError):
@@ -188,7 +198,7 @@ class ScheduleCreator:
                 while await chain.next_nonce(address) > await chain.mined_nonce(address):
                     await asyncio.sleep(POLL_S)
         schedules = self.account.schedules
-        known = *await schedules.overview(), *await schedules.event_overview()
+        known = *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()
         identity = address, self.creator, self.workflow
         return tuple(
             overview
@@ -198,8 +208,8 @@ class ScheduleCreator:
             and overview.can_pay
         )
 
-    async def _find_equal(
-        self, wanted: Schedule, call: CallContract, known: Sequence[Overview]
+    async def _find_identical_schedule(
+        self, wanted: Schedule, call: CallContract, known: Sequence[ScheduleOverview]
     ) -> Address | None:
         """Return the address of an existing schedule with the same timing and payload, or None."""
         _, (terms, _) = load_contract("Schedules").decode_call(call.data)
@@ -213,8 +223,8 @@ class ScheduleCreator:
                 return overview.schedule
         return None
 
-    async def _find_for_event(
-        self, wanted: ChainEvent | ResultEvent, known: Sequence[Overview]
+    async def _find_event_schedule(
+        self, wanted: ChainEvent | ResultEvent, known: Sequence[ScheduleOverview]
     ) -> Address | None:
         """Return the address of an existing schedule for the same event, or None."""
         topics = tuple(topic if any(topic) else None for topic in wanted.topics)
@@ -225,18 +235,18 @@ class ScheduleCreator:
                 topics,
             ):
                 continue
-            if (await self.account.schedules.at_least(overview.schedule) or 0) == at_least:
+            if (await self.account.schedules.minimum_event_value(overview.schedule) or 0) == at_least:
                 return overview.schedule
         return None
 
 
 def parse_limits(
     network: NetworkConfig, deposit: str, per_day: str | None, max_gas_price_gwei: float | None
-) -> tuple[Limits, int]:
+) -> tuple[SpendingLimits, int]:
     """Parse the options into spending limits and a deposit in wei. Raises ConfigError(INVALID_CONFIG)."""
     deposit_wei = ETHER.parse_amount(deposit, "--deposit")
     price = network.chain.max_fee_gwei if max_gas_price_gwei is None else max_gas_price_gwei
     per_day_wei = (
         deposit_wei // DEFAULT_DEPOSIT_DAYS if per_day is None else ETHER.parse_amount(per_day, "--per-day")
     )
-    return Limits(per_day_wei, int(price * WEI_PER_GWEI)), deposit_wei
+    return SpendingLimits(per_day_wei, int(price * WEI_PER_GWEI)), deposit_wei

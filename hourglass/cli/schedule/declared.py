@@ -3,12 +3,12 @@
 from typing import Any
 
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.common.sending import quiet_payer
+from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.schedule.account import open_schedule_account
-from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStarts, parse_limits
+from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules, parse_limits
 from hourglass.client.registration import register
-from hourglass.extensions.delivery.contracts.consumers import deliveries_for
-from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
+from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
+from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.release import release_of, with_release
 
@@ -20,18 +20,18 @@ async def start_declared_schedules(
 
     Each timed schedule also starts one execution immediately.
     """
-    async with quiet_payer(network) as payer:
+    async with open_silent_payer(network) as payer:
         account, definition = await open_schedule_account(payer), workflow.compile()
         latest = await payer.chain.latest_workflow(payer.address, workflow.name)
         if latest is not None and with_release(latest.definition, None) == definition:
             # Schedules need no new version, so keep the release that the latest version may name.
             definition = with_release(definition, release_of(latest.definition))
-        deliveries = await deliveries_for(definition, payer.chain, network.chain)
-        reports = await reports_for(definition, payer.chain, network.chain)
+        deliveries = await deliveries_client_or_none(definition, payer.chain, network.chain)
+        reports = await reports_client_or_none(definition, payer.chain, network.chain)
         await register(payer.chain, payer.sender, definition, deliveries=deliveries, reports=reports)
         terms = parse_limits(network, ether, None, None)
         creator = ScheduleCreator(account, account.address, workflow.name, *terms)
-        rows = await creator.create(WorkflowStarts.from_workflow(workflow), again=True)
+        rows = await creator.create(WorkflowStartRules.from_workflow(workflow), again=True)
         for schedule_row in rows[: len(workflow.schedules)]:
             # Start now, so that someone trying the project does not have to wait for the first occurrence.
             await account.send_owner_call(schedule_row["schedule"], "startNow")

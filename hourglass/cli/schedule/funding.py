@@ -9,7 +9,7 @@ from hourglass.cli.common.screen import print_note
 from hourglass.cli.schedule.account import ScheduleAccount
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.overviews import START_GAS
-from hourglass.extensions.schedules.contracts.port import Limits
+from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
@@ -21,7 +21,7 @@ async def print_funding_warnings(
     workflow: RegisteredWorkflow,
     payer: Address,
     schedule: Schedule | None,
-    limits: Limits,
+    limits: SpendingLimits,
     deposit_wei: int,
 ) -> None:
     """Print a warning for each limit or deposit that is too low. `schedule` is None for an event-driven schedule."""
@@ -38,8 +38,8 @@ async def print_funding_warnings(
         print_note(f"! {warning}")
 
 
-async def print_funding_warnings_for(
-    account: ScheduleAccount, schedule_address: Address, limits: Limits
+async def print_existing_schedule_warnings(
+    account: ScheduleAccount, schedule_address: Address, limits: SpendingLimits
 ) -> None:
     """Print funding warnings for an existing schedule, assuming the given new limits."""
     overview = await account.schedules.get_overview(schedule_address)
@@ -52,7 +52,7 @@ async def print_funding_warnings_for(
 
 
 def funding_warnings(
-    starts_per_day: float, start_wei: int, gas_price_wei: int, limits: Limits, deposit_wei: int
+    starts_per_day: float, start_wei: int, gas_price_wei: int, limits: SpendingLimits, deposit_wei: int
 ) -> Iterator[str]:
     """Yield a warning for each limit or deposit that is too low for the expected starts. Does no I/O."""
     per_day_wei, start_cost = limits.per_day_wei, format_ether(start_wei)

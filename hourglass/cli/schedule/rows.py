@@ -7,7 +7,7 @@ from typing import Any
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.screen import print_note
 from hourglass.extensions.schedules.contracts.client import ScheduleView
-from hourglass.extensions.schedules.contracts.port import Overview, Run
+from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
 from hourglass.extensions.schedules.contracts.status import MAX_TIMESTAMP, is_active, is_deposit_low
 from hourglass.extensions.schedules.contracts.status_reader import ScheduleReport
 from hourglass.workflow.schedules import UNLIMITED_RUNS
@@ -15,7 +15,7 @@ from hourglass.workflow.schedules import UNLIMITED_RUNS
 DATE_LENGTH = len("2026-12-31")
 
 
-def schedule_row(overview: Overview) -> dict[str, Any]:
+def schedule_row(overview: ScheduleOverview) -> dict[str, Any]:
     """Format a schedule as a row of `hourglass schedule list`."""
     return {
         "schedule": str(overview.schedule),
@@ -30,7 +30,7 @@ def schedule_row(overview: Overview) -> dict[str, Any]:
     }
 
 
-def schedule_state(overview: Overview) -> str:
+def schedule_state(overview: ScheduleOverview) -> str:
     """Return a schedule's state: "running", "paused", "ended" or "out of money"."""
     if overview.is_paused:
         return "paused"
@@ -39,7 +39,7 @@ def schedule_state(overview: Overview) -> str:
     return "out of money" if overview.balance_wei == 0 else "running"
 
 
-def warn_about_low_deposits(schedules: Iterable[Overview], now: int) -> None:
+def warn_about_low_deposits(schedules: Iterable[ScheduleOverview], now: int) -> None:
     """Warn about each schedule whose deposit will run out within a few days."""
     for overview in schedules:
         if is_deposit_low(overview, now):
@@ -66,7 +66,7 @@ def schedule_details(inquiry: ScheduleReport, timed: ScheduleView | None) -> dic
     return fields | {"latest": latest, "why": inquiry.standing.sentence, "to do": inquiry.standing.advice}
 
 
-def _format_run(run: Run, is_event: bool) -> str:
+def _format_run(run: OccurrenceOutcome, is_event: bool) -> str:
     if run.outcome == "missed":
         return f"{_format_time(run.at)} to {_format_time(run.until or 0)} missed: nobody started it in time"
     when = "by hand" if run.at == 0 else f"event in 0x{run.at:064x}:" if is_event else _format_time(run.at)

@@ -27,7 +27,7 @@ from hourglass.cli.common.network import NetworkOrNone, load_network_if_any
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.workflow.graph import graph
 from hourglass.errors import HourglassError
 
@@ -124,8 +124,8 @@ async def register(
     from hourglass.cli.workflow.review import offline_findings, print_warnings
     from hourglass.cli.workflow.serving_operators import check_serving_operators
     from hourglass.client.registration import register
-    from hourglass.extensions.delivery.contracts.consumers import deliveries_for
-    from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
+    from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
+    from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
     from hourglass.project.workflow_files import load_workflow
 
     # Load the network first, so that the workflow's contract addresses resolve on the network's chain.
@@ -137,12 +137,12 @@ async def register(
     payer = await context.payer()
     if not without_release:
         definition = await definition_to_register(payer.chain, network.chain, payer.address, definition)
-    deliveries = await deliveries_for(definition, payer.chain, network.chain)
+    deliveries = await deliveries_client_or_none(definition, payer.chain, network.chain)
     deliveries_address = None if deliveries is None else deliveries.address
     print_warnings(
         await review_contracts(payer.chain, definition, payer.address, deliveries_address), definition
     )
-    reports = await reports_for(definition, payer.chain, network.chain)
+    reports = await reports_client_or_none(definition, payer.chain, network.chain)
     destination_chain_ids = [chain.chain_id for chain in network.chains]
     options = triggers, max_fee, again, print_fee, deliveries, reports, destination_chain_ids
     registering = register(payer.chain, payer.sender, definition, *options, drop_release=without_release)
@@ -196,11 +196,11 @@ async def execute(
     Shows and pays the execution fee if the network has a fee vault. Exits with 1 if the execution fails or is
     cancelled, and with 4 if the wait times out.
     """
-    from hourglass.cli.fees.app import wei_of
+    from hourglass.cli.fees.app import parse_ether_to_wei
     from hourglass.cli.insurance.executions import start_insured_execution
     from hourglass.cli.workflow.executing import require_latest_workflow, start_execution, wait_for_end
 
-    payload, cover_wei = parse_payload(input), 0 if cover is None else wei_of(cover)
+    payload, cover_wei = parse_payload(input), 0 if cover is None else parse_ether_to_wei(cover)
     payer = await context.payer()
     creator_address = context.address(creator)
     if cover_wei:
@@ -280,7 +280,7 @@ async def approve(
     Nothing is sent unless you pass --send. With --send, `hourglass status` and the web console show the approval, and
     `workflow trigger` finds it automatically. Each new attempt needs a new approval.
     """
-    from hourglass.cli.workflow.triggers import WalletSignature, approve_phase, typed_data_of
+    from hourglass.cli.workflow.triggers import WalletSignature, approve_phase, build_approval_typed_data
 
     wallet = None
     if signature is not None or signer is not None:
@@ -289,9 +289,13 @@ async def approve(
     if not typed_data:
         show_record(output, await approve_phase(context, parse_execution_id(execution), phase, send, wallet))
     elif wallet is not None or send:
-        raise invalid_config("--typed-data only prints what to sign: omit --signature, --signer and --send.")
+        raise invalid_config_error(
+            "--typed-data only prints what to sign: omit --signature, --signer and --send."
+        )
     else:
-        show_record(Format.json, await typed_data_of(context, parse_execution_id(execution), phase))
+        show_record(
+            Format.json, await build_approval_typed_data(context, parse_execution_id(execution), phase)
+        )
 
 
 @app.command()

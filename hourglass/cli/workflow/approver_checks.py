@@ -25,7 +25,7 @@ async def supports_contract_approvals(chain: EvmChain) -> bool:
     (conditions,) = await chain.view(chain.machine, chain.state_machine, "triggerConditions")
     try:
         await chain.call_latest(
-            Address.parse(conditions), load_contract("TriggerConditions").call("APPROVAL_GAS")
+            Address.parse(conditions), load_contract("TriggerConditions").encode_call("APPROVAL_GAS")
         )
     except RevertedError:
         return False

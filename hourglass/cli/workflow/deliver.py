@@ -30,14 +30,14 @@ async def deliver_result(context: Context, execution_id: ExecutionId, phase: str
     """
     payer, gas_used = await context.payer(), 0
     deliveries, workflow_id, arguments = await _load_delivery(context, execution_id, phase)
-    consumer = await deliveries.consumer_of(workflow_id, arguments.phase_index)
+    consumer = await deliveries.get_consumer(workflow_id, arguments.phase_index)
     if consumer is None:
         raise ConfigError(
             Reason.CALL_REFUSED,
             f"Phase {arguments.phase_index} has no consumer: the workflow's creator can set one by calling "
             f"`setConsumer` on {deliveries.address}.",
         )
-    prepared = await deliveries.prepare(arguments, payer.address)
+    prepared = await deliveries.prepare_delivery(arguments, payer.address)
     if not isinstance(prepared, DeliveryRefusal):
         gas_used = (await payer.send(prepared)).gas_used
     elif prepared.outcome is RefusalOutcome.DELIVERED:
@@ -57,7 +57,7 @@ async def deliver_cross_chain(
     _, workflow_id, arguments = await _load_delivery(context, execution_id, phase)
     reports = await open_reports(source_chain, network.chain)
     assert reports is not None, "settings with `chains` must include `chain.reports`"
-    consumer = await reports.consumer_of(workflow_id, arguments.phase_index, remote.chain_id)
+    consumer = await reports.get_consumer(workflow_id, arguments.phase_index, remote.chain_id)
     if consumer is None:
         detail = f"Phase {arguments.phase_index} has no consumer on chain {chain_id}: see `deliver_to`."
         raise ConfigError(Reason.CALL_REFUSED, detail)
@@ -68,7 +68,7 @@ async def deliver_cross_chain(
             fetch_signed_report, network.aggregators, read_access_token(network), chain_id, arguments
         )
         report, certificate = await await_with_progress("Collecting operators' signatures", report_request)
-        prepared = await remote.prepare(execution_id, report, certificate, payer.address)
+        prepared = await remote.prepare_delivery(execution_id, report, certificate, payer.address)
         if isinstance(prepared, DeliveryRefusal):
             raise _report_rejection(consumer.account, prepared)
         gas_used = (await payer.send(prepared)).gas_used
@@ -103,9 +103,9 @@ async def _load_delivery(
     with show_progress("Querying the chain"):
         workflow = await fetch_execution_workflow(chain, execution_id)
         index = resolve_phase(workflow.definition, phase)
-        result = await deliveries.result_of(execution_id, index)
+        result = await deliveries.read_phase_result(execution_id, index)
         if result is None:
             name = workflow.definition.phases[index].name
             raise ConfigError(Reason.CALL_REFUSED, f"Phase {name!r} has not completed, so it has no result.")
-        number = await deliveries.number_of(execution_id)
+        number = await deliveries.get_execution_number(execution_id)
     return deliveries, workflow.workflow_id, DeliveryArguments(execution_id, index, number, result)

@@ -6,13 +6,13 @@ from functools import partial
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.port import ExecutionView
-from hourglass.chain.results import result_of
+from hourglass.chain.results import read_phase_result
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, format_result, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import unknown_name
+from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.cli.insurance.executions import print_fee
 from hourglass.client.connection import Connection
 from hourglass.client.execution import start, wait_until_ended
@@ -40,7 +40,7 @@ async def require_latest_workflow(chain: EvmChain, creator: Address, name: str) 
     """Return the latest version of a workflow. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
     workflow = await chain.latest_workflow(creator, name)
     if workflow is None:
-        raise unknown_name(
+        raise unknown_name_error(
             f"{creator} has registered no workflow {name!r}: use `hourglass workflow register`."
         )
     return workflow
@@ -79,7 +79,7 @@ async def last_result(chain: EvmChain, view: ExecutionView) -> dict[str, str]:
         with suppress(TimeoutError):
             # A long result is available only from its event, which a lagging endpoint may not have yet.
             async with asyncio.timeout(RESULT_EVENT_TIMEOUT_S):
-                read_result = partial(result_of, chain, view.execution_id, index, phase)
+                read_result = partial(read_phase_result, chain, view.execution_id, index, phase)
                 result = await Connection(chain, None, POLL_S).poll_until(read_result)
                 return {"result": "0x" + result.hex()}
         return {"result": "", "result hash": "0x" + phase.result_hash.hex()}

@@ -11,7 +11,7 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.output import sanitize_for_terminal
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
     from hourglass.workflow.definition import WorkflowDefinition
@@ -42,8 +42,8 @@ async def graph(
 ) -> None:
     """Draw a workflow: its phases with their settings, dependencies and fallbacks."""
     from hourglass.project.workflow_files import load_workflow
-    from hourglass.workflow.drawing.diagram import mermaid
-    from hourglass.workflow.drawing.svg import svg
+    from hourglass.workflow.drawing.diagram import render_mermaid
+    from hourglass.workflow.drawing.svg import render_svg
 
     if ":" in workflow or workflow.endswith(".py"):
         if context.explicit_file is not None:
@@ -53,14 +53,14 @@ async def graph(
     else:
         with show_progress("Querying the chain"):
             definition = await _load_registered_definition(context, workflow, creator)
-    text = mermaid(definition) if format is GraphFormat.mermaid else svg(definition)
+    text = render_mermaid(definition) if format is GraphFormat.mermaid else render_svg(definition)
     if out is None:
         typer.echo(sanitize_for_terminal(text), nl=False)
         return
     try:
         out.write_text(text, "utf-8")
     except OSError as error:
-        raise invalid_config(f"--out {out}: {error.strerror}.") from error
+        raise invalid_config_error(f"--out {out}: {error.strerror}.") from error
 
 
 async def _load_registered_definition(
@@ -68,4 +68,4 @@ async def _load_registered_definition(
 ) -> "WorkflowDefinition":
     workflow = await context.workflow(name, creator)
     hash_only = await (await context.chain()).hash_only_phases(workflow.workflow_id) or frozenset()
-    return workflow.definition.with_hash_only(hash_only)
+    return workflow.definition.with_hash_only_phases(hash_only)

@@ -7,13 +7,13 @@ from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_set_checks import check_operator_sets
 from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow, StoreHashesOnly
 from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.tokens import Currency, approvals, balance_of, currency_of
+from hourglass.chain.fees.tokens import Currency, balance_of, build_approval_calls, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.registration import NO_WORKFLOW
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.measured_gas import STORE_HASHES, execution_gas, submission_gas
 from hourglass.chain.transactions.simulation import simulate
-from hourglass.chain.transactions.storage_costs import StoragePrices, guess_storage_prices
+from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices_or_default
 from hourglass.cli.workflow.approver_checks import check_approvers
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
@@ -90,7 +90,7 @@ class PlannedRegistration:
             )
         ]
         findings += await check_approvers(self.chain, self.definition)
-        prices = await guess_storage_prices(self.chain.rpc)
+        prices = await read_storage_prices_or_default(self.chain.rpc)
         vault, costs = await FeeVault.find(self.chain), Costs()
         if self.creator is None:
             text = "The registering account is unknown: set `key` in the network file, or use --creator."
@@ -109,7 +109,7 @@ class PlannedRegistration:
             starts, table = sum(index in phase.dependencies for phase in phases), known[phase_set].table
             ecdsa_signers = len(table.operators) if isinstance(table, EcdsaOperatorTable) else 0
             gas.append(submission_gas(prices, starts, settles, ecdsa_signers))
-        return RegistrationReview(tuple(findings), sets, tuple(gas), DELIVER.at(prices), costs)
+        return RegistrationReview(tuple(findings), sets, tuple(gas), DELIVER.gas_at_prices(prices), costs)
 
     async def _check_creator_role(self, creator: Address) -> Finding:
         machine, address = self.chain.machine, self.chain.state_machine
@@ -152,9 +152,9 @@ class _Simulation:
 
     async def run(self) -> tuple[tuple[Finding, ...], Costs]:
         """Run the simulation, and return error findings and estimated costs. Raises ChainError."""
-        chain, workflow = self.registration.chain, await self._next_id()
+        chain, workflow = self.registration.chain, await self._next_workflow_id()
         try:
-            prices = await self._prices(workflow)
+            prices = await self._read_prices(workflow)
         except RevertedError as error:
             return (_revert_finding("The fee vault's price", error),), Costs()
         register_wei, execute_wei, approval_calls = 0, 0, tuple[Call, ...]()
@@ -163,7 +163,7 @@ class _Simulation:
             if currency.token is None:
                 register_wei, execute_wei = prices.register, prices.execute
             else:
-                approval_calls = await approvals(
+                approval_calls = await build_approval_calls(
                     chain, currency.token, self.creator, self.vault.address, total
                 )
             balance = await balance_of(chain, currency.token, self.creator)
@@ -179,7 +179,7 @@ class _Simulation:
         calls = (*approval_calls, register, *hashes, *consumers, execute)
         outcomes = await simulate(chain, calls, self.creator)
         if outcomes is None:
-            return await self._estimate(register, len(hashes), len(consumers), prices)
+            return await self._estimate_costs(register, len(hashes), len(consumers), prices)
         registered, *others, executed = outcomes[len(approval_calls) :]
         if registered.refusal is not None:
             return (_registration_revert_finding(registered.refusal),), Costs(prices=prices)
@@ -213,22 +213,22 @@ class _Simulation:
             for phase, consumer in consumers.items()
         )
 
-    async def _next_id(self) -> WorkflowId:
+    async def _next_workflow_id(self) -> WorkflowId:
         chain, name = self.registration.chain, self.registration.definition.name
         latest = await chain.latest_workflow(self.creator, name)
         version = 1 if latest is None else latest.version + 1
         return workflow_id(chain.chain_id, chain.state_machine, self.creator, name, version)
 
-    async def _prices(self, workflow: WorkflowId) -> Prices | None:
+    async def _read_prices(self, workflow: WorkflowId) -> Prices | None:
         if self.vault is None:
             return None
-        schedule = await self.vault.schedule()
+        schedule = await self.vault.fee_schedule()
         phases = len(self.registration.definition.phases)
         quoted = await self.vault.quote(workflow, self.creator, EMPTY_PAYLOAD, phases)
-        currency = await currency_of(self.registration.chain, schedule.token)
+        currency = await read_currency(self.registration.chain, schedule.token)
         return Prices(currency, schedule.workflow_fee, quoted.amount)
 
-    async def _estimate(
+    async def _estimate_costs(
         self, register: Call, hashes: int, consumers: int, prices: Prices | None
     ) -> tuple[tuple[Finding, ...], Costs]:
         """Estimate the registration's gas and calculate the other costs.
@@ -241,8 +241,8 @@ class _Simulation:
             return (_registration_revert_finding(error),), Costs(prices=prices)
         costs = Costs(
             used,
-            consumers * SET_CONSUMER.at(self.storage),
-            hashes * STORE_HASHES.at(self.storage),
+            consumers * SET_CONSUMER.gas_at_prices(self.storage),
+            hashes * STORE_HASHES.gas_at_prices(self.storage),
             execution_gas(self.storage, len(self.registration.definition.first_phases)),
             prices,
         )

@@ -21,18 +21,18 @@ from hourglass.cli.release.local_source import definition_on_network
 from hourglass.cli.workflow.network_checks import Costs, PlannedRegistration, RegistrationReview
 from hourglass.cli.workflow.serving_operators import check_serving_operators
 from hourglass.errors import ConfigError, DefinitionError
-from hourglass.extensions.delivery.contracts.consumers import deliveries_for
+from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.receivers import UNPROTECTED_CONSUMER_WARNING
-from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
+from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.code_review.review import review_code
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding, Severity, review
+from hourglass.workflow.definition_warnings import Finding, Severity, find_definition_warnings
 from hourglass.workflow.drawing.diagram import HASH_ONLY
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.stake_tolerance import MovedBy, StakeTolerance, stake_tolerance
+from hourglass.workflow.stake_tolerance import ManipulationMethod, StakeTolerance, stake_tolerance
 from hourglass.workflow.value_codecs import ValueType
 
 MARKS = {"error": "[red]✗[/red]", "warning": "[yellow]![/yellow]", "fine": "[green]✓[/green]"}
@@ -133,7 +133,7 @@ async def _check_deliveries(
     A missing contract is an error. Each consumer that would accept results of third-party executions gets a warning.
     """
     try:
-        deliveries = await deliveries_for(definition, chain, network.chain)
+        deliveries = await deliveries_client_or_none(definition, chain, network.chain)
     except ConfigError as error:
         return None, (Finding(Severity.ERROR, "no_deliveries", error.detail),)
     if deliveries is None:
@@ -141,7 +141,7 @@ async def _check_deliveries(
     exposed = [
         phase
         for phase, consumer in definition.consumers.items()
-        if await deliveries.is_open_to_third_parties(consumer.account)
+        if await deliveries.accepts_third_party_results(consumer.account)
     ]
     return deliveries.address, tuple(
         Finding(
@@ -159,7 +159,7 @@ async def _check_destination_chains(
 ) -> tuple[Finding, ...]:
     """Check cross-chain delivery: report an error if `Reports` is missing, or a warning for each unlisted chain."""
     try:
-        await reports_for(definition, chain, network.chain)
+        await reports_client_or_none(definition, chain, network.chain)
     except ConfigError as error:
         return (Finding(Severity.ERROR, "no_reports", error.detail),)
     known_chain_ids = {destination.chain_id for destination in network.chains}
@@ -203,7 +203,7 @@ def offline_findings(
 ) -> list[Finding]:
     """Run the checks that need no network: the definition, trigger sources, handler code and contract names."""
     unknown = [Finding(Severity.WARNING, "unknown_contract", text) for text in unknown_contracts()]
-    findings = list(review(workflow, definition))
+    findings = list(find_definition_warnings(workflow, definition))
     for index, phase in enumerate(definition.phases):
         if phase.options.trigger_mode is TriggerMode.SOURCE and not triggers:
             findings.append(
@@ -329,7 +329,7 @@ def print_review(report: WorkflowReview) -> None:
         cell = "\n".join(lines) or f"{MARKS['fine']} The contract would accept it."
         tolerance = report.tolerances.get(index)
         # ANY_STAKE is already reported as a warning
-        if tolerance is not None and tolerance.moved_by is not MovedBy.ANY_STAKE:
+        if tolerance is not None and tolerance.moved_by is not ManipulationMethod.ANY_STAKE:
             cell += f"\n{escape(tolerance.text)}"
         if (solidity := report.solidity_type(index)) is not None:
             data = "each value" if PLANS[phase.phase_type].ticks else "its result"

@@ -17,7 +17,7 @@ from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address, OperatorSetId, PhaseIndex, StakeWeight
 from hourglass.workflow.release import release_of
 from messages.releases import decode_release_state
-from messages.subjects import serves
+from messages.subjects import serves_definition
 
 ServingStatus = Mapping[Address, bool | None]
 """Maps each operator to True if its agent serves the workflow definition, False if not, or None if unknown."""
@@ -66,7 +66,7 @@ async def query_serving_operators(
         if metadata is None:
             return False
         if digest is None:
-            return serves(metadata, expected_hash)
+            return serves_definition(metadata, expected_hash)
         return creator is not None and decode_release_state(metadata, creator, digest).is_ready
 
     return {operator: is_serving(metadata) for operator, metadata in notes.items()}
@@ -119,7 +119,7 @@ def evaluate_serving_stake(
                 f"Operators with {_format_share(possible_stake, table)} of the stake serve this "
                 "definition, but it needs "
                 f"{phase.consensus_threshold / 100:.2f} %, so it would time out. These do not serve it: "
-                f"{_list_non_serving(serving, table)}."
+                f"{_list_non_serving_operators(serving, table)}."
             )
             findings.append(Finding(Severity.WARNING, "too_few_serve", text, index))
         if not below_threshold and confirmed_stake == possible_stake:
@@ -135,7 +135,7 @@ def _format_share(weights: tuple[StakeWeight, ...], table: AnyTable) -> str:
     return f"{100 * weights[0] / (table.total_weights[0] or 1):.1f} %"
 
 
-def _list_non_serving(serving: ServingStatus, table: AnyTable) -> str:
+def _list_non_serving_operators(serving: ServingStatus, table: AnyTable) -> str:
     """List the operators that do not serve the workflow, largest stake first."""
     not_serving = [
         operator

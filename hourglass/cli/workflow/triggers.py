@@ -24,7 +24,7 @@ from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.executions.status import fetch_network_approvals
 from hourglass.cli.insurance.executions import build_insured_cancel_call
 from hourglass.cli.workflow.approver_checks import KEYS_ONLY_MESSAGE, supports_contract_approvals
@@ -42,10 +42,10 @@ from hourglass.workflow.approval_encoding import (
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.definition_warnings import leaf_conditions
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round, Tick
-from hourglass.workflow.trigger_conditions import ChainEvent, DecidedByCode, MultiSig
+from hourglass.workflow.trigger_conditions import ChainEvent, DynamicCondition, MultiSig
 from hourglass.workflow.trigger_encoding import decode, encode_log
-from hourglass.workflow.trigger_rules import approvers, build_trigger_data, chain_events, vetoers
-from hourglass.workflow.value_codecs import INT, in_int256
+from hourglass.workflow.trigger_rules import approvers, build_trigger_data, chain_events, negated_approvers
+from hourglass.workflow.value_codecs import INT, fits_int256
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ class TriggerInput:
 
     def __post_init__(self) -> None:
         if self.data is not None and (self.price is not None or self.approvals is not None):
-            raise invalid_config("--data cannot be combined with --price or --approvals.")
+            raise invalid_config_error("--data cannot be combined with --price or --approvals.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,11 +117,11 @@ async def approve_phase(
     chain = await context.chain()
     target = await _load_target_phase(chain, execution_id, phase)
     if isinstance(approver, WalletSignature):
-        signer, approval = await _wallet_approval(chain, target, approver)
+        signer, approval = await _verify_wallet_approval(chain, target, approver)
     else:
         signer = approver.address
         _require_signer(target, signer)
-        approval = await asyncio.to_thread(approver.sign, approval_digest(_slot(chain, target)))
+        approval = await asyncio.to_thread(approver.sign, approval_digest(_approval_slot(chain, target)))
     if send:
         await asyncio.to_thread(_submit_approval, context.network, target, approval)
     return {
@@ -133,10 +133,12 @@ async def approve_phase(
     }
 
 
-async def typed_data_of(context: Context, execution_id: ExecutionId, phase: str) -> dict[str, object]:
+async def build_approval_typed_data(
+    context: Context, execution_id: ExecutionId, phase: str
+) -> dict[str, object]:
     """Return the typed data that a wallet signs to approve the phase's latest attempt."""
     chain = await context.chain()
-    return approval_typed_data(_slot(chain, await _load_target_phase(chain, execution_id, phase)))
+    return approval_typed_data(_approval_slot(chain, await _load_target_phase(chain, execution_id, phase)))
 
 
 async def cancel_execution(context: Context, execution_id: ExecutionId) -> dict[str, Any]:
@@ -159,7 +161,7 @@ def _submit_approval(network: NetworkConfig, target: _TargetPhase, approval: byt
             return
         errors.append(f"{url}: {error}")
     detail = "; ".join(errors) or "The network file names no `aggregators`."
-    raise invalid_config(f"The approval was not submitted. {detail}")
+    raise invalid_config_error(f"The approval was not submitted. {detail}")
 
 
 async def _fetch_submitted_approvals(network: NetworkConfig, target: _TargetPhase) -> tuple[bytes, ...]:
@@ -174,10 +176,12 @@ async def _build_trigger_data(
 ) -> bytes:
     chain = payer.chain
     condition = decode(target.definition.trigger_condition, target.definition.dependencies)
-    digest = approval_digest(_slot(chain, target))
+    digest = approval_digest(_approval_slot(chain, target))
     logs = {event: await _find_event_log(chain, target, event) for event in chain_events(condition)}
     approvals = submitted_approvals if given.approvals is None else read_approvals(given.approvals)
-    valid = await verified_approvals(approvals, digest, approvers(condition), chain.accepts_approval)
+    valid = await verified_approvals(
+        approvals, digest, approvers(condition), chain.is_contract_approval_valid
+    )
     if ignored := set(map(normalize_signature, approvals)) - valid.keys():
         cause = f"not a listed approver's for attempt {target.view.attempt}, or a duplicate."
         if any(map(decode_contract_approval, ignored)) and not await supports_contract_approvals(chain):
@@ -188,7 +192,7 @@ async def _build_trigger_data(
     contracts = [
         approval
         for approval, signer in valid.items()
-        if decode_contract_approval(approval) is not None and signer not in vetoers(condition)
+        if decode_contract_approval(approval) is not None and signer not in negated_approvers(condition)
     ]
     if not contracts or await _would_trigger(payer, target, data):
         return data
@@ -213,7 +217,7 @@ async def _would_trigger(payer: Payer, target: _TargetPhase, data: bytes) -> boo
 
 
 def _encode_price(price: int) -> bytes:
-    if not in_int256(price):
+    if not fits_int256(price):
         raise ConfigError(Reason.TRIGGER_DATA_INVALID, f"--price {price} does not fit into an int256.")
     return INT.encode(price)
 
@@ -231,16 +235,16 @@ async def _find_event_log(chain: EvmChain, target: _TargetPhase, event: ChainEve
 # ── Approving ─────────────────────────────────────────────────────────────────────────────────────────
 
 
-async def _wallet_approval(
+async def _verify_wallet_approval(
     chain: EvmChain, target: _TargetPhase, wallet: WalletSignature
 ) -> tuple[Address, bytes]:
     """Verify a wallet's signature, and return its signer and approval. Raises ConfigError."""
-    digest, approval = approval_digest(_slot(chain, target)), normalize_signature(wallet.signature)
+    digest, approval = approval_digest(_approval_slot(chain, target)), normalize_signature(wallet.signature)
     recovered = recover_signer(digest, approval)
     advice = f"Sign the output of --typed-data for attempt {target.view.attempt}, as typed data (EIP-712)."
     signer = wallet.signer or recovered
     if signer is None:
-        raise invalid_config(
+        raise invalid_config_error(
             f"--signature is not a key's signature ({len(wallet.signature)} bytes). For a contract account, add "
             "--signer with its address."
         )
@@ -248,15 +252,15 @@ async def _wallet_approval(
     if signer == recovered:
         return signer, approval
     if not await chain.has_code(signer):
-        raise invalid_config(f"--signature was not made by {signer}. {advice}")
+        raise invalid_config_error(f"--signature was not made by {signer}. {advice}")
     if not await supports_contract_approvals(chain):
-        raise invalid_config(f"{signer} is a contract, but {KEYS_ONLY_MESSAGE}")
+        raise invalid_config_error(f"{signer} is a contract, but {KEYS_ONLY_MESSAGE}")
     try:
         approval = contract_approval(signer, wallet.signature)
     except ValueError as error:
-        raise invalid_config(f"--signature: {error}.") from error
-    if not await chain.accepts_approval(digest, signer, wallet.signature):
-        raise invalid_config(
+        raise invalid_config_error(f"--signature: {error}.") from error
+    if not await chain.is_contract_approval_valid(digest, signer, wallet.signature):
+        raise invalid_config_error(
             f"Contract {signer} did not accept --signature (ERC-1271, within {APPROVAL_GAS:,} gas). {advice}"
         )
     return signer, approval
@@ -265,7 +269,7 @@ async def _wallet_approval(
 def _require_signer(target: _TargetPhase, signer: Address, advice: str = "") -> None:
     """Raise ConfigError unless the signer is a listed approver. An unlisted signature would invalidate the trigger."""
     conditions = tuple(leaf_conditions(target.definition))
-    if any(isinstance(condition, DecidedByCode) for condition in conditions):
+    if any(isinstance(condition, DynamicCondition) for condition in conditions):
         return  # a condition defined in code checks its own signers
     listed = [condition.signers for condition in conditions if isinstance(condition, MultiSig)]
     if not any(signer in signers for signers in listed):
@@ -274,7 +278,7 @@ def _require_signer(target: _TargetPhase, signer: Address, advice: str = "") -> 
         )
 
 
-def _slot(chain: EvmChain, target: _TargetPhase) -> Slot:
+def _approval_slot(chain: EvmChain, target: _TargetPhase) -> Slot:
     execution, phase, attempt = target.execution_id, target.phase_index, target.view.attempt
     return Slot(chain.chain_id, chain.state_machine, execution, phase, attempt, Tick(0), Round(0))
 
@@ -314,9 +318,9 @@ def read_approvals(path: Path) -> tuple[bytes, ...]:
     try:
         return tuple(map(_parse_approval, _split_entries(decode_text(path.read_bytes()))))
     except OSError as error:
-        raise invalid_config(f"--approvals {path}: {error.strerror}.") from error
+        raise invalid_config_error(f"--approvals {path}: {error.strerror}.") from error
     except (ValueError, RecursionError) as error:
-        raise invalid_config(f"--approvals {path}: {error}.") from error
+        raise invalid_config_error(f"--approvals {path}: {error}.") from error
 
 
 def _split_entries(text: str) -> Iterator[object]:

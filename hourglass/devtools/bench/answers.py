@@ -24,7 +24,7 @@ from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.digests import inputs_hash, phase_message_hash
 from hourglass.certificate.ecdsa import address_of
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.calldata import calldata
+from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import Account, Call, Receipt
 from hourglass.chain.codec import load_contract
 from hourglass.cli.common.signals import GC_THRESHOLDS
@@ -71,7 +71,7 @@ class _MockSessionIO:
 
     async def send(self, call: Call) -> Receipt:
         """Encode the calldata, signal that it is ready, and block until cancelled."""
-        calldata(self.machine, call)
+        encode_calldata(self.machine, call)
         self.ready.set()
         return await asyncio.Future()
 
@@ -102,7 +102,7 @@ def _p99(values: Sequence[float]) -> float:
 
 async def _time_one_phase(members: OperatorSetFixture) -> tuple[float, float]:
     """Run one phase. Return the wall-clock time and the CPU time, in milliseconds."""
-    terms = _build_attempt_terms(members)
+    terms = _build_attempt_context(members)
     answers = [
         (str(subject_of(attestation)), encode(attestation))
         for attestation in _sign_attestations(members, terms)
@@ -133,7 +133,7 @@ async def _time_one_phase(members: OperatorSetFixture) -> tuple[float, float]:
     return taken
 
 
-def _build_attempt_terms(members: OperatorSetFixture) -> AttemptContext:
+def _build_attempt_context(members: OperatorSetFixture) -> AttemptContext:
     table, me = members.table, address_of(secrets.token_bytes(WORD_BYTES))
     execution, machine = (
         ExecutionId(secrets.token_bytes(WORD_BYTES)),

@@ -12,7 +12,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.cli.common.duration_options import duration_option, parse_seconds
-from hourglass.cli.common.output import Format, Output, show
+from hourglass.cli.common.output import Format, Output, print_rows
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.local.dev import SHUTDOWN_GRACE_S
@@ -30,7 +30,7 @@ def certify(
 
     with show_progress("Signing and certifying"):
         rows = measure(_parse_int_list(operators))
-    show(output, "Certify", rows)
+    print_rows(output, "Certify", rows)
 
 
 @app.command()
@@ -182,7 +182,7 @@ def stream(
     )
     with show_progress("Streaming on virtual time"):
         rows += bench.memory_rows(ticks)
-    show(output, "Streams", rows)
+    print_rows(output, "Streams", rows)
 
 
 @app.command()
@@ -225,7 +225,7 @@ def memory(
     steps = [count for power in range(3, 9) if (count := 10**power) < executions]
     with show_progress("Simulating executions"):
         rows = measure([*steps, executions], worked)
-    show(output, "Memory", rows)
+    print_rows(output, "Memory", rows)
 
 
 @app.command()
@@ -293,7 +293,7 @@ def rpc(
     """
     bench = _import_benchmark("rpc")
     rows = _run_benchmark("Running idle nodes on virtual time", bench.measure(hours))
-    show(output, "RPC requests", rows)
+    print_rows(output, "RPC requests", rows)
 
 
 @app.command()
@@ -309,7 +309,7 @@ def start(
     measure = _import_benchmark("start").measure
     with show_progress("Starting an aggregator on a long chain"):
         rows = measure(blocks)
-    show(output, f"From start to the first phase, after {blocks:,} blocks", rows)
+    print_rows(output, f"From start to the first phase, after {blocks:,} blocks", rows)
 
 
 @app.command()
@@ -344,7 +344,7 @@ def _parse_int_list(text: str) -> list[int]:
 def _run_and_show(
     output: Format, title: str, progress_label: str, benchmark: Coroutine[Any, Any, list[dict[str, Any]]]
 ) -> None:
-    show(output, title, _run_benchmark(progress_label, benchmark))
+    print_rows(output, title, _run_benchmark(progress_label, benchmark))
 
 
 def _run_benchmark(

@@ -71,7 +71,7 @@ async def _measure_blocks_and_gas(chain: EvmChain, execution: ExecutionId) -> tu
     """Wait for the execution to end. Return the blocks it took and the total gas of its result submissions."""
     await wait_for_execution_end(chain, execution, 0.5)
     head = await chain.head()
-    events = await chain.events_about(execution, BlockNumber(0), head.number)
+    events = await chain.execution_events(execution, BlockNumber(0), head.number)
     (start,) = (logged.block for logged in events if isinstance(logged.event, WorkflowExecutionStarted))
     completed = [logged for logged in events if isinstance(logged.event, PhaseCompleted)]
     receipts = [await chain.receipt(tx_hash) for tx_hash in {logged.tx_hash for logged in completed}]

@@ -106,7 +106,7 @@ def certify_optimistically(signed: SignedDigest, backend: Backend) -> Certificat
 
 def _measure_row(backend: Backend, size: int) -> dict[str, Any]:
     members = generate_operators(backend, size)
-    ours = _best_ms(
+    ours = _min_cpu_time_ms(
         [sign_all(members, backend) for _ in range(REPETITIONS)], lambda s: certify_optimistically(s, backend)
     )
     single = _time_individual_verification_ms(sign_all(members, backend), backend, ONE_BY_ONE_SAMPLE) * size
@@ -114,7 +114,7 @@ def _measure_row(backend: Backend, size: int) -> dict[str, Any]:
         _time_individual_verification_ms(sign_all(members, backend), ReferenceBackend(), REFERENCE_SAMPLE)
         * size
     )
-    blame = _time_finding_invalid_ms(members, backend) if size > BAD_SIGNERS else None
+    blame = _time_invalid_signature_search_ms(members, backend) if size > BAD_SIGNERS else None
     return {
         "operators": size,
         "certified (ms)": round(ours, 2),
@@ -135,7 +135,7 @@ def _time_individual_verification_ms(signed: SignedDigest, backend: Backend, sam
         if not verify(key, signed.digest, G1Point.from_bytes(data), backend):
             raise ValueError("a valid signature does not verify")
 
-    return _best_ms(sample, check)
+    return _min_cpu_time_ms(sample, check)
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,16 +156,16 @@ def _corrupt_signatures(signed: SignedDigest, backend: Backend) -> _CorruptedSig
     return _CorruptedSignatures(signed.digest, tuple(entries), expected)
 
 
-def _time_finding_invalid_ms(members: OperatorSetFixture, backend: Backend) -> float:
+def _time_invalid_signature_search_ms(members: OperatorSetFixture, backend: Backend) -> float:
     def name_them(spoiled: _CorruptedSignatures) -> None:
         if find_invalid(backend, spoiled.digest, spoiled.entries, secrets.token_bytes) != spoiled.bad:
             raise ValueError("find_invalid did not identify the corrupted signatures")
 
     cases = [_corrupt_signatures(sign_all(members, backend), backend) for _ in range(REPETITIONS)]
-    return _best_ms(cases, name_them)
+    return _min_cpu_time_ms(cases, name_them)
 
 
-def _best_ms(cases: Sequence[Case], run: Callable[[Case], object]) -> float:
+def _min_cpu_time_ms(cases: Sequence[Case], run: Callable[[Case], object]) -> float:
     """Run each case once and return the lowest CPU time, in milliseconds."""
     best = float("inf")
     for case in cases:

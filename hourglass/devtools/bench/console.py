@@ -83,11 +83,11 @@ async def measure(executions: int, visits: int) -> list[dict[str, Any]]:
         }
         base_url = f"http://127.0.0.1:{node.port}/"
         usual = await _time_pages(base_url, pages, visits, WARM_UP)
-        largest = pages_of_largest(add_largest_execution(node, OPERATORS))
+        largest = largest_execution_pages(add_largest_execution(node, OPERATORS))
         return usual + await _time_pages(base_url, largest, 1, 1)
 
 
-def pages_of_largest(execution: ExecutionId) -> dict[str, str]:
+def largest_execution_pages(execution: ExecutionId) -> dict[str, str]:
     """Return the pages whose size grows with the number of operators and phases that an aggregator holds."""
     return {
         "the largest execution": f"console/executions/0x{execution.hex()}",

@@ -60,8 +60,8 @@ class DeliveryMeter:
     async def measure_refund(self, vault: FeeVault, fee_wei: int) -> None:
         """Measure a delivery that the workflow's creator reimburses, after a warm-up that allocates storage."""
         admin, submitter = self.meter.admin, self.meter.submitter
-        await admin.send(vault.deposit(CREDIT_WEI, admin.account.address))
-        await admin.send(vault.allow(self.deliveries, CREDIT_WEI))
+        await admin.send(vault.build_deposit_call(CREDIT_WEI, admin.account.address))
+        await admin.send(vault.build_allow_call(self.deliveries, CREDIT_WEI))
         workflow = await self.meter.register_workflow("paid")
         await admin.send(self._set_consumer_call(workflow, await create_bare_consumer(self.chain)))
         await submitter.send(await self._prepare_delivery(workflow, fee_wei))
@@ -93,9 +93,9 @@ class DeliveryMeter:
         certified = await self.meter.build_submission(event.execution_id, PRICE)
         await self.meter.submitter.send(certified)
         deliveries = EvmDeliveries(self.meter.chain, self.deliveries)
-        number = await deliveries.number_of(event.execution_id)
+        number = await deliveries.get_execution_number(event.execution_id)
         arguments = DeliveryArguments(event.execution_id, FIRST_PHASE, number, certified.result)
-        ready = await deliveries.prepare(arguments, self.meter.submitter.account.address)
+        ready = await deliveries.prepare_delivery(arguments, self.meter.submitter.account.address)
         assert isinstance(ready, DeliverResult), ready.error
         return ready
 
@@ -103,7 +103,9 @@ class DeliveryMeter:
         self, contract: str, workflow: str, arguments: tuple[Any, ...]
     ) -> Address:
         creator = str(self.meter.admin.account.address)
-        code = load_contract(contract).creation(str(self.deliveries), creator, workflow, *arguments)
+        code = load_contract(contract).encode_creation_code(
+            str(self.deliveries), creator, workflow, *arguments
+        )
         return await _deploy_bytecode(self.chain, code)
 
 

@@ -36,12 +36,12 @@ async def measure(block_times_s: list[int], runs: int) -> list[dict[str, Any]]:
         rows = []
         for block_s in block_times_s:
             if block_s:
-                await network.anvil.mine_every(block_s)
+                await network.anvil.set_interval_mining(block_s)
             delays = []
             for number in range(WARM_UP + runs):
                 execution = await start_execution(payer, "bench-echo", b"%d" % number)
                 delays.append(await _measure_delivery_delay(deliveries, execution))
-            rows += _rows(block_s, delays[WARM_UP:])
+            rows += _build_result_rows(block_s, delays[WARM_UP:])
         return rows
 
 
@@ -70,7 +70,7 @@ async def _measure_delivery_delay(deliveries: EvmDeliveries, execution: Executio
                 seen = await event_source.head()
 
 
-def _rows(block_s: int, delays: list[tuple[float, int]]) -> list[dict[str, Any]]:
+def _build_result_rows(block_s: int, delays: list[tuple[float, int]]) -> list[dict[str, Any]]:
     blocks = f"a block every {block_s} s" if block_s else "a block for each transaction"
     return [
         {

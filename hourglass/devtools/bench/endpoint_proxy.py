@@ -39,7 +39,7 @@ class EndpointProxy:
         if "Upgrade" in request.headers:
             return await self._connect(request)
         body = await request.read()
-        self._count(body)
+        self._count_request(body)
         headers = {"Content-Type": "application/json"}
         async with self.session.post(self.node, data=body, headers=headers) as answer:
             return web.Response(body=await answer.read(), content_type="application/json")
@@ -51,7 +51,7 @@ class EndpointProxy:
 
             async def pass_on() -> None:
                 async for message in client:
-                    self._count(message.data)
+                    self._count_request(message.data)
                     await node.send_str(
                         message.data if isinstance(message.data, str) else message.data.decode()
                     )
@@ -64,7 +64,7 @@ class EndpointProxy:
             await passing
         return client
 
-    def _count(self, body: str | bytes) -> None:
+    def _count_request(self, body: str | bytes) -> None:
         sent = json.loads(body)
         self.request_counts.update(
             request["method"] for request in (sent if isinstance(sent, list) else [sent])

@@ -76,16 +76,18 @@ class _RequestRecorder:
 async def measure(seconds: int, runs: int) -> list[dict[str, Any]]:
     """Return one row for an idle aggregator's RPC requests, and one for the delay until it requests a phase."""
     set_up_logs(logging.ERROR)
-    async with _network() as (network, payer, proxies):
+    async with _start_network() as (network, payer, proxies):
         delays = await _measure_delays(network, payer, runs)
         requests = await _measure_idle_requests(network, proxies, seconds)
     return [
-        _row(f"requests an hour, idle, with a block every {BLOCK_S} s", requests),
-        _row("from the block with PhaseStarted to the first request on the bus, median (ms)", delays),
+        _build_result_row(f"requests an hour, idle, with a block every {BLOCK_S} s", requests),
+        _build_result_row(
+            "from the block with PhaseStarted to the first request on the bus, median (ms)", delays
+        ),
     ]
 
 
-def _row(label: str, measured: tuple[float, float]) -> dict[str, Any]:
+def _build_result_row(label: str, measured: tuple[float, float]) -> dict[str, Any]:
     polling, subscribed = measured
     return {
         "measured": label,
@@ -96,7 +98,7 @@ def _row(label: str, measured: tuple[float, float]) -> dict[str, Any]:
 
 
 @asynccontextmanager
-async def _network() -> AsyncIterator[tuple[LocalNetwork, Payer, list[EndpointProxy]]]:
+async def _start_network() -> AsyncIterator[tuple[LocalNetwork, Payer, list[EndpointProxy]]]:
     """Start a network with one operator and two aggregators. The first aggregator polls; the second subscribes."""
     proxies: list[EndpointProxy] = []
     async with AsyncExitStack() as stack:

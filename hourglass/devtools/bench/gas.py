@@ -9,10 +9,10 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.storage_costs import read_storage_prices
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.devtools.bench.deliveries import DeliveryMeter
 from hourglass.devtools.bench.gas_meter import ETHER, KEYS, MAJOR_OPERATOR_COUNT, PHASE_FEE_WEI, GasMeter
-from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import SET
@@ -26,7 +26,7 @@ from hourglass.testing.deployment import (
 )
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
-from hourglass.workflow.schedules import schedule
+from hourglass.workflow.schedules import build_schedule
 
 
 async def measure(contracts: Path | None) -> list[dict[str, Any]]:
@@ -64,13 +64,15 @@ async def _measure_schedule(meter: GasMeter, chain: DevelopmentChain, contract: 
         meter.admin.account,
         meter.submitter.account,
     )
-    now, hourly = (await meter.chain.head()).timestamp, schedule("1h", overlap="start")
-    limits = Limits(ETHER, ETHER // 10**6)
-    await meter.admin.send(schedules.create(owner.address, "results", hourly, limits, now, ETHER))
-    schedule_address = await schedules.newest_of(owner.address)
+    now, hourly = (await meter.chain.head()).timestamp, build_schedule("1h", overlap="start")
+    limits = SpendingLimits(ETHER, ETHER // 10**6)
+    await meter.admin.send(
+        schedules.build_create_timed_schedule_call(owner.address, "results", hourly, limits, now, ETHER)
+    )
+    schedule_address = await schedules.latest_schedule_of_owner(owner.address)
     for is_measured in (False, True):
         await chain.increase_time(3_600)
-        ready = await schedules.prepare(Occurrence(schedule_address, 0), starter.address)
+        ready = await schedules.prepare_start(Occurrence(schedule_address, 0), starter.address)
         assert isinstance(ready, StartOccurrence)
         if not is_measured:
             await meter.submitter.send(ready)
@@ -91,7 +93,7 @@ def _load_compiled_contract(name: str, folder: Path | None) -> Contract:
     try:
         return read_contract(file.read_text("utf-8"))
     except (OSError, ValueError, LookupError, TypeError) as error:
-        raise invalid_config(f"{file} is not a compiled contract: {error!r}") from error
+        raise invalid_config_error(f"{file} is not a compiled contract: {error!r}") from error
 
 
 async def _upgrade_contracts(chain: DevelopmentChain, deployed: Deployment, folder: Path) -> None:
@@ -100,7 +102,9 @@ async def _upgrade_contracts(chain: DevelopmentChain, deployed: Deployment, fold
 
     def create(name: str, *arguments: str) -> str:
         return str(
-            script.create(name, _load_compiled_contract(name, folder).creation(*arguments), DEPLOY_GAS)
+            script.create(
+                name, _load_compiled_contract(name, folder).encode_creation_code(*arguments), DEPLOY_GAS
+            )
         )
 
     parts = create("WorkflowRegistry"), create("TriggerConditions")
@@ -114,7 +118,9 @@ async def _deploy_fee_vault(chain: DevelopmentChain, deployed: Deployment, folde
     """Deploy a fee vault that reimburses submitters' gas at any gas price."""
     zero_address, machine = str(ZERO_ADDRESS), deployed.state_machine
     script = await DeploymentScript.for_account(chain, deployed.admin)
-    code = _load_compiled_contract("FeeVault", folder).creation(str(machine), str(deployed.operator_table))
+    code = _load_compiled_contract("FeeVault", folder).encode_creation_code(
+        str(machine), str(deployed.operator_table)
+    )
     vault = script.create("FeeVault", code, DEPLOY_GAS)
     schedule = (zero_address, 0, zero_address, PHASE_FEE_WEI, zero_address, 0, ETHER, 0, ETHER)
     script.call("FeeVault", vault, SETUP_GAS, "setSchedule", schedule)

@@ -17,7 +17,7 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.registration import register
 from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.testing.chain_under_test import phase
+from hourglass.testing.chain_under_test import build_phase_definition
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
@@ -101,7 +101,7 @@ class GasMeter:
         calls = [
             await self.build_submission(await self.start_execution(workflow), HASH) for _ in range(BATCH_SIZE)
         ]
-        batch = await self.chain.batch(calls, self.submitter.account.address)
+        batch = await self.chain.build_batch(calls, self.submitter.account.address)
         if batch is None:
             return
         await self.measure(f"batch of {BATCH_SIZE} submissions of a hash", batch)
@@ -157,7 +157,9 @@ class GasMeter:
 
     async def register_workflow(self, name: str) -> WorkflowId:
         """Register a new two-phase workflow and return its ID."""
-        definition = WorkflowDefinition(name, (phase("first"), phase("second", 0)))
+        definition = WorkflowDefinition(
+            name, (build_phase_definition("first"), build_phase_definition("second", 0))
+        )
         return (await register(self.admin, definition)).event.workflow_id
 
     async def start_execution(self, workflow: WorkflowId, value_wei: int = 0) -> ExecutionId:

@@ -19,7 +19,7 @@ from aggregator.sources.phases import PhaseSource
 from hourglass.certificate.ecdsa import SIGNATURE_BYTES
 from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import TIMEOUT_S, phase
+from hourglass.testing.chain_under_test import TIMEOUT_S, build_phase_definition
 from hourglass.workflow.definition import MAX_PHASES, WorkflowDefinition
 from hourglass.workflow.events import PhaseCompleted, PhaseStarted, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
@@ -53,7 +53,7 @@ def add_largest_execution(node: AggregatorNode, operators: int) -> ExecutionId:
         WorkflowId(secrets.token_bytes(WORD_BYTES)),
         ExecutionId(secrets.token_bytes(WORD_BYTES)),
     )
-    definition, table = _definition(), _table(operators)
+    definition, table = _build_definition(), _build_operator_table(operators)
     source.definitions.put(workflow, definition)
     source.history.add(head.number, WorkflowExecutionStarted(execution, workflow, me, PAYLOAD))
     for number, defined in enumerate(definition.phases):
@@ -74,12 +74,15 @@ def add_largest_execution(node: AggregatorNode, operators: int) -> ExecutionId:
     return execution
 
 
-def _definition() -> WorkflowDefinition:
-    phases = (phase(f"phase {number}", *range(number), metadata=b"") for number in range(MAX_PHASES))
+def _build_definition() -> WorkflowDefinition:
+    phases = (
+        build_phase_definition(f"phase {number}", *range(number), metadata=b"")
+        for number in range(MAX_PHASES)
+    )
     return WorkflowDefinition("largest", tuple(phases))
 
 
-def _table(operators: int) -> EcdsaOperatorTable:
+def _build_operator_table(operators: int) -> EcdsaOperatorTable:
     addresses = [Address(secrets.token_bytes(ADDRESS_BYTES)) for _ in range(operators)]
     rows = tuple(EcdsaOperator(address, address, (StakeWeight(100),)) for address in addresses)
     operator_set = OperatorSetId(Address(secrets.token_bytes(ADDRESS_BYTES)), 1)

@@ -28,35 +28,35 @@ from messages.wire import Message, decode
 class LongLedger(Ledger):
     """A `Ledger` that stores only blocks with content, and creates the others on demand."""
 
-    def skip(self, blocks: int, block_s: int = 2) -> None:
+    def skip_empty_blocks(self, blocks: int, block_s: int = 2) -> None:
         """Advance the chain by `blocks` empty blocks."""
-        last = self.newest
+        last = self.latest_block
         number = BlockNumber(last.header.number + blocks)
-        parent = _empty_hash(last.header, number - 1) if blocks > 1 else last.header.hash
+        parent = _empty_block_hash(last.header, number - 1) if blocks > 1 else last.header.hash
         time = ChainTime(last.header.timestamp + blocks * block_s)
-        header = Block(number, _empty_hash(last.header, number), parent, time)
+        header = Block(number, _empty_block_hash(last.header, number), parent, time)
         self._blocks.append(MinedBlock(header, last.state, last.nonces))
 
-    def mined(self, number: int) -> MinedBlock | None:
+    def get_block(self, number: int) -> MinedBlock | None:
         """Return the block with this number, or None if it does not exist."""
-        after = bisect_left(self._blocks, number, key=_number)
+        after = bisect_left(self._blocks, number, key=_block_number)
         if number < 0 or after == len(self._blocks):
             return None
-        if _number(self._blocks[after]) == number:
+        if _block_number(self._blocks[after]) == number:
             return self._blocks[after]
         begun, ended = self._blocks[after - 1], self._blocks[after].header
         before = begun.header
         share = (number - before.number) / (ended.number - before.number)
         time = ChainTime(before.timestamp + int(share * (ended.timestamp - before.timestamp)))
-        parent = before.hash if number - 1 == before.number else _empty_hash(before, number - 1)
-        header = Block(BlockNumber(number), _empty_hash(before, number), parent, time)
+        parent = before.hash if number - 1 == before.number else _empty_block_hash(before, number - 1)
+        header = Block(BlockNumber(number), _empty_block_hash(before, number), parent, time)
         return MinedBlock(header, begun.state, begun.nonces)
 
     def stored_blocks(self, first: int, last: int) -> Iterator[MinedBlock]:
         """Yield the stored blocks in this range. All other blocks in the range are empty."""
         start, end = (
-            bisect_left(self._blocks, first, key=_number),
-            bisect_right(self._blocks, last, key=_number),
+            bisect_left(self._blocks, first, key=_block_number),
+            bisect_right(self._blocks, last, key=_block_number),
         )
         yield from self._blocks[start:end]
 
@@ -87,17 +87,19 @@ class CountingChain(MemoryChain):
         return tuple(event for block in self.ledger.stored_blocks(first, last) for event in block.events)
 
 
-def _number(block: MinedBlock) -> int:
+def _block_number(block: MinedBlock) -> int:
     return block.header.number
 
 
-def _empty_hash(before: Block, number: int) -> bytes:
+def _empty_block_hash(before: Block, number: int) -> bytes:
     """Derive the hash of an empty block from the preceding stored block."""
     return keccak(before.hash + number.to_bytes(WORD_BYTES, "big"))
 
 
 @asynccontextmanager
-async def run_aggregator_on(chain: CountingChain, account: Account) -> AsyncIterator["RunningAggregator"]:
+async def run_aggregator_on_chain(
+    chain: CountingChain, account: Account
+) -> AsyncIterator["RunningAggregator"]:
     """Start a production aggregator with no agents. It publishes requests for each open phase."""
     hub, ready = MemoryHub(), asyncio.get_running_loop().create_future()
     config = aggregator_settings(memory_chain_settings(chain.chain_id, chain.state_machine))

@@ -40,7 +40,7 @@ from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.ledger import MinedBlock
-from hourglass.testing.fakes.chain.rules import ContractState, MachineSettings
+from hourglass.testing.fakes.chain.rules import ContractState, StateMachineSettings
 from hourglass.testing.memory_settings import (
     agent_settings,
     aggregator_settings,
@@ -118,12 +118,12 @@ class PruningLedger(LongLedger):
 
     def append_events(self, executions: Sequence[Sequence[LoggedEvent]]) -> None:
         """Append these executions' events to the head block."""
-        events = list(self.newest.events)
+        events = list(self.latest_block.events)
         for logged in (logged for execution_events in executions for logged in execution_events):
             events.append(
                 replace(logged, block=self.head.number, block_hash=self.head.hash, log_index=len(events))
             )
-        self._blocks[-1] = replace(self.newest, events=tuple(events))
+        self._blocks[-1] = replace(self.latest_block, events=tuple(events))
 
     def prune(self) -> None:
         """Prune old blocks, receipts and executions."""
@@ -131,7 +131,7 @@ class PruningLedger(LongLedger):
             for transaction in block.transactions:
                 self._receipts.pop(transaction.tx_hash, None)
         del self._blocks[1:-RETAINED_BLOCKS]
-        state, since = self.newest.state, self.head.timestamp - RETENTION_S
+        state, since = self.latest_block.state, self.head.timestamp - RETENTION_S
         running = {
             execution_id
             for execution_id, execution in state.executions.items()
@@ -154,7 +154,7 @@ class PruningLedger(LongLedger):
                 slot: opening for slot, opening in state.attempt_starts.items() if slot[0] in kept
             },
         )
-        self._blocks[-1] = replace(self.newest, state=state)
+        self._blocks[-1] = replace(self.latest_block, state=state)
 
 
 @dataclass(slots=True)
@@ -195,21 +195,21 @@ class Nodes:
                 self.processed_count += 1
                 payload = b"execution %d" % self.processed_count
                 self.ledger.send(ExecuteWorkflow(self.workflow, payload), self.admin)
-            await self._next_block()
+            await self._mine_next_block()
         for _ in range(DRAIN_S // BLOCK_S):
-            await self._next_block()
+            await self._mine_next_block()
         self.executions += worked
         template = self.ledger.latest_execution()
         while self.executions < executions:
             others = min(EXECUTIONS_PER_BLOCK, executions - self.executions)
-            await self._next_block([template.copy_events() for _ in range(others)])
+            await self._mine_next_block([template.copy_events() for _ in range(others)])
             self.executions += others
 
-    async def _next_block(self, others: Sequence[Sequence[LoggedEvent]] = ()) -> None:
+    async def _mine_next_block(self, others: Sequence[Sequence[LoggedEvent]] = ()) -> None:
         self.ledger.mine(BLOCK_S)
         self.ledger.append_events(others)
         await asyncio.sleep(BLOCK_S)
-        running = self.ledger.newest.state.executions.values()
+        running = self.ledger.latest_block.state.executions.values()
         if (
             sum(execution.status is ExecutionStatus.RUNNING for execution in running)
             > EXECUTIONS_PER_BLOCK * RETENTION_S // BLOCK_S // 2
@@ -230,7 +230,7 @@ class Nodes:
                 stream.messages[first:end] = [stream.messages[0]] * (end - first)
                 self._dropped[name] = end
 
-    def sizes(self) -> dict[str, float]:
+    def memory_usage_mib(self) -> dict[str, float]:
         """Return the memory held by each node and by the whole process, in MiB."""
         gc.collect()
         # Exclude the bus's own objects, which a waiting bus consumer references.
@@ -268,15 +268,15 @@ def _resident_bytes() -> int:
 def measure(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
     """Return one row per execution count, in ascending order. The nodes fully process `worked` executions per row."""
     set_up_logs(logging.ERROR)
-    return run_simulated(lambda: _rows(counts, worked), 0)
+    return run_simulated(lambda: _build_result_rows(counts, worked), 0)
 
 
-async def _rows(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
+async def _build_result_rows(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
     rows = []
     async with start_nodes(steps) as nodes:
         for count in counts:
             await nodes.run_executions(count, worked)
-            sizes = {f"{name} (MiB)": round(size, 1) for name, size in nodes.sizes().items()}
+            sizes = {f"{name} (MiB)": round(size, 1) for name, size in nodes.memory_usage_mib().items()}
             rows.append({"executions": count, "worked by these": nodes.processed_count} | sizes)
     return rows
 
@@ -285,7 +285,7 @@ async def _rows(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
 async def start_nodes(served: Workflow) -> AsyncIterator[Nodes]:
     """Start an aggregator and an agent that serve this workflow."""
     admin, submitter, operator = new_account(), new_account(), new_account()
-    machine_settings = MachineSettings(
+    machine_settings = StateMachineSettings(
         ChainId(31_337),
         Address(b"\xaa" * 20),
         Address(b"\xbb" * 20),
@@ -298,7 +298,7 @@ async def start_nodes(served: Workflow) -> AsyncIterator[Nodes]:
     ledger.publish_table(operators, operator_table_rows(operators, [100], [keys]))
     ledger.send(RegisterWorkflow(served.compile()), admin)
     ledger.mine()
-    (workflow,) = ledger.newest.state.workflows
+    (workflow,) = ledger.latest_block.state.workflows
     nodes = Nodes(ledger, MemoryHub(), admin, workflow)
     with TemporaryDirectory(prefix="hourglass-") as folder, Journal.open(Path(folder) / "journal") as journal:
         signer = Signer(journal, keys)

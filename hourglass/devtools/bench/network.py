@@ -8,14 +8,14 @@ from typing import Any
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.sending import Payer, quiet_payer
-from hourglass.client.execution import if_ended
+from hourglass.cli.common.sending import Payer, open_silent_payer
+from hourglass.client.execution import view_if_ended
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import (
     LocalNetwork,
     NetworkPlan,
     OperatorPlan,
-    start_local,
+    start_local_network,
     temporary_folder,
 )
 from hourglass.workflow.identifiers import ExecutionId
@@ -42,8 +42,8 @@ async def start_bench_network(
         specs = tuple(f"{folder / name}.py:{name}" for name in code)
         plans = tuple(OperatorPlan(f"operator-{n + 1}", WEIGHTS[n], specs) for n in range(operators))
         async with (
-            start_local(NetworkPlan(plans, **plan), prepare=prepare) as network,
-            quiet_payer(load_network(network.network_file)) as payer,
+            start_local_network(NetworkPlan(plans, **plan), prepare=prepare) as network,
+            open_silent_payer(load_network(network.network_file)) as payer,
         ):
             for spec in specs:
                 await payer.sender.send(RegisterWorkflow(load_workflow(spec).compile()))
@@ -52,5 +52,5 @@ async def start_bench_network(
 
 async def wait_for_execution_end(chain: EvmChain, execution: ExecutionId, poll_s: float) -> None:
     """Poll until the execution has ended. Raises ChainError."""
-    while if_ended(await chain.execution(execution)) is None:
+    while view_if_ended(await chain.execution(execution)) is None:
         await asyncio.sleep(poll_s)

@@ -49,12 +49,12 @@ class _MeasuredNetwork:
 async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
     """Return rows for a phase's latency and CPU time, each without monitoring, with monitoring, and as a ratio."""
     async with (
-        _collector() as collector,
+        _run_mock_collector() as collector,
         start_bench_network({"echo": WORKFLOW}, operators) as unwatched,
         start_bench_network({"echo": WORKFLOW}, operators, _serve_metrics, collector=collector) as watched,
     ):
         sides = [_MeasuredNetwork(*unwatched), _MeasuredNetwork(*watched)]
-        scraping = asyncio.create_task(_scrape(sides[1].network))
+        scraping = asyncio.create_task(_scrape_metrics(sides[1].network))
         try:
             await _run_interleaved(sides, WARM_UP)
             before = [side.cpu_ms() for side in sides]
@@ -66,12 +66,12 @@ async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
         used = [(side.cpu_ms() - start) / runs for side, start in zip(sides, before, strict=True)]
     latencies = [statistics.median(side.latencies_ms) for side in sides]
     return [
-        _row("from PhaseStarted to mined, median", latencies),
-        _row("CPU time of all nodes, a phase", used),
+        _build_result_row("from PhaseStarted to mined, median", latencies),
+        _build_result_row("CPU time of all nodes, a phase", used),
     ]
 
 
-def _row(label: str, measured: Sequence[float]) -> dict[str, Any]:
+def _build_result_row(label: str, measured: Sequence[float]) -> dict[str, Any]:
     unwatched, watched = measured
     return {
         "measured": label,
@@ -95,7 +95,7 @@ async def _serve_metrics(network: LocalNetwork) -> None:
             settings.write("api: {port: 0}\n")
 
 
-async def _scrape(network: LocalNetwork) -> None:
+async def _scrape_metrics(network: LocalNetwork) -> None:
     async with aiohttp.ClientSession() as session:
         while True:
             for node in (*network.agents, *network.aggregators):
@@ -106,7 +106,7 @@ async def _scrape(network: LocalNetwork) -> None:
 
 
 @asynccontextmanager
-async def _collector() -> AsyncIterator[str]:
+async def _run_mock_collector() -> AsyncIterator[str]:
     """Run a mock trace collector that discards everything it receives. Yield its URL."""
 
     async def accept(request: web.Request) -> web.Response:

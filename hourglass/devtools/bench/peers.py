@@ -19,13 +19,13 @@ from aggregator.attempt.terms import AttemptContext
 from hourglass.bls.curve import G1Point, hash_to_g1
 from hourglass.bls.signatures import default_backend, sign, verify
 from hourglass.certificate.certificates import Certificate, certify
-from hourglass.certificate.certification import certify_or_blame
+from hourglass.certificate.certification import certify_or_find_bad_signers
 from hourglass.certificate.digests import task_message_hash
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.slots import task_slot
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.chain.codec import load_contract
-from hourglass.chain.tasks.as_phase import as_phase_started, task_phase
+from hourglass.chain.tasks.as_phase import as_phase_started, build_task_phase_definition
 from hourglass.chain.tasks.values import TaskCreated, TaskHash
 from hourglass.devtools.bench.certify import OperatorSetFixture, generate_operators
 from hourglass.testing.anvil import Anvil
@@ -53,7 +53,10 @@ class Contracts:
     async def call(self, contract: str, function: str, *arguments: object) -> Any:
         """Make an `eth_call` and return the decoded value."""
         abi = load_contract(contract)
-        call = {"to": str(self.addresses[contract]), "data": "0x" + abi.call(function, *arguments).hex()}
+        call = {
+            "to": str(self.addresses[contract]),
+            "data": "0x" + abi.encode_call(function, *arguments).hex(),
+        }
         encoded: str = await self.anvil.rpc.request("eth_call", call, "latest")
         (value,) = abi.decode_result(function, bytes.fromhex(encoded[2:]))
         return value
@@ -71,7 +74,7 @@ class AttestedTask:
 async def measure(sizes: Sequence[int], runs: int) -> list[dict[str, Any]]:
     """Return one row per operator set size."""
     async with deploy_contracts() as contracts:
-        return [await _row(size, runs, contracts) for size in sizes]
+        return [await _build_result_row(size, runs, contracts) for size in sizes]
 
 
 @asynccontextmanager
@@ -93,7 +96,7 @@ def attest_new_task(members: OperatorSetFixture, contracts: Contracts) -> Attest
     timestamp, deadline = table.reference_timestamp, ChainTime(SLA_S)
     started = as_phase_started(TaskCreated(me, task, table.operator_set, timestamp, me, 0, deadline, b""))
     slot = task_slot(ChainId(contracts.anvil.chain_id), mailbox, task)
-    phase = task_phase(table.operator_set, SLA_S, BasisPoints(FULL_BASIS_POINTS))
+    phase = build_task_phase_definition(table.operator_set, SLA_S, BasisPoints(FULL_BASIS_POINTS))
     digest = table.digest(task_message_hash(task, result))
     answers = tuple(
         Attestation(
@@ -139,7 +142,7 @@ def certify_with_session(attested_task: AttestedTask) -> Certificate:
     for attestation in attested_task.attestations:
         effects = session.receive(AttestationReceived(attestation), 0.0)
     (certify_effect,) = (effect for effect in effects if isinstance(effect, Certify))
-    certificate = certify_or_blame(
+    certificate = certify_or_find_bad_signers(
         attested_task.table,
         certify_effect.message_hash,
         certify_effect.signatures,
@@ -151,7 +154,7 @@ def certify_with_session(attested_task: AttestedTask) -> Certificate:
     return certificate
 
 
-async def _row(size: int, runs: int, contracts: Contracts) -> dict[str, Any]:
+async def _build_result_row(size: int, runs: int, contracts: Contracts) -> dict[str, Any]:
     members = generate_operators(default_backend(), size)
     stock: list[tuple[float, float]] = []
     ours: list[tuple[float, float]] = []

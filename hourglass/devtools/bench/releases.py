@@ -13,14 +13,14 @@ from agent.releases.config import ReleasesConfig
 from agent.sandbox.quota import read_usage
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.progress import update_progress
-from hourglass.cli.common.sending import Payer, quiet_payer
+from hourglass.cli.common.sending import Payer, open_silent_payer
 from hourglass.cli.release.publishing import publish_project
 from hourglass.cli.release.switching import SwitchOptions
 from hourglass.devtools.bench.network import WEIGHTS
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.releases.limits import MIB
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local, temporary_folder
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network, temporary_folder
 
 WORKFLOW = """\
 from hourglass import Context, Workflow
@@ -48,8 +48,8 @@ async def measure(operators: int, releases: int) -> list[dict[str, Any]]:
     )
     with temporary_folder() as folder:
         async with (
-            start_local(NetworkPlan(plans)) as network,
-            quiet_payer(load_network(network.network_file)) as payer,
+            start_local_network(NetworkPlan(plans)) as network,
+            open_silent_payer(load_network(network.network_file)) as payer,
         ):
             agents = [node.process.pid or 0 for node in network.agents]
             await asyncio.sleep(POLL_INTERVAL_S)

@@ -184,7 +184,7 @@ async def _count_requests_per_day(
     # Nodes compare block timestamps with the wall clock.
     with patch("time.time", lambda: endpoint.blocks.start_time + clock()):
         async with asyncio.TaskGroup() as group:
-            node = group.create_task(_awaited(run(replace(chain, rpc=endpoint))))
+            node = group.create_task(_as_coroutine(run(replace(chain, rpc=endpoint))))
             await asyncio.sleep(WARM_UP_S)
             endpoint.requests.clear()
             await asyncio.sleep(seconds)
@@ -192,7 +192,7 @@ async def _count_requests_per_day(
     return endpoint.requests.total() * DAY_S // seconds
 
 
-async def _awaited(running: Awaitable[None]) -> None:
+async def _as_coroutine(running: Awaitable[None]) -> None:
     await running
 
 
@@ -212,7 +212,7 @@ async def _run_aggregator(config: AggregatorConfig, account: Account, chain: Evm
     extensions = aggregator_extensions(
         deliveries=await open_deliveries(chain, config.chain),
         schedules=schedules,
-        schedule_creations=schedules.creations,
+        schedule_creations=schedules.creation_tracker,
     )
     await aggregator_node.run(config, chain, MemoryBus(MemoryHub()), account, extensions=extensions)
 
@@ -229,10 +229,10 @@ def _delay_columns(pace: BlockTiming | None, hours: int) -> dict[str, str]:
     with patch.object(poll_schedule, "MAX_SLOT_S", 0), patch.object(followed_blocks, "FAST_BLOCK_S", 0):
         # An interval that does not divide the block time samples every offset between polls and blocks.
         plain = run_simulated(partial(event_delays, pace, seconds, 0.997 * POLL_S), 0)
-    return {"delay_ms": _summary(delays), "plain_polling_ms": _summary(plain)}
+    return {"delay_ms": _summarize_delays(delays), "plain_polling_ms": _summarize_delays(plain)}
 
 
-def _summary(delays_s: list[float]) -> str:
+def _summarize_delays(delays_s: list[float]) -> str:
     return f"mean {1_000 * statistics.mean(delays_s):.0f}, max {1_000 * max(delays_s):.0f}"
 
 
@@ -247,5 +247,5 @@ async def event_delays(pace: BlockTiming, seconds: float, poll_s: float = POLL_S
         ):
             async for event in events:
                 if isinstance(event, PacedEvent):
-                    delays.append(loop_time() - chain.appears_at(event.block))  # noqa: PERF401
+                    delays.append(loop_time() - chain.block_available_at(event.block))  # noqa: PERF401
     return delays

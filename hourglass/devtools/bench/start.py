@@ -6,12 +6,13 @@ The production aggregator runs on virtual time, so every RPC request takes exact
 import asyncio
 import logging
 from contextlib import aclosing
+from functools import partial
 from typing import Any
 
 from hourglass.chain.watcher import HeadAdvanced, watch
 from hourglass.cli.common.log_setup import set_up_logs
-from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, run_aggregator_on
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, chain_in_memory
+from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, run_aggregator_on_chain
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, open_memory_chain
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.virtual_time import run_simulated
 
@@ -27,22 +28,22 @@ MAX_SCANNED_RANGES = 1_600
 def measure(blocks: int) -> list[dict[str, Any]]:
     """Return one row per block range limit."""
     set_up_logs(logging.ERROR)
-    return [run_simulated(lambda limit=limit: _row(blocks, limit), 0) for limit in BLOCK_RANGE_LIMITS]  # type: ignore[misc]
+    return [run_simulated(partial(_build_result_row, blocks, limit), 0) for limit in BLOCK_RANGE_LIMITS]
 
 
-async def _row(blocks: int, limit: int) -> dict[str, Any]:
-    async with chain_in_memory(LongLedger) as world:
+async def _build_result_row(blocks: int, limit: int) -> dict[str, Any]:
+    async with open_memory_chain(LongLedger) as world:
         assert isinstance(world.chain, MemoryChain)
         assert isinstance(world.chain.ledger, LongLedger)
         ledger, workflow = world.chain.ledger, await world.register_workflow(ONE_PHASE)
         part = min(blocks, limit * MAX_SCANNED_RANGES)
-        ledger.skip(part)
+        ledger.skip_empty_blocks(part)
         endpoint = CountingChain(ledger, max_block_range=limit, latency_s=LATENCY_S)
         all_s, all_requests = await _scan_all_events(endpoint)
-        ledger.skip(blocks - part + 1)
+        ledger.skip_empty_blocks(blocks - part + 1)
         endpoint.request_counts.clear()
         began = _now()
-        async with run_aggregator_on(endpoint, THIRD_PARTY) as aggregator:
+        async with run_aggregator_on_chain(endpoint, THIRD_PARTY) as aggregator:
             await aggregator.wait_for_request(await world.execute(workflow), FIRST)
             start_s, requests = _now() - began, endpoint.request_counts.total()
     all_s, all_requests = all_s * blocks / part, all_requests * blocks // part

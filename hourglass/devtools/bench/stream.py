@@ -69,7 +69,7 @@ def memory_rows(ticks: int) -> list[dict[str, Any]]:
     """Return memory rows after 1,000 ticks, at each further power of ten, and after the last tick."""
     counts = [count for power in range(3, 7) if (count := 10**power) < ticks]
     return [
-        _row(
+        _build_result_row(
             f"after {sample.ticks:,} ticks",
             missed=_format_missed_share(sample.values, sample.ticks),
             agent_mib=round(sample.agent_mib, 1),
@@ -100,7 +100,7 @@ async def _sync_chain_clock(anvil: Anvil, block_s: int) -> None:
     await asyncio.sleep(next_second - now)
     await anvil.mine_at(next_second)
     if block_s:
-        await anvil.mine_every(block_s)
+        await anvil.set_interval_mining(block_s)
     else:
         await anvil.set_automine(True)
 
@@ -118,23 +118,23 @@ class _Bench:
         """Measure `number` concurrent streams while a client follows the first stream."""
         new = range(self.started, number)
         await asyncio.gather(
-            *(start_execution(self.payer, "bench-ticker", _payload(stream)) for stream in new)
+            *(start_execution(self.payer, "bench-ticker", _stream_payload(stream)) for stream in new)
         )
         self.started = max(self.started, number)
         await asyncio.sleep(WARM_UP_S)
-        before, used = await self._counts(), self._cpu_ms()
+        before, used = await self._fetch_all_latest_values(), self._cpu_ms()
         latencies_ms = await self._measure_proof_latencies(seconds)
-        after = await self._counts()
+        after = await self._fetch_all_latest_values()
         due = sum(later["time"] - earlier["time"] for earlier, later in zip(before, after, strict=True))
         certified = sum(
             later["count"] - earlier["count"] for earlier, later in zip(before, after, strict=True)
         )
-        return _row(
+        return _build_result_row(
             f"{number} stream{'s' if number > 1 else ''}, one value a second",
             median_ms=round(statistics.median(latencies_ms)),
             p99_ms=round(statistics.quantiles(latencies_ms, n=100, method="inclusive")[98]),
             missed=_format_missed_share(certified, due),
-            **self._cpu_since(used, certified),
+            **self._cpu_ms_per_value_since(used, certified),
         )
 
     async def measure_phases(self, number: int) -> dict[str, Any]:
@@ -149,7 +149,7 @@ class _Bench:
         for _ in range(PHASE_ROUNDS):
             await asyncio.gather(asyncio.sleep(1), *(execute() for _ in range(number)))
         label = f"{number} value{'s' if number > 1 else ''} at once, a phase each"
-        return _row(label, **self._cpu_since(used, PHASE_ROUNDS * number))
+        return _build_result_row(label, **self._cpu_ms_per_value_since(used, PHASE_ROUNDS * number))
 
     def _cpu_ms(self) -> dict[str, float]:
         """Return the mean CPU time used so far by an agent and by an aggregator."""
@@ -158,30 +158,32 @@ class _Bench:
             kind: statistics.mean(cpu_ms(node.process.pid) for node in nodes) for kind, nodes in kinds.items()
         }
 
-    def _cpu_since(self, before: dict[str, float], values: int) -> dict[str, float]:
+    def _cpu_ms_per_value_since(self, before: dict[str, float], values: int) -> dict[str, float]:
         """Return the mean CPU time per value of an agent and of an aggregator since `before`."""
         return {kind: round((now - before[kind]) / max(1, values), 1) for kind, now in self._cpu_ms().items()}
 
     async def _measure_proof_latencies(self, seconds: int) -> list[float]:
         """Return the latency from each value's timestamp to its verified proof, in milliseconds of system time."""
         latencies_ms, until = [], time.monotonic() + seconds
-        async with aclosing(self._proofs()) as proven:
+        async with aclosing(self._iter_verified_proofs()) as proven:
             async for proof in proven:
                 latencies_ms.append(1_000 * (time.time() - proof.signed.time))
                 if time.monotonic() > until:
                     break
         return latencies_ms[1:]
 
-    def _proofs(self) -> Any:
+    def _iter_verified_proofs(self) -> Any:
         sources = Sources(self.payer.network.aggregators)
         connection = Connection(self.payer.chain, None, SAMPLE_S, sources=sources)
-        return verified_proofs(connection, self.registered, PRICE, _payload(0))
+        return verified_proofs(connection, self.registered, PRICE, _stream_payload(0))
 
-    async def _counts(self) -> list[dict[str, Any]]:
-        return [await asyncio.to_thread(self._latest, stream) for stream in range(self.started)]
+    async def _fetch_all_latest_values(self) -> list[dict[str, Any]]:
+        return [await asyncio.to_thread(self._fetch_latest_value, stream) for stream in range(self.started)]
 
-    def _latest(self, stream: int) -> dict[str, Any]:
-        path = f"/streams/0x{self.registered.workflow_id.hex()}/latest?payload=0x{_payload(stream).hex()}"
+    def _fetch_latest_value(self, stream: int) -> dict[str, Any]:
+        path = (
+            f"/streams/0x{self.registered.workflow_id.hex()}/latest?payload=0x{_stream_payload(stream).hex()}"
+        )
         latest: dict[str, Any] = json.loads(fetch(Request(self.network.api_url + path), 60, 60))
         return latest
 
@@ -193,27 +195,31 @@ class _Bench:
         if not await self.network.anvil.request("anvil_getAutomine"):
             await self.network.anvil.request("evm_setIntervalMining", 0)
             await self.network.anvil.set_automine(True)
-        feed = await self._deploy()
-        await self._update(feed, everybody=True)
-        rows = [_row("update of a feed, all signed", gas=await self._median_update_gas(feed, everybody=True))]
+        feed = await self._deploy_feed()
+        await self._send_feed_update(feed, everybody=True)
+        rows = [
+            _build_result_row(
+                "update of a feed, all signed", gas=await self._median_update_gas(feed, everybody=True)
+            )
+        ]
         await self.network.agents[-1].process.stop()
-        first = await self._update(feed, everybody=False)
+        first = await self._send_feed_update(feed, everybody=False)
         later = await self._median_update_gas(feed, everybody=False)
         return [
             *rows,
-            _row("one absent, for the first time", gas=first),
-            _row("one absent, later", gas=later),
+            _build_result_row("one absent, for the first time", gas=first),
+            _build_result_row("one absent, later", gas=later),
         ]
 
-    async def _deploy(self) -> Address:
+    async def _deploy_feed(self) -> Address:
         chain, found, operator_set = self.payer.chain, self.registered, self.registered.operator_set(PRICE)
         verifier, is_ecdsa = await find_verifier(chain, operator_set.avs, operator_set.number)
         source = (
             *(chain.chain_id, str(chain.state_machine), str(found.creator)),
-            *(keccak(found.definition.name.encode()), PRICE, keccak(_payload(0))),
+            *(keccak(found.definition.name.encode()), PRICE, keccak(_stream_payload(0))),
             *((str(operator_set.avs), operator_set.number), str(verifier), is_ecdsa, 6_667, 0),
         )
-        code = load_contract("StreamFeed").creation(source, 1, 3_600, 2, bytes(32), "")
+        code = load_contract("StreamFeed").encode_creation_code(source, 1, 3_600, 2, bytes(32), "")
         return (await self.payer.deploy("StreamFeed", code))[0]
 
     async def _median_update_gas(self, feed: Address, everybody: bool) -> int:
@@ -221,14 +227,14 @@ class _Bench:
 
         Gas varies between updates, because hashing to the curve takes a varying number of 5,000-gas iterations.
         """
-        return statistics.median_high([await self._update(feed, everybody) for _ in range(UPDATES)])
+        return statistics.median_high([await self._send_feed_update(feed, everybody) for _ in range(UPDATES)])
 
-    async def _update(self, feed: Address, everybody: bool) -> int:
+    async def _send_feed_update(self, feed: Address, everybody: bool) -> int:
         """Submit the stream's next value that has the requested participation (all operators, or not all).
 
         Returns the gas used. Raises TimeoutError.
         """
-        async with asyncio.timeout(GAS_TIMEOUT_S), aclosing(self._proofs()) as proven:
+        async with asyncio.timeout(GAS_TIMEOUT_S), aclosing(self._iter_verified_proofs()) as proven:
             async for proof in proven:
                 # A certificate signed by all operators is shorter, because it contains no non-signer proofs.
                 is_new = proof.signed.time > self.updated_at
@@ -252,7 +258,7 @@ COLUMNS = {
 }
 
 
-def _row(label: str, **cells: object) -> dict[str, Any]:
+def _build_result_row(label: str, **cells: object) -> dict[str, Any]:
     return {"": label} | {title: cells.get(name, "") for name, title in COLUMNS.items()}
 
 
@@ -260,5 +266,5 @@ def _format_missed_share(values: int, ticks: int) -> str:
     return f"{100 * (1 - values / max(1, ticks)):.1f} %"
 
 
-def _payload(stream: int) -> bytes:
+def _stream_payload(stream: int) -> bytes:
     return b"%d" % stream

@@ -57,7 +57,7 @@ async def _measure(counts: Sequence[int]) -> list[StreamMemory]:
                 nodes.prune()
                 elapsed_s += BLOCK_S
                 update_progress(elapsed_s, counts[-1])
-            sizes = nodes.sizes()
+            sizes = nodes.memory_usage_mib()
             found.append(StreamMemory(*_latest_certified_tick(nodes), sizes["agent"], sizes["aggregator"]))
     return found
 

@@ -20,11 +20,11 @@ from pathlib import Path
 from typing import Any
 
 from hourglass.bls.signatures import ENTROPY_BYTES, SecretKey, default_backend, sign, verify
-from hourglass.chain.calldata import calldata
+from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.http import Rpc, open_rpc
-from hourglass.cli.common.usage_errors import invalid_config
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.devtools.bench.overhead import cpu_ms
 from hourglass.errors import ChainError
 from hourglass.project.workflow_files import load_workflow
@@ -34,8 +34,8 @@ from hourglass.workflow.identifiers import Digest, WorkflowId
 
 MACHINE = load_contract("WorkflowStateMachine")
 END_EVENT_TOPICS = [
-    "0x" + MACHINE.topic("WorkflowCompleted").hex(),
-    "0x" + MACHINE.topic("WorkflowFailed").hex(),
+    "0x" + MACHINE.event_topic("WorkflowCompleted").hex(),
+    "0x" + MACHINE.event_topic("WorkflowFailed").hex(),
 ]
 
 SINGULAR_LABELS = {"aggregators": "the aggregator", "agents": "the agent", "handlers": "its handlers"}
@@ -127,7 +127,7 @@ class Network:
         pids = {
             "aggregators": self.started["aggregators"],
             "agents": agents,
-            "handlers": [child for pid in agents for child in _children_of(pid)],
+            "handlers": [child for pid in agents for child in _child_pids(pid)],
             "chain": [self.started["chain"]],
             "bus": [self.started["bus"]],
         }
@@ -185,10 +185,12 @@ async def measure(
         folder = stack.enter_context(temporary_folder())
         (folder / "steps.py").write_text(WORKFLOW, "utf-8")
         networks = []
-        for name, python in _versions(against).items():
+        for name, python in _python_interpreters(against).items():
             samples = (stacks or folder) / name.replace(" ", "-")
             samples.mkdir(parents=True, exist_ok=True)
-            starting = _start(name, python, f"{folder / 'steps.py'}:steps", operators, aggregators, samples)
+            starting = _start_network(
+                name, python, f"{folder / 'steps.py'}:steps", operators, aggregators, samples
+            )
             networks.append(await stack.enter_async_context(starting))
         for network in networks:
             await network.run_executions(WARM_UP, WARM_UP)
@@ -197,23 +199,23 @@ async def measure(
         for turn in range(turns):
             for network in networks if turn % 2 else reversed(networks):
                 await network.measure_round(executions, at_once)
-        return _rows(networks, operators, aggregators, statistics.median(pairings))
+        return _build_result_rows(networks, operators, aggregators, statistics.median(pairings))
 
 
-def _versions(against: Path | None) -> dict[str, Path]:
+def _python_interpreters(against: Path | None) -> dict[str, Path]:
     """Return the path of each version's Python interpreter."""
     versions = {"this version": Path(sys.executable)}
     if against is not None:
         versions["the other"] = against.resolve() / ".venv/bin/python"
         if not versions["the other"].exists():
-            raise invalid_config(
+            raise invalid_config_error(
                 f"--against: {versions['the other']} does not exist. Install that version into its own .venv."
             )
     return versions
 
 
 @asynccontextmanager
-async def _start(
+async def _start_network(
     name: str, python: Path, spec: str, operators: int, aggregators: int, stacks: Path
 ) -> AsyncIterator[Network]:
     process = await asyncio.create_subprocess_exec(
@@ -228,7 +230,7 @@ async def _start(
     try:
         line = await process.stdout.readline()
         if not line:
-            raise invalid_config(f"The local network of {name} failed to start; see the output above.")
+            raise invalid_config_error(f"The local network of {name} failed to start; see the output above.")
         started = json.loads(line)
         async with open_rpc(started["rpc_url"], RPC_TIMEOUT_S) as rpc:
             yield Network(name, started, rpc, stacks, await _register(rpc, started, spec))
@@ -246,14 +248,14 @@ async def _register(rpc: Rpc, started: Mapping[str, Any], spec: str) -> bytes:
         raise ChainError(
             Reason.TRANSACTION_REVERTED, "The transaction that registers the benchmark workflow reverted."
         )
-    registered = "0x" + MACHINE.topic("WorkflowRegistered").hex()
+    registered = "0x" + MACHINE.event_topic("WorkflowRegistered").hex()
     (workflow,) = (log["topics"][1] for log in receipt["logs"] if log["topics"][0] == registered)
     return bytes.fromhex(workflow[2:])
 
 
 async def send(rpc: Rpc, started: Mapping[str, Any], call: Call) -> str:
     """Send a call from the development chain's unlocked account and return the transaction hash."""
-    data = "0x" + calldata(MACHINE, call).hex()
+    data = "0x" + encode_calldata(MACHINE, call).hex()
     sent: str = await rpc.request(
         "eth_sendTransaction",
         {"from": started["account"], "to": started["state_machine"], "gas": GAS, "data": data},
@@ -273,7 +275,7 @@ async def _time_pairings(pairings: list[float]) -> None:
         await asyncio.sleep(PAIRING_EVERY_S)
 
 
-def _children_of(pid: int) -> list[int]:
+def _child_pids(pid: int) -> list[int]:
     found = Path(f"/proc/{pid}/task/{pid}/children").read_text("ascii")
     return [int(child) for child in found.split()]
 
@@ -285,7 +287,7 @@ def _classify_stack(stack: str) -> str:
     )
 
 
-def _rows(
+def _build_result_rows(
     networks: Sequence[Network], operators: int, aggregators: int, pairing_ms: float
 ) -> list[dict[str, Any]]:
     def row(label: str, values: Sequence[float], digits: int = 1) -> dict[str, Any]:

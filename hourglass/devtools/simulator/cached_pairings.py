@@ -17,14 +17,14 @@ class CachingBackend:
 
     def __init__(self, inner: Backend) -> None:
         self.inner, self.name = inner, inner.name
-        self.g1_sum, self.g1_combine = inner.g1_sum, inner.g1_combine
-        self.g2_sum, self.g2_combine = inner.g2_sum, inner.g2_combine
+        self.g1_sum, self.g1_linear_combination = inner.g1_sum, inner.g1_linear_combination
+        self.g2_sum, self.g2_linear_combination = inner.g2_sum, inner.g2_linear_combination
         self._in_subgroup = lru_cache(MAX_CACHE_ENTRIES)(inner.g2_in_subgroup)
         self._paired: dict[tuple[tuple[G1Point, G2Point], ...], bool] = {}
 
     def sign(self, digest: bytes, scalar: int) -> G1Point:
         """Sign a digest. Its curve point is cached, because all simulated operators sign the same digest."""
-        return self.inner.g1_combine([hash_to_g1(digest)], [scalar])
+        return self.inner.g1_linear_combination([hash_to_g1(digest)], [scalar])
 
     def g2_in_subgroup(self, point: G2Point) -> bool:
         """Return the cached result of the G2 subgroup check."""

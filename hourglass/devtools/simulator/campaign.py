@@ -9,7 +9,7 @@ from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, field, fields
 from functools import partial
 
-from hourglass.devtools.simulator.invariants import Counts
+from hourglass.devtools.simulator.invariants import EventCounts
 from hourglass.devtools.simulator.plan import Plan
 from hourglass.devtools.simulator.simulate import SeedResult, simulate
 
@@ -18,7 +18,7 @@ SEEDS_PER_CHUNK = 4
 
 
 @dataclass(slots=True)
-class CampaignTotals(Counts):
+class CampaignTotals(EventCounts):
     """The totals of many seeds."""
 
     seeds: int = 0
@@ -33,7 +33,7 @@ class CampaignTotals(Counts):
         """Add a seed's result."""
         self.seeds += 1
         self.first = outcome.seed if self.first is None else self.first
-        for counter in fields(Counts):
+        for counter in fields(EventCounts):
             setattr(self, counter.name, getattr(self, counter.name) + getattr(outcome.counts, counter.name))
         self.virtual_s += outcome.virtual_s
         self.cpu_s += outcome.cpu_s
@@ -47,7 +47,7 @@ class CampaignTotals(Counts):
         return self.completed / self.cpu_s if self.cpu_s else 0.0
 
     @property
-    def duplicates_per_thousand(self) -> float:
+    def duplicates_per_thousand_phases(self) -> float:
         """Duplicate (reverted) submissions per thousand completed phases."""
         return 1_000 * self.duplicates / self.completed if self.completed else 0.0
 
@@ -91,7 +91,7 @@ def shrink_failure(outcome: SeedResult) -> SeedResult:
     def fails(numbers: Iterable[int]) -> bool:
         return not simulate(outcome.plan, outcome.seed, tuple(numbers)).ok
 
-    kept = shrink([fault.number for fault in outcome.faults], fails)
+    kept = minimize_faults([fault.number for fault in outcome.faults], fails)
     return simulate(outcome.plan, outcome.seed, kept)
 
 
@@ -107,7 +107,7 @@ def replay_command(outcome: SeedResult) -> str:
     )
 
 
-def report(plan: Plan, tally: CampaignTotals) -> str:
+def render_report(plan: Plan, tally: CampaignTotals) -> str:
     """Render the campaign's totals and failures as a Markdown report."""
     lines = [
         "# Simulation report",
@@ -130,7 +130,7 @@ def report(plan: Plan, tally: CampaignTotals) -> str:
         f"| distinct mutations, by message type and field | {len(tally.mutations):,} |",
         f"| submissions mined | {tally.transactions:,} |",
         f"| duplicate submissions | {tally.duplicates:,} |",
-        f"| duplicates per 1,000 phases | {tally.duplicates_per_thousand:.2f} |",
+        f"| duplicates per 1,000 phases | {tally.duplicates_per_thousand_phases:.2f} |",
         f"| results delivered to consumers | {tally.delivered:,} |",
         *(f"| {label} | {count:,} |" for label, count in sorted(tally.scheduled.items())),
         f"| simulated time | {tally.virtual_s / 3600:,.1f} h |",
@@ -150,7 +150,7 @@ MAX_SHRINK_RUNS = 200
 """Maximum number of simulations for shrinking. At this limit, the shortest failing list so far is used."""
 
 
-def shrink(numbers: Sequence[int], fails: Callable[[Sequence[int]], bool]) -> tuple[int, ...]:
+def minimize_faults(numbers: Sequence[int], fails: Callable[[Sequence[int]], bool]) -> tuple[int, ...]:
     """Return a minimal subset of faults that still fails, by delta debugging (Zeller & Hildebrandt, 2002).
 
     `fails` must be true for the full list `numbers`, and is called with up to `MAX_SHRINK_RUNS` non-empty subsets.

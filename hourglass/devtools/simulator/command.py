@@ -14,10 +14,10 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import err, out, print_note
-from hourglass.cli.common.usage_errors import invalid_config, unknown_name
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.devtools.simulator.campaign import CampaignTotals, replay_command, run_seeds, shrink_failure
-from hourglass.devtools.simulator.campaign import report as page
-from hourglass.devtools.simulator.invariants import Counts
+from hourglass.devtools.simulator.campaign import render_report as page
+from hourglass.devtools.simulator.invariants import EventCounts
 from hourglass.devtools.simulator.plan import FaultKind, Plan
 from hourglass.devtools.simulator.schedule_invariants import EVENT_STARTS_LABEL, TIMED_STARTS_LABEL
 from hourglass.devtools.simulator.simulate import SeedResult, simulate
@@ -126,7 +126,7 @@ def _check_folders(*files: Path | None) -> None:
     """Check that the output directories are writable before spending minutes on the simulation."""
     for file in files:
         if file is not None and not os.access(file.parent, os.W_OK):
-            raise invalid_config(f"{file}: the folder does not exist or is not writable.")
+            raise invalid_config_error(f"{file}: the folder does not exist or is not writable.")
 
 
 def _parse_fault_kinds(text: str) -> frozenset[FaultKind]:
@@ -135,7 +135,9 @@ def _parse_fault_kinds(text: str) -> frozenset[FaultKind]:
     names = {kind.name.lower(): kind for kind in FaultKind}
     unknown = [name for name in text.split(",") if name not in names]
     if unknown:
-        raise unknown_name(f"Unknown fault {unknown[0]!r}; list all with `hourglass sim --list-faults`.")
+        raise unknown_name_error(
+            f"Unknown fault {unknown[0]!r}; list all with `hourglass sim --list-faults`."
+        )
     return frozenset(names[name] for name in text.split(","))
 
 
@@ -145,7 +147,7 @@ def _parse_fault_numbers(text: str) -> tuple[int, ...] | None:
     try:
         return tuple(int(number) for number in text.split(","))
     except ValueError as error:
-        raise unknown_name(
+        raise unknown_name_error(
             f"--only {text!r}: expected comma-separated fault numbers, `all` or `none`."
         ) from error
 
@@ -172,7 +174,7 @@ def _show_tally(output: Format, tally: CampaignTotals) -> None:
         {
             "seeds": tally.seeds,
             **_count_fields(tally),
-            "duplicates per 1,000 phases": round(tally.duplicates_per_thousand, 2),
+            "duplicates per 1,000 phases": round(tally.duplicates_per_thousand_phases, 2),
             "simulated hours": round(tally.virtual_s / 3600, 1),
             "phases per second of CPU": round(tally.phases_per_cpu_s),
             "seeds that broke a promise": len(tally.failed),
@@ -180,7 +182,7 @@ def _show_tally(output: Format, tally: CampaignTotals) -> None:
     )
 
 
-def _count_fields(counts: Counts) -> dict[str, int]:
+def _count_fields(counts: EventCounts) -> dict[str, int]:
     return {
         "phases completed": counts.completed,
         "signed ahead of their start": counts.speculative,

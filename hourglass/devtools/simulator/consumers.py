@@ -48,7 +48,7 @@ class Consumers:
 
 def set_consumer_call(workflow_id: WorkflowId, phase: PhaseIndex, consumer: Consumer) -> CallContract:
     """Build the `setConsumer` call with which a workflow's creator sets a phase's consumer."""
-    data = load_contract("Deliveries").call(
+    data = load_contract("Deliveries").encode_call(
         "setConsumer", workflow_id, phase, str(consumer.account), consumer.gas_limit
     )
     return CallContract(DELIVERIES, data)

@@ -71,7 +71,7 @@ class NodeRun:
     """Number of times the process may pass the armed crash point before it is killed."""
     passed: Counter[CrashPoint] = field(default_factory=Counter)
 
-    def survives(self, step: CrashPoint) -> bool:
+    def survives_crash_point(self, step: CrashPoint) -> bool:
         """Pass a crash point from synchronous code. Return True if the process is still alive."""
         if not self.alive:
             return False
@@ -80,9 +80,9 @@ class NodeRun:
             self.kill()
         return self.alive
 
-    async def reach(self, step: CrashPoint) -> None:
+    async def pass_crash_point(self, step: CrashPoint) -> None:
         """Pass a crash point. Blocks forever if the process is dead."""
-        if not self.survives(step):
+        if not self.survives_crash_point(step):
             await asyncio.get_running_loop().create_future()
 
     def kill(self) -> None:
@@ -110,9 +110,9 @@ class CrashableDelivery:
 
     async def ack(self) -> None:
         """Acknowledge the message, with crash points before and after."""
-        await self._process.reach(CrashPoint.BEFORE_ACK)
+        await self._process.pass_crash_point(CrashPoint.BEFORE_ACK)
         await self._inner.ack()
-        await self._process.reach(CrashPoint.AFTER_ACK)
+        await self._process.pass_crash_point(CrashPoint.AFTER_ACK)
 
 
 OutgoingMessages = Callable[[str, bytes], list[tuple[str, bytes]]]
@@ -139,20 +139,20 @@ class CrashableBus:
 
     async def ensure_streams(self, streams: tuple[StreamSpec, ...]) -> None:
         """Create the streams on the wrapped bus, after passing a crash point."""
-        await self.process.reach(CrashPoint.READ)
+        await self.process.pass_crash_point(CrashPoint.READ)
         await self.inner.ensure_streams(streams)
 
     async def check(self, streams: tuple[StreamSpec, ...], access: Access | None = None) -> None:
         """Check the streams on the wrapped bus, after passing a crash point."""
-        await self.process.reach(CrashPoint.READ)
+        await self.process.pass_crash_point(CrashPoint.READ)
         await self.inner.check(streams, access)
 
     async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
         """Publish a message through the outgoing hook, with crash points before and after."""
-        await self.process.reach(CrashPoint.BEFORE_PUBLISH)
+        await self.process.pass_crash_point(CrashPoint.BEFORE_PUBLISH)
         for message in self.outgoing_hook(subject, data):
             await self.inner.publish(*message, traceparent)
-        await self.process.reach(CrashPoint.AFTER_PUBLISH)
+        await self.process.pass_crash_point(CrashPoint.AFTER_PUBLISH)
 
     @asynccontextmanager
     async def subscribe(
@@ -166,7 +166,7 @@ class CrashableBus:
         """Subscribe on the wrapped bus, and wrap each message so that its acknowledgement can crash."""
         async with (
             self.inner.subscribe(stream, durable, subjects, notes, only) as inner,
-            aclosing(self._deliveries(inner)) as deliveries,
+            aclosing(self._wrap_deliveries(inner)) as deliveries,
         ):
             yield deliveries
 
@@ -174,14 +174,14 @@ class CrashableBus:
         self, stream: str, durable: str, subjects: tuple[str, ...], notes: MetadataProvider = dict
     ) -> int:
         """Return the wrapped bus's listener count, after passing a crash point."""
-        await self.process.reach(CrashPoint.READ)
+        await self.process.pass_crash_point(CrashPoint.READ)
         return await self.inner.count_listeners(stream, durable, subjects, notes)
 
     async def certificate_expiry(self) -> float | None:
         """Return the expiry time of the wrapped bus's TLS certificates, if any."""
         return await self.inner.certificate_expiry()
 
-    async def _deliveries(
+    async def _wrap_deliveries(
         self, inner: AsyncIterator[MemoryDelivery]
     ) -> AsyncGenerator[CrashableDelivery, None]:
         async for delivery in inner:
@@ -236,10 +236,10 @@ class CrashableJournal:
         """The last heartbeat time recorded in the journal on disk."""
         return self.disk.journal.last_heartbeat
 
-    def record_time(self, alive: ChainTime, watermark: ChainTime) -> None:
+    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime) -> None:
         """Record the heartbeat time and watermark, with crash points before and after the write."""
         self._before_write()
-        self.disk.journal.record_time(alive, watermark)
+        self.disk.journal.record_heartbeat_time(alive, watermark)
         self._after_write()
 
     def attestations(self, slot: ObservationSlot) -> tuple[Attestation, ...]:
@@ -288,13 +288,13 @@ class CrashableJournal:
         return self.disk.journal.transaction()
 
     def _before_write(self) -> None:
-        self.process.survives(CrashPoint.BEFORE_WRITE)
+        self.process.survives_crash_point(CrashPoint.BEFORE_WRITE)
         self._require_alive()
         if self.disk.full:
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, "No space left on device.")
 
     def _after_write(self) -> None:
-        self.process.survives(CrashPoint.AFTER_WRITE)
+        self.process.survives_crash_point(CrashPoint.AFTER_WRITE)
         self._require_alive()
 
     def _require_alive(self) -> None:

@@ -22,7 +22,7 @@ from hourglass.extensions.delivery.contracts.reports_port import (
 )
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger
-from hourglass.testing.fakes.chain.report_rules import REPORTS, encode_report, number_of
+from hourglass.testing.fakes.chain.report_rules import REPORTS, encode_report, execution_number
 from hourglass.testing.fakes.chain.rules import (
     require_certificate_matches,
     require_quorum,
@@ -80,7 +80,7 @@ class SimulatedDestinationChain:
         """Stop injecting request failures."""
         self.failure_rate = 0.0
 
-    async def terms(self) -> RemoteDeliveriesConfig:
+    async def read_config(self) -> RemoteDeliveriesConfig:
         """Return the contract's configuration: source chain, operator set, threshold and limits."""
         self._maybe_fail()
         verifier = Address(bytes(ADDRESS_BYTES))
@@ -91,7 +91,7 @@ class SimulatedDestinationChain:
     async def latest_table_timestamp(self) -> ReferenceTimestamp:
         """Return the reference timestamp of the operator table that the contract currently verifies against."""
         self._maybe_fail()
-        return self._table_time()
+        return self._table_timestamp()
 
     async def is_delivered(
         self,
@@ -104,7 +104,7 @@ class SimulatedDestinationChain:
         self._maybe_fail()
         return (workflow_id, phase_index, number) in self.delivered
 
-    async def prepare(
+    async def prepare_delivery(
         self, execution_id: ExecutionId, report: bytes, certificate: bytes, sender: Address
     ) -> DeliverReport | DeliveryRefusal:
         """Simulate the delivery."""
@@ -115,7 +115,7 @@ class SimulatedDestinationChain:
             raise ChainError(error.reason, error.detail) from error
         if delivery_key in self.delivered:
             return DeliveryRefusal(RefusalOutcome.DELIVERED, "the result has already been delivered")
-        data = load_contract("RemoteDeliveries").call("deliver", report, certificate)
+        data = load_contract("RemoteDeliveries").encode_call("deliver", report, certificate)
         return DeliverReport(self.address, data, execution_id=execution_id)
 
     async def send(self, call: Call, *_: object) -> Receipt:
@@ -123,7 +123,7 @@ class SimulatedDestinationChain:
         self._maybe_fail()
         assert isinstance(call, DeliverReport)
         try:
-            report, certificate = load_contract("RemoteDeliveries").arguments("deliver", call.data)
+            report, certificate = load_contract("RemoteDeliveries").decode_arguments("deliver", call.data)
             delivery_key, result = self._verify_report(report, certificate)
         except ValueError as error:
             raise revert_error("VerificationFailed") from error
@@ -137,7 +137,7 @@ class SimulatedDestinationChain:
             )
         return Receipt(NO_TRANSACTION, BlockNumber(0), True, GAS_USED, 1, ())
 
-    def missing(self) -> list[str]:
+    def undelivered_results(self) -> list[str]:
         """List the source chain's results that have not been delivered to this chain."""
         return [
             f"phase {index} of execution {number}"
@@ -146,7 +146,7 @@ class SimulatedDestinationChain:
 
     def _source_results(self) -> dict[DeliveryKey, bytes]:
         """Return the source chain's results that have a consumer on this chain."""
-        state = self.ledger.newest.state
+        state = self.ledger.latest_block.state
         return {
             (execution.workflow_id, index, number): phase.completed.result
             for number, execution in enumerate(state.executions.values(), start=1)
@@ -161,8 +161,8 @@ class SimulatedDestinationChain:
         Raises RevertedError wherever the contract would revert, and ValueError for a malformed report or certificate.
         """
         (decoded_report,) = load_contract("Reports").decode_result("reportOf", report)
-        state, machine_settings = self.ledger.newest.state, self.ledger.home
-        newest, signed = self._table_time(), Certificate.decode(certificate)
+        state, machine_settings = self.ledger.latest_block.state, self.ledger.home
+        newest, signed = self._table_timestamp(), Certificate.decode(certificate)
         now, expires_at = self.ledger.head.timestamp, int.from_bytes(report[-WORD_BYTES:], "big")
         if now > expires_at:
             raise revert_error("ReportExpired", expires_at)
@@ -178,8 +178,8 @@ class SimulatedDestinationChain:
         _, number, workflow, *_, index, _, _, result = decoded_report[3]
         return (WorkflowId(workflow), PhaseIndex(index), number), result
 
-    def _table_time(self) -> ReferenceTimestamp:
-        return self.ledger.newest.state.tables[self.operator_set][-1].reference_timestamp
+    def _table_timestamp(self) -> ReferenceTimestamp:
+        return self.ledger.latest_block.state.tables[self.operator_set][-1].reference_timestamp
 
     def _maybe_fail(self) -> None:
         if self.random.random() < self.failure_rate:
@@ -199,12 +199,12 @@ class ByzantineRelayer:
             call = replace(call, data=corrupt_result(call.data))
         return await self.chain.send(call)
 
-    def report_request(self, request: PhaseRequest) -> ReportRequest | None:
+    def build_report_request(self, request: PhaseRequest) -> ReportRequest | None:
         """Build the request for a phase's cross-chain report, even if the result is not final.
 
         If the phase has no result, the request uses a fabricated result.
         """
-        state, machine_settings = self.chain.ledger.newest.state, self.chain.ledger.home
+        state, machine_settings = self.chain.ledger.latest_block.state, self.chain.ledger.home
         phase_key = request.slot.execution_id, request.slot.phase_index
         if phase_key[0] not in state.executions or phase_key not in state.attempt_starts:
             return None
@@ -217,11 +217,11 @@ class ByzantineRelayer:
         except RevertedError:
             return None
         (decoded_report,) = load_contract("Reports").decode_result("reportOf", report)
-        operator_set, newest = self.chain.operator_set, self.chain.ledger.newest.state.tables
+        operator_set, newest = self.chain.operator_set, self.chain.ledger.latest_block.state.tables
         report_key = report_id(operator_set, decoded_report)
         timestamp = newest[operator_set][-1].reference_timestamp
         slot = report_slot(machine_settings.chain_id, REPORTS, report_key, timestamp)
-        number = number_of(state, phase_key[0])
+        number = execution_number(state, phase_key[0])
         return ReportRequest(
             slot, operator_set, DESTINATION_CHAIN_ID, *phase_key, number, result, (), request.aggregator
         )

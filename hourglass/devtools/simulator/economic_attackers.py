@@ -17,14 +17,14 @@ from hourglass.extensions.schedules.contracts.calls import (
     build_create_for_events_call,
     encode_start,
 )
-from hourglass.extensions.schedules.contracts.port import Limits, Occurrence
-from hourglass.testing.fakes.chain.cover_state import COVER, account_of
+from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits
+from hourglass.testing.fakes.chain.cover_state import COVER, buyer_account_address
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, EventScheduleState
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import WorkflowId
-from hourglass.workflow.schedules import schedule
+from hourglass.workflow.schedules import build_schedule
 from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 
@@ -59,7 +59,7 @@ class EconomicAttackers:
 
     # ── Third party ──
 
-    async def start_early(self, force: float) -> None:
+    async def start_before_event(self, force: float) -> None:
         """Start an execution for an event before emitting the event, possibly after the execution has failed."""
         word = self.services.unique_word()
         try:
@@ -68,7 +68,7 @@ class EconomicAttackers:
         except ChainError:
             return
         event = StartingEvent(EMITTER, tx_hash, 0, (MOVED_TOPIC,), word)
-        for address, schedule_state in self.ledger.newest.state.schedules.items():
+        for address, schedule_state in self.ledger.latest_block.state.schedules.items():
             if isinstance(schedule_state.kind, EventScheduleState) and schedule_state.kind.emitter == EMITTER:
                 self._send(
                     self.services.third_party,
@@ -83,14 +83,14 @@ class EconomicAttackers:
             self.services.third_party,
             ExecuteWorkflow(workflow, b"a stranger's %d" % self.random.getrandbits(32)),
         )
-        state = self.ledger.newest.state
+        state = self.ledger.latest_block.state
         for number, (execution_id, execution) in reversed(list(enumerate(state.executions.items(), 1))):
             for index, phase in execution.phases.items():
                 consumer = state.consumers.get((execution.workflow_id, index))
                 if phase.completed is None or consumer is None or consumer.account != CRE_RECEIVER:
                     continue
                 arguments = execution_id, index, number, phase.completed.result
-                data = load_contract("Deliveries").call("deliver", *arguments)
+                data = load_contract("Deliveries").encode_call("deliver", *arguments)
                 self._send(self.services.third_party, CallContract(DELIVERIES, data))
 
     # ── Schedule owner ──
@@ -101,15 +101,18 @@ class EconomicAttackers:
         The attacker creates schedules, and then drains their deposits, pauses them or limits their spending.
         """
         creator, workflow = self.services.owner.address, scheduled_workflow().definition.name
-        schedules = self.ledger.newest.state.schedules
+        schedules = self.ledger.latest_block.state.schedules
         own_schedules = [
             address
             for address, schedule_state in schedules.items()
             if schedule_state.owner == self.owner.address
         ]
-        limits = Limits(ETHER, 100 * GWEI)
+        limits = SpendingLimits(ETHER, 100 * GWEI)
         if not own_schedules:
-            now, wanted = self.ledger.head.timestamp, schedule("10s", payload=b"cheated", overlap="start")
+            now, wanted = (
+                self.ledger.head.timestamp,
+                build_schedule("10s", payload=b"cheated", overlap="start"),
+            )
             wanted = replace(wanted, ends_at=self.services.ends_at)
             self._send(
                 self.owner, build_create_call(SCHEDULES, creator, workflow, wanted, limits, now, ETHER)
@@ -119,7 +122,7 @@ class EconomicAttackers:
                 self.owner, build_create_for_events_call(SCHEDULES, creator, workflow, event, limits, ETHER)
             )
             return
-        target, zero_limits = self.random.choice(own_schedules), Limits(0, 0, 0)
+        target, zero_limits = self.random.choice(own_schedules), SpendingLimits(0, 0, 0)
         function, *arguments = self.random.choice(
             (
                 ("withdraw", MAX_UINT256),
@@ -128,7 +131,7 @@ class EconomicAttackers:
             )
         )
         self._send(
-            self.owner, CallContract(target, load_contract("TimedSchedule").call(function, *arguments))
+            self.owner, CallContract(target, load_contract("TimedSchedule").encode_call(function, *arguments))
         )
         self._send(self.owner, CallContract(target, b"", self.random.choice((0, ETHER // 100))))
 
@@ -141,15 +144,15 @@ class EconomicAttackers:
         self._call_insurance(
             self.insured, "start", *wanted, value_wei=MAX_INSURED_WEI * PREMIUM_BPS // 10_000
         )
-        state = self.ledger.newest.state
+        state = self.ledger.latest_block.state
         for execution_id in state.cover.covers:
             self._call_insurance(self.insured, "settle", execution_id)
             if (
                 state.executions[execution_id].status is ExecutionStatus.RUNNING
                 and self.random.random() < 0.2
             ):
-                data = load_contract("CoverAccount").call("cancel", execution_id)
-                self._send(self.insured, CallContract(account_of(self.insured.address), data))
+                data = load_contract("CoverAccount").encode_call("cancel", execution_id)
+                self._send(self.insured, CallContract(buyer_account_address(self.insured.address), data))
         self._call_insurance(self.insured, "withdraw")
         self._call_insurance(self.underwriter, "reduce", 0, MAX_INSURED_WEI)
         self._call_insurance(self.underwriter, "renew", 0)
@@ -157,7 +160,7 @@ class EconomicAttackers:
     # ── Helpers ──
 
     def _call_insurance(self, sender: Account, function: str, *arguments: object, value_wei: int = 0) -> None:
-        data = load_contract("ExecutionCover").call(function, *arguments)
+        data = load_contract("ExecutionCover").encode_call(function, *arguments)
         self._send(sender, CallContract(COVER, data, value_wei))
 
     def _send(self, sender: Account, call: CallContract | ExecuteWorkflow) -> None:

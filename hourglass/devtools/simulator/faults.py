@@ -11,7 +11,7 @@ from hourglass.devtools.simulator.plan import (
     FaultKind,
     InjectedFault,
     choose_byzantine_operators,
-    stakes,
+    generate_stakes,
 )
 from hourglass.testing.fakes.bus import Faults
 from hourglass.workflow.events import PhaseCompleted
@@ -53,7 +53,9 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
             for victim in world.nodes:
                 victim.kill(min(fault.lasts_s, MAX_OUTAGE_S))
         case FaultKind.KILLED_IN_A_STEP:
-            node.arm(node.crash_points[int(fault.force * len(node.crash_points)) % len(node.crash_points)])
+            node.schedule_crash(
+                node.crash_points[int(fault.force * len(node.crash_points)) % len(node.crash_points)]
+            )
         case FaultKind.CRASH_LOOP:
             await _crash_loop(world, fault.lasts_s)
         case FaultKind.BUS_DOWN:
@@ -69,7 +71,7 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
         case FaultKind.CONSUMER_DELETED:
             names = sorted(name for stream in hub.streams.values() for name in stream.durables)
             if names:
-                hub.delete_durable(names[fault.target % len(names)])
+                hub.delete_durable_consumer(names[fault.target % len(names)])
         case FaultKind.MESSAGES_LOST:
             hub.faults = replace(hub.faults, drop=MAX_DROP_RATE * fault.force)
             await asyncio.sleep(fault.lasts_s)
@@ -126,7 +128,7 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
         case FaultKind.PROGRESS_UNDONE:
             await _reorg_completed_phase(world, fault)
         case FaultKind.NEW_TABLE:
-            tables = ledger.newest.state.tables
+            tables = ledger.latest_block.state.tables
             chosen = sorted(tables)[fault.target % len(tables)]
             latest = tables[chosen][-1]
             ledger.publish_table(chosen, latest.operators, latest.max_staleness_s)
@@ -141,7 +143,7 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
             await asyncio.sleep(fault.lasts_s)
             ledger.base_fee_wei //= FEE_SPIKE_FACTOR
         case FaultKind.NONCE_TAKEN:
-            world.take_nonce(fault.target)
+            world.consume_nonce_externally(fault.target)
         case FaultKind.CONTRACT_REFUSES:
             world.consumers.start_reverting()
             await asyncio.sleep(fault.lasts_s)
@@ -169,7 +171,7 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
                 world.services.start_for_fake_event(fault.force)
         case FaultKind.EARLY_START:
             if world.opponents is not None:
-                await world.opponents.start_early(fault.force)
+                await world.opponents.start_before_event(fault.force)
         case FaultKind.STRANGERS_RESULTS:
             if world.opponents is not None:
                 world.opponents.deliver_out_of_order(world.workflows[fault.target % len(world.workflows)])
@@ -201,7 +203,7 @@ def _clear_node_faults(node: SimulatedNode) -> None:
     node.disk.full = False
     node.handler_delay_s = node.clock_ahead_s = 0.0
     node.is_nondeterministic = False
-    node.disarm()
+    node.cancel_scheduled_crash()
 
 
 def _reorg(world: SimulatedNetwork, fault: InjectedFault) -> None:
@@ -221,7 +223,7 @@ async def _reorg_completed_phase(world: SimulatedNetwork, fault: InjectedFault) 
     completed = None
     for _ in range(int(COMPLETION_TIMEOUT_S / BLOCK_S)):
         await asyncio.sleep(BLOCK_S)
-        completed = _completed_since(world, first)
+        completed = _find_completion_block(world, first)
         if completed is not None:
             break
     if completed is None:
@@ -234,10 +236,10 @@ async def _reorg_completed_phase(world: SimulatedNetwork, fault: InjectedFault) 
         world.on_chain_changed("progress undone")
 
 
-def _completed_since(world: SimulatedNetwork, first: int) -> int | None:
+def _find_completion_block(world: SimulatedNetwork, first: int) -> int | None:
     """Return the number of the first block at or after `first` in which a phase completed, or None."""
     for number in range(first, world.ledger.head.number + 1):
-        mined = world.ledger.mined(number)
+        mined = world.ledger.get_block(number)
         if mined is not None and any(isinstance(logged.event, PhaseCompleted) for logged in mined.events):
             return number
     return None
@@ -248,15 +250,15 @@ async def _crash_loop(world: SimulatedNetwork, lasts_s: float) -> None:
         for node in world.agents:
             # A node's first journal write is only a heartbeat. Arm the crash afterwards, so that it can hit a
             # signature.
-            if node.passed[CrashPoint.AFTER_WRITE]:
-                node.arm(CrashPoint.AFTER_WRITE)
+            if node.crash_point_counts[CrashPoint.AFTER_WRITE]:
+                node.schedule_crash(CrashPoint.AFTER_WRITE)
         await asyncio.sleep(RESTART_S)
     for node in world.agents:
-        node.disarm()
+        node.cancel_scheduled_crash()
 
 
 async def _make_handlers_nondeterministic(world: SimulatedNetwork, lasts_s: float) -> None:
-    weights = stakes(world.plan, world.seed)
+    weights = generate_stakes(world.plan, world.seed)
     byzantine = sum(weights[index] for index in choose_byzantine_operators(world.plan, world.seed, weights))
     for node, weight in zip(world.agents, weights, strict=True):
         # Skip operators that form a quorum with the Byzantine operators: any result they sign would be certified.

@@ -21,7 +21,7 @@ from hourglass.devtools.simulator.oracle.signatures import Oracle, format_slot
 from hourglass.devtools.simulator.schedule_invariants import ScheduleChecker
 from hourglass.extensions.delivery.contracts.port import Delivered
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
-from hourglass.testing.fakes.chain.report_rules import number_of
+from hourglass.testing.fakes.chain.report_rules import execution_number
 from hourglass.testing.fakes.chain.rules import ContractState
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus
@@ -32,7 +32,7 @@ from messages.wire import decode
 
 
 @dataclass(slots=True)
-class Counts:
+class EventCounts:
     """Event counters for a simulation run."""
 
     messages: int = 0
@@ -71,7 +71,7 @@ class EconomicInvariantChecker:
     def check_block(self, mined: MinedBlock) -> None:
         """Check the contract balances and the CRE receiver's deliveries in this block."""
         self._check_insurance(mined.state)
-        self._check_receiver(mined.state)
+        self._check_cre_receiver(mined.state)
         for address, schedule in mined.state.schedules.items():
             if schedule.balance_wei < 0:
                 self.report_violation(f"Schedule {address} has paid more than it had.")
@@ -98,7 +98,7 @@ class EconomicInvariantChecker:
                     f"Insurance was paid out for execution 0x{execution_id.hex()[:8]}, although it completed."
                 )
 
-    def _check_receiver(self, state: ContractState) -> None:
+    def _check_cre_receiver(self, state: ContractState) -> None:
         """Check that the CRE receiver got only results of the creator's executions, in execution order."""
         acted = state.processed_results.get(CRE_RECEIVER, ())
         if any(delivery.initiator != delivery.creator for delivery in acted):
@@ -119,7 +119,7 @@ class InvariantChecker:
     """Addresses of the Byzantine operators."""
     byzantine_aggregators: frozenset[Address]
     violations: list[str] = field(default_factory=list)
-    counts: Counts = field(default_factory=Counts)
+    counts: EventCounts = field(default_factory=EventCounts)
     schedules: ScheduleChecker = field(init=False)
     money: EconomicInvariantChecker = field(init=False)
     oracle: Oracle = field(init=False)
@@ -185,7 +185,7 @@ class InvariantChecker:
         number = self.ledger.head.number
         new: list[MinedBlock] = []
         while number >= 0:
-            mined = self.ledger.mined(number)
+            mined = self.ledger.get_block(number)
             assert mined is not None
             if self._checked_blocks.get(number) == mined.header.hash:
                 break
@@ -193,9 +193,9 @@ class InvariantChecker:
             number = BlockNumber(number - 1)
         for mined in reversed(new):
             self._checked_blocks[mined.header.number] = mined.header.hash
-            self._check(mined)
+            self._check_mined_block(mined)
 
-    def _check(self, mined: MinedBlock) -> None:
+    def _check_mined_block(self, mined: MinedBlock) -> None:
         self.money.check_block(mined)
         for transaction, receipt in zip(mined.transactions, mined.receipts, strict=True):
             if transaction.sender in self.byzantine_aggregators:
@@ -210,13 +210,13 @@ class InvariantChecker:
         for logged_delivery in mined.deliveries:
             if isinstance(logged_delivery.event, Delivered):
                 self.counts.delivered += 1
-                self._check_delivered(mined.state, logged_delivery.event)
+                self._check_delivered_result(mined.state, logged_delivery.event)
         for logged in mined.events:
             if isinstance(logged.event, PhaseCompleted):
                 self.counts.completed += 1
-                self._check_completed(mined.state, logged.event)
+                self._check_completed_phase(mined.state, logged.event)
 
-    def _check_completed(self, state: ContractState, event: PhaseCompleted) -> None:
+    def _check_completed_phase(self, state: ContractState, event: PhaseCompleted) -> None:
         execution = state.executions[event.execution_id]
         workflow = state.workflows[execution.workflow_id]
         phase_label = f"phase {event.phase_index} of 0x{event.execution_id.hex()[:8]}"
@@ -249,7 +249,7 @@ class InvariantChecker:
                 f"{phase_label} completed, but a conflicting result for the same slot can also be certified."
             )
 
-    def _check_delivered(self, state: ContractState, event: Delivered) -> None:
+    def _check_delivered_result(self, state: ContractState, event: Delivered) -> None:
         """Check that the consumer received the certified result exactly once."""
         phase_key = event.execution_id, event.phase_index
         certified = state.executions[event.execution_id].phase(event.phase_index).completed
@@ -275,9 +275,9 @@ class InvariantChecker:
         ]
         return quorum_reached(table.weight_of(signers), table.total_weights, threshold)
 
-    def undelivered(self) -> list[str]:
+    def undelivered_results(self) -> list[str]:
         """List the results that are still pending delivery, ignoring the consumer that always reverts."""
-        state = self.ledger.newest.state
+        state = self.ledger.latest_block.state
         return [
             f"phase {index} of 0x{execution_id.hex()[:8]}"
             for execution_id, execution in state.executions.items()
@@ -298,8 +298,8 @@ class InvariantChecker:
         The workflow's creator must have started the execution, and it must be newer than every execution whose result
         the receiver has accepted.
         """
-        state = self.ledger.newest.state
-        execution, number = state.executions[execution_id], number_of(state, execution_id)
+        state = self.ledger.latest_block.state
+        execution, number = state.executions[execution_id], execution_number(state, execution_id)
         acted = state.processed_results.get(CRE_RECEIVER, ())
         creator = state.workflows[execution.workflow_id].creator
         return execution.initiator == creator and all(
@@ -308,19 +308,19 @@ class InvariantChecker:
 
     # ── Final checks ──
 
-    def check_ended(self, must_complete: Sequence[ExecutionId]) -> None:
+    def check_final_state(self, must_complete: Sequence[ExecutionId]) -> None:
         """Run the final checks: all executions ended, all results were delivered, and the executions in `must_complete`
         succeeded.
         """
-        state = self.ledger.newest.state
+        state = self.ledger.latest_block.state
         for execution_id, execution in state.executions.items():
             if execution.status is ExecutionStatus.RUNNING:
                 self.report_violation(
                     f"0x{execution_id.hex()[:8]} never ended: {_format_phase_statuses(execution)}."
                 )
-        for result in self.undelivered():
+        for result in self.undelivered_results():
             self.report_violation(f"{result} was never delivered, though its consumer accepts it.")
-        self.schedules.check_ended()
+        self.schedules.check_final_state()
         for execution_id in must_complete:
             kept = state.executions.get(execution_id)
             if kept is None:
@@ -337,7 +337,7 @@ class InvariantChecker:
         """Check that authorized executions and tasks succeeded without a retry if they started after the period of
         heavy faults.
         """
-        history, state = self.oracle.history, self.ledger.newest.state
+        history, state = self.oracle.history, self.ledger.latest_block.state
         history.update(self.oracle.clock())
         head = next(history.heads_since(self.oracle.clock()))
         for execution_id, execution in state.executions.items():

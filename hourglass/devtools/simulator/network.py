@@ -58,8 +58,8 @@ from hourglass.devtools.simulator.plan import (
     Plan,
     choose_byzantine_aggregators,
     choose_byzantine_operators,
+    generate_stakes,
     seeded_random,
-    stakes,
 )
 from hourglass.devtools.simulator.schedules import SimulatedSchedules
 from hourglass.devtools.simulator.slow_performer import SlowPerformer
@@ -82,7 +82,7 @@ from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
 from hourglass.testing.fakes.chain.report_rules import REPORTS
 from hourglass.testing.fakes.chain.reports import MemoryReports
-from hourglass.testing.fakes.chain.rules import MachineSettings
+from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.memory_settings import (
     agent_settings,
@@ -113,21 +113,21 @@ MAX_TASKS_PER_NODE = 300
 
 
 @cache
-def account(name: str) -> Account:
+def derive_account(name: str) -> Account:
     """Derive a deterministic secp256k1 account from a name."""
     secret = sha256(f"account of {name}".encode()).digest()
     return Account(address_of(secret), secret)
 
 
 @cache
-def bls_key(number: int) -> LocalBlsSigner:
+def derive_bls_key(number: int) -> LocalBlsSigner:
     """Derive a deterministic BN254 key from an operator's number."""
     # The keys must be unrelated: with consecutive secrets, two wrong signatures could add up to two right ones.
     entropy = sha384(f"key of operator {number}".encode()).digest()
     return LocalBlsSigner(SecretKey.from_entropy(entropy), default_backend())
 
 
-ADMIN, RELAYER = account("admin"), account("relayer of the adversary")
+ADMIN, RELAYER = derive_account("admin"), derive_account("relayer of the adversary")
 
 
 @dataclass(slots=True)
@@ -166,16 +166,16 @@ class SimulatedNetwork:
     @classmethod
     def build(cls, plan: Plan, seed: int, keep_trace: bool = False) -> "SimulatedNetwork":
         """Build the network for a seed, without starting its nodes."""
-        submitters = tuple(account(f"aggregator {index}") for index in range(plan.aggregators))
-        machine_settings = MachineSettings(
+        submitters = tuple(derive_account(f"aggregator {index}") for index in range(plan.aggregators))
+        machine_settings = StateMachineSettings(
             CHAIN_ID, STATE_MACHINE, AVS, ADMIN.address, CachingBackend(default_backend())
         )
         ledger = Ledger(
             machine_settings, tuple(submitter.address for submitter in submitters), auto_mine=False
         )
-        weights = stakes(plan, seed)
+        weights = generate_stakes(plan, seed)
         byzantine_indexes = choose_byzantine_operators(plan, seed, weights)
-        keys = tuple(_keys(index) for index in range(plan.operators))
+        keys = tuple(_derive_operator_keys(index) for index in range(plan.operators))
         for operator_set in operator_sets():
             ledger.publish_table(operator_set, operator_table_rows(operator_set, weights, keys))
         disks = {operator_keys.account.address: Disk() for operator_keys in keys}
@@ -201,7 +201,9 @@ class SimulatedNetwork:
             Mutator(MESSAGE_CODECS, seeded_random(seed, "moves"), checker.counts.mutations),
             seeded_random(seed, "coalition"),
         )
-        world = cls(plan, seed, ledger, hub, Trace(keep_trace), checker, _register(ledger), coalition)
+        world = cls(
+            plan, seed, ledger, hub, Trace(keep_trace), checker, _register_workflows(ledger), coalition
+        )
         if plan.other_chain:
             on_bn254, _ = operator_sets()
             ledger.remote_consumers = destination_consumers(world.workflows)
@@ -213,7 +215,7 @@ class SimulatedNetwork:
             if plan.faults & ECONOMIC_ATTACKS:
                 world.opponents = _set_up_economic_attackers(world.services, seed)
         if FaultKind.WORKLOADS in plan.faults:
-            third_party = account("third party")
+            third_party = derive_account("third party")
             world.workloads = Workloads(
                 ledger, seeded_random(seed, "workloads"), ADMIN, third_party, operator_sets()
             )
@@ -257,7 +259,7 @@ class SimulatedNetwork:
         head = self.ledger.head
         self.trace.record(change, head.number, head.hash)
         self.checker.check_new_blocks()
-        self.check_bounds()
+        self.check_resource_bounds()
         if self.attacker is not None:
             self.attacker.attack()
 
@@ -275,15 +277,15 @@ class SimulatedNetwork:
                     return found
 
     def _find_execution(self, payload: bytes) -> ExecutionId | None:
-        executions = self.ledger.newest.state.executions
+        executions = self.ledger.latest_block.state.executions
         return next(
             (execution_id for execution_id, execution in executions.items() if execution.payload == payload),
             None,
         )
 
-    def take_nonce(self, index: int) -> None:
+    def consume_nonce_externally(self, index: int) -> None:
         """Use a nonce of an aggregator's account, as another program would."""
-        aggregator_account = account(f"aggregator {index % self.plan.aggregators}")
+        aggregator_account = derive_account(f"aggregator {index % self.plan.aggregators}")
         with suppress(ChainError):
             self.ledger.send(CallContract(aggregator_account.address, b""), aggregator_account)
 
@@ -294,7 +296,7 @@ class SimulatedNetwork:
                 node.disk.back_up(asyncio.get_running_loop().time())
             await asyncio.sleep(BACKUP_S)
 
-    def check_bounds(self) -> None:
+    def check_resource_bounds(self) -> None:
         """Check that duty and task counts stay bounded, and that no honest operator is accused of equivocation."""
         for node in self.agents:
             if node.inner is not None and len(node.inner.duties) > MAX_DUTIES:
@@ -313,9 +315,9 @@ class SimulatedNetwork:
                 f"There are {tasks} tasks in {len(self.nodes)} nodes, which suggests an asyncio task leak."
             )
 
-    def running(self) -> list[ExecutionId]:
+    def running_executions(self) -> list[ExecutionId]:
         """List the executions that have not ended."""
-        state = self.ledger.newest.state
+        state = self.ledger.latest_block.state
         return [
             execution_id
             for execution_id, execution in state.executions.items()
@@ -324,13 +326,13 @@ class SimulatedNetwork:
 
     def open_tasks(self) -> list[TaskHash]:
         """List the mailbox's tasks that have neither a result nor expired."""
-        tasks, now = self.ledger.newest.state.tasks, self.ledger.head.timestamp
+        tasks, now = self.ledger.latest_block.state.tasks, self.ledger.head.timestamp
         return [task_hash for task_hash, task in tasks.items() if task.status_at(now) is TaskStatus.CREATED]
 
     # ── Nodes ─────────────────────────────────────────────────────────────────────────────────────────
 
     def _build_agent(self, index: int, keys: OperatorKeys, disk: Disk, is_byzantine: bool) -> SimulatedNode:
-        name, is_committed = f"agent {index}", _is_committed(self.seed, index)
+        name, is_committed = f"agent {index}", _is_committed_to_judge(self.seed, index)
         if is_committed:
             self.checker.oracle.committed.add(keys.account.address)
         adversary = None
@@ -347,7 +349,7 @@ class SimulatedNetwork:
                 if adversary is None
                 else adversary.tamper_with_message,
             )
-            chain = self._chain(node, life)
+            chain = self._build_chain_client(node, life)
             journal = (
                 CrashableJournal(disk, life)
                 if is_byzantine
@@ -364,7 +366,7 @@ class SimulatedNetwork:
             )
             await agent_node.run(config, connections, lambda up: setattr(node, "inner", up))
 
-        node = self._node(name, live, disk)
+        node = self._build_node(name, live, disk)
         self.checker.oracle.fault_exposure[keys.account.address] = node.fault_exposure
         return node
 
@@ -388,7 +390,7 @@ class SimulatedNetwork:
                 random,
                 partial(self._trace_tactic, name),
                 lambda: self.now,
-                report_request=(lambda _: None) if caller is None else caller.report_request,
+                report_request=(lambda _: None) if caller is None else caller.build_report_request,
             )
 
         async def live(node: SimulatedNode, life: NodeRun) -> None:
@@ -400,7 +402,9 @@ class SimulatedNetwork:
                 if adversary is None
                 else adversary.tamper_with_message,
             )
-            chain = self._chain(node, life, None if adversary is None else adversary.tamper_with_call)
+            chain = self._build_chain_client(
+                node, life, None if adversary is None else adversary.tamper_with_call
+            )
             async with asyncio.TaskGroup() as group:
                 if adversary is not None:
                     group.create_task(adversary.attack_forever())
@@ -422,13 +426,15 @@ class SimulatedNetwork:
                     bus,
                     submitter,
                     lambda up: setattr(node, "inner", up),
-                    aggregator_node.Contracts(mailbox=MemoryMailbox(chain), number_of=deliveries.number_of),
+                    aggregator_node.Contracts(
+                        mailbox=MemoryMailbox(chain), get_execution_number=deliveries.get_execution_number
+                    ),
                     extensions=extensions,
                 )
 
-        return self._node(name, live, Disk())
+        return self._build_node(name, live, Disk())
 
-    def _chain(
+    def _build_chain_client(
         self, node: SimulatedNode, life: NodeRun, submits: Callable[[Call], Call] | None = None
     ) -> CrashableChain:
         def clock() -> float:
@@ -445,7 +451,7 @@ class SimulatedNetwork:
             call_hook=submits,
         )
 
-    def _node(self, name: str, live: NodeRunner, disk: Disk) -> SimulatedNode:
+    def _build_node(self, name: str, live: NodeRunner, disk: Disk) -> SimulatedNode:
         return SimulatedNode(
             name,
             live,
@@ -479,19 +485,21 @@ def operator_sets() -> tuple[OperatorSetId, ...]:
 
 
 @cache
-def _keys(index: int) -> OperatorKeys:
+def _derive_operator_keys(index: int) -> OperatorKeys:
     on_bn254, on_ecdsa = operator_sets()
     return OperatorKeys(
-        account(f"operator {index}"), {on_bn254: bls_key(index)}, {on_ecdsa: account(f"ecdsa {index}")}
+        derive_account(f"operator {index}"),
+        {on_bn254: derive_bls_key(index)},
+        {on_ecdsa: derive_account(f"ecdsa {index}")},
     )
 
 
-def _is_committed(seed: int, index: int) -> bool:
+def _is_committed_to_judge(seed: int, index: int) -> bool:
     """Return True if this simulated operator enables `committed_to_judge`. Two thirds of the operators enable it."""
     return (seed + index) % 3 != 0
 
 
-def _register(ledger: Ledger) -> tuple[WorkflowId, ...]:
+def _register_workflows(ledger: Ledger) -> tuple[WorkflowId, ...]:
     machine_settings = ledger.home
     for work in main_workflows():
         definition = work.definition
@@ -509,13 +517,13 @@ def _register(ledger: Ledger) -> tuple[WorkflowId, ...]:
         for call in calls:
             ledger.send(call, ADMIN)
     ledger.mine()
-    return tuple(ledger.newest.state.workflows)
+    return tuple(ledger.latest_block.state.workflows)
 
 
 def _set_up_schedules(ledger: Ledger, seed: int) -> SimulatedSchedules:
     """Register the workflow that schedules execute, and create the schedules."""
     services = SimulatedSchedules(
-        ledger, seeded_random(seed, "services"), ADMIN, account("user"), account("stranger")
+        ledger, seeded_random(seed, "services"), ADMIN, derive_account("user"), derive_account("stranger")
     )
     ledger.send(RegisterWorkflow(scheduled_workflow().definition), ADMIN)
     services.create_schedules(scheduled_workflow().definition.name)
@@ -532,7 +540,7 @@ def _set_up_economic_attackers(services: SimulatedSchedules, seed: int) -> Econo
     insurable = workflow_id(
         machine_settings.chain_id, machine_settings.state_machine, ADMIN.address, definition.name, 1
     )
-    accounts = map(account, ("culprit", "owner of schedules", "underwriter", "insured"))
+    accounts = map(derive_account, ("culprit", "owner of schedules", "underwriter", "insured"))
     opponents = EconomicAttackers(ledger, seeded_random(seed, "opponents"), services, insurable, *accounts)
     opponents.offer_insurance()
     ledger.mine()

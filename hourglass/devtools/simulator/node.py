@@ -105,13 +105,13 @@ class SimulatedNode:
     _stopped: bool = False
 
     @property
-    def alive(self) -> bool:
+    def is_alive(self) -> bool:
         """True if the node's process is running."""
         return self._process is not None and self._process.alive
 
     def start(self) -> None:
         """Start the node, unless it is already running or has been stopped permanently."""
-        if self.alive or self._stopped:
+        if self.is_alive or self._stopped:
             return
         loop = asyncio.get_running_loop()
         if self.disk.restore_count:
@@ -125,22 +125,22 @@ class SimulatedNode:
 
     def kill(self, down_s: float) -> None:
         """Kill the node as SIGKILL would, and restart it after `down_s` seconds."""
-        if self.alive and self._process is not None:
+        if self.is_alive and self._process is not None:
             self._down_until = asyncio.get_running_loop().time() + down_s
             self._process.kill()
 
-    def arm(self, step: CrashPoint, spared: int = 0) -> None:
+    def schedule_crash(self, step: CrashPoint, spared: int = 0) -> None:
         """Kill the node when it reaches this crash point, after letting it pass `spared` times."""
         if self._process is not None:
             self._process.armed = step
             self._process.passes_before_crash = self._process.passed[step] + spared
 
     @property
-    def passed(self) -> Counter[CrashPoint]:
+    def crash_point_counts(self) -> Counter[CrashPoint]:
         """Number of times the current process has reached each crash point."""
         return Counter() if self._process is None else self._process.passed
 
-    def disarm(self) -> None:
+    def cancel_scheduled_crash(self) -> None:
         """Cancel a planned crash."""
         if self._process is not None:
             self._process.armed = None
@@ -203,7 +203,7 @@ class CrashableChain(MemoryChain):
         """Apply crash points and endpoint faults before each RPC request."""
         wire = self.endpoint_faults
         self.lag = wire.lag
-        await self.process.reach(CrashPoint.BEFORE_SEND if method == "send" else CrashPoint.READ)
+        await self.process.pass_crash_point(CrashPoint.BEFORE_SEND if method == "send" else CrashPoint.READ)
         if wire.lag or wire.stalls:
             self.fault_exposure.slow_at = asyncio.get_running_loop().time()
         if wire.stalls:
@@ -219,5 +219,5 @@ class CrashableChain(MemoryChain):
         # Slotted dataclasses have no zero-argument super().
         actual_call = call if self.call_hook is None else self.call_hook(call)
         tx_hash = await MemoryChain.send(self, actual_call, plan, account)
-        await self.process.reach(CrashPoint.AFTER_SEND)
+        await self.process.pass_crash_point(CrashPoint.AFTER_SEND)
         return tx_hash

@@ -151,7 +151,7 @@ def seeded_random(seed: int, name: str) -> Random:
     return Random(int.from_bytes(sha256(f"{seed}/{name}".encode()).digest()[:8], "big"))
 
 
-def schedule(plan: Plan, seed: int, length_s: float) -> tuple[InjectedFault, ...]:
+def schedule_faults(plan: Plan, seed: int, length_s: float) -> tuple[InjectedFault, ...]:
     """Return the seed's faults in time order.
 
     Each fault has its own random generator, so omitting one fault does not change the others.
@@ -178,7 +178,7 @@ def schedule(plan: Plan, seed: int, length_s: float) -> tuple[InjectedFault, ...
     )
 
 
-def brief_faults(plan: Plan, seed: int) -> Iterator[InjectedFault]:
+def generate_brief_faults(plan: Plan, seed: int) -> Iterator[InjectedFault]:
     """Yield an endless series of brief faults for the period after the main faults. `at_s` is the delay before each."""
     kinds = sorted(
         (plan.faults & TRANSIENT_FAULTS) - _excluded_faults(plan, seed), key=lambda kind: kind.name
@@ -207,7 +207,7 @@ def _excluded_faults(plan: Plan, seed: int) -> frozenset[FaultKind]:
     return JOURNAL_LOSS_FAULTS if seeded_random(seed, "finality").random() < 0.5 else REORG_FAULTS
 
 
-def stakes(plan: Plan, seed: int) -> tuple[int, ...]:
+def generate_stakes(plan: Plan, seed: int) -> tuple[int, ...]:
     """Return each operator's stake weight."""
     random = seeded_random(seed, "stakes")
     return tuple(random.choice(WEIGHTS) for _ in range(plan.operators))

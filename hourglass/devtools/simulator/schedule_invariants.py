@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from hourglass.chain.codec import load_contract
-from hourglass.devtools.simulator.oracle.causes import TriggerEvent, events_in, is_authorized
+from hourglass.devtools.simulator.oracle.causes import TriggerEvent, is_authorized, trigger_events_in_block
 from hourglass.extensions.schedules.contracts.restarts import MAX_PAID_STARTS
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.schedule_rules import DAY_S
@@ -46,19 +46,19 @@ class ScheduleChecker:
         now, found = self.ledger.head.timestamp, []
         for address, schedule in self._creator_schedules():
             if isinstance(schedule.kind, TimedScheduleState):
-                due = schedule.kind.due(schedule.limits.runs, now).at
+                due = schedule.kind.due_occurrence(schedule.limits.runs, now).at
                 if due is not None and not _is_budget_limited(schedule):
                     found.append(f"the occurrence at {due} of schedule {address}")
             else:
-                started = self._started_by(address)
+                started = self._executions_by_event(address)
                 found += [
                     f"the event {_format_event(event)}"
-                    for block, event in self._events_for(schedule)
+                    for block, event in self._matching_events(schedule)
                     if not self._is_event_handled(started.get(event, []), block)
                 ]
         return found
 
-    def check_ended(self) -> None:
+    def check_final_state(self) -> None:
         """Check that every scheduled occurrence and event has exactly one outcome, and that spending stayed within the
         schedule's limits.
         """
@@ -72,20 +72,20 @@ class ScheduleChecker:
             self._check_daily_limit(address)
 
     def _check_events(self, address: Address, schedule: StoredSchedule) -> None:
-        started = self._started_by(address)
+        started = self._executions_by_event(address)
         for event, executions in started.items():
             lasting = [execution for execution in executions if not _is_retryable(execution)]
             if len(lasting) > 1:
                 self.report_violation(
                     f"{len(lasting)} executions were started for the event {_format_event(event)}."
                 )
-        paid_for = {schedule.owner, *self.ledger.newest.state.aggregators}
+        paid_for = {schedule.owner, *self.ledger.latest_block.state.aggregators}
         for _, name, fields in self._events_emitted_by(address):
             if name == "Started" and fields["spent"] and Address.parse(fields["starter"]) not in paid_for:
                 self.report_violation(
                     f"Schedule {address} reimbursed a start by {fields['starter']}, a third party."
                 )
-        real = sum(event in started for _, event in self._events_for(schedule))
+        real = sum(event in started for _, event in self._matching_events(schedule))
         self.counts[EVENT_STARTS_LABEL] += real
         self.counts[FALSE_EVENT_STARTS_LABEL] += len(started) - real
 
@@ -121,7 +121,7 @@ class ScheduleChecker:
             self.counts[SKIPPED if name == "Skipped" else TIMED_STARTS_LABEL] += 1
             if name == "Skipped":
                 # The execution may have begun or ended in the same block.
-                around = self.ledger.mined(mined.header.number - 1), mined
+                around = self.ledger.get_block(mined.header.number - 1), mined
                 if terms.overlap is not Overlap.SKIP or not any(
                     _is_running(block, before) for block in around
                 ):
@@ -136,13 +136,13 @@ class ScheduleChecker:
         """Check that the schedule's spending never exceeded its daily limit."""
         spent: Counter[int] = Counter()
         for number in range(1, self.ledger.head.number + 1):
-            before, after = self.ledger.mined(number - 1), self.ledger.mined(number)
+            before, after = self.ledger.get_block(number - 1), self.ledger.get_block(number)
             if before is not None and after is not None and address in before.state.schedules:
                 cost = (
                     before.state.schedules[address].balance_wei - after.state.schedules[address].balance_wei
                 )
                 spent[after.header.timestamp // DAY_S] += cost
-        limit = self.ledger.newest.state.schedules[address].limits.per_day_wei
+        limit = self.ledger.latest_block.state.schedules[address].limits.per_day_wei
         if max(spent.values(), default=0) > limit:
             self.report_violation(
                 f"{address} spent {max(spent.values())} wei on one day, but its limit is {limit}."
@@ -150,9 +150,9 @@ class ScheduleChecker:
 
     # ── Helpers ──
 
-    def _blocks(self) -> Iterator[MinedBlock]:
+    def _iter_blocks(self) -> Iterator[MinedBlock]:
         for number in range(self.ledger.head.number + 1):
-            mined = self.ledger.mined(number)
+            mined = self.ledger.get_block(number)
             assert mined is not None
             yield mined
 
@@ -160,14 +160,14 @@ class ScheduleChecker:
         """Yield the schedules that are owned by their workflow's creator. Schedules owned by third parties are not
         checked, because nothing is guaranteed for them.
         """
-        schedules = self.ledger.newest.state.schedules
+        schedules = self.ledger.latest_block.state.schedules
         return (
             (address, schedule)
             for address, schedule in schedules.items()
             if schedule.owner == schedule.creator
         )
 
-    def _started_by(self, schedule: Address) -> dict[StartingEvent | None, list[ExecutionState]]:
+    def _executions_by_event(self, schedule: Address) -> dict[StartingEvent | None, list[ExecutionState]]:
         """The schedule's executions, by event."""
         started: dict[StartingEvent | None, list[ExecutionState]] = {}
         for execution in self._executions_of(schedule):
@@ -180,7 +180,7 @@ class ScheduleChecker:
         That is the case if one of its executions is running or has a result, or if no retries remain. Executions that
         started before the event's block are ignored.
         """
-        before = self.ledger.mined(event_block - 1)
+        before = self.ledger.get_block(event_block - 1)
         assert before is not None
         timely = [
             execution for execution in executions if execution.execution_id not in before.state.executions
@@ -188,29 +188,29 @@ class ScheduleChecker:
         return len(timely) >= MAX_PAID_STARTS or not all(map(_is_retryable, timely))
 
     def _executions_of(self, schedule: Address) -> list[ExecutionState]:
-        executions = self.ledger.newest.state.executions.values()
+        executions = self.ledger.latest_block.state.executions.values()
         return [execution for execution in executions if execution.initiator == schedule]
 
-    def _events_for(self, schedule: StoredSchedule) -> list[tuple[BlockNumber, StartingEvent]]:
+    def _matching_events(self, schedule: StoredSchedule) -> list[tuple[BlockNumber, StartingEvent]]:
         """The matching events on the chain, each with its block."""
         assert isinstance(schedule.kind, EventScheduleState)
         since = schedule.kind.since
-        blocks = (mined for mined in self._blocks() if mined.header.number >= since)
+        blocks = (mined for mined in self._iter_blocks() if mined.header.number >= since)
         return [
             (mined.header.number, StartingEvent(*event))
             for mined in blocks
-            for event in self._events_in(mined)
+            for event in self._events_in_block(mined)
             if _is_due(event, schedule.kind, mined)
         ]
 
-    def _events_in(self, mined: MinedBlock) -> list[TriggerEvent]:
+    def _events_in_block(self, mined: MinedBlock) -> list[TriggerEvent]:
         if mined.header.hash not in self._events:
-            self._events[mined.header.hash] = events_in(mined, self.ledger.home.state_machine)
+            self._events[mined.header.hash] = trigger_events_in_block(mined, self.ledger.home.state_machine)
         return self._events[mined.header.hash]
 
     def _events_emitted_by(self, schedule: Address) -> Iterator[tuple[MinedBlock, str, dict[str, Any]]]:
         contract = load_contract("TimedSchedule")
-        for mined in self._blocks():
+        for mined in self._iter_blocks():
             for log in mined.logs:
                 if (
                     log.emitter == schedule
@@ -224,7 +224,9 @@ def _is_due(event: TriggerEvent, awaited: EventScheduleState, mined: MinedBlock)
     topics = zip(awaited.topics, event.topics, strict=False)
     if event.emitter != awaited.emitter or any(any(wanted) and wanted != topic for wanted, topic in topics):
         return False
-    return event.upstream is None or is_authorized(mined.state, mined.state.executions[event.upstream])
+    return event.upstream_execution_id is None or is_authorized(
+        mined.state, mined.state.executions[event.upstream_execution_id]
+    )
 
 
 def _is_budget_limited(schedule: StoredSchedule) -> bool:

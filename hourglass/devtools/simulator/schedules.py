@@ -14,12 +14,12 @@ from hourglass.extensions.schedules.contracts.calls import (
     build_create_for_events_call,
     encode_start,
 )
-from hourglass.extensions.schedules.contracts.port import Limits, Occurrence
+from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.schedule_rules import REIMBURSED_GAS
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, EventScheduleState
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
-from hourglass.workflow.schedules import Overlap, schedule
+from hourglass.workflow.schedules import Overlap, build_schedule
 from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 
@@ -62,7 +62,7 @@ class SimulatedSchedules:
         now = self.ledger.head.timestamp
         self.ends_at = now + SCHEDULE_DURATION_S
         for number in range(TIMED_SCHEDULE_COUNT):
-            terms = schedule(
+            terms = build_schedule(
                 self.random.choice(INTERVALS_S),
                 payload=b"schedule %d" % number,
                 overlap=self.random.choice(list(Overlap)).name.lower(),
@@ -74,15 +74,15 @@ class SimulatedSchedules:
                 self.owner,
                 build_create_call(SCHEDULES, self.owner.address, workflow, terms, limits, now, ETHER),
             )
-        trigger, limits = ChainEvent(EMITTER, (MOVED_TOPIC,)), Limits(ETHER, 100 * GWEI)
+        trigger, limits = ChainEvent(EMITTER, (MOVED_TOPIC,)), SpendingLimits(ETHER, 100 * GWEI)
         self._send(
             self.owner,
             build_create_for_events_call(SCHEDULES, self.owner.address, workflow, trigger, limits, ETHER),
         )
 
-    def _random_limits(self) -> Limits:
+    def _random_limits(self) -> SpendingLimits:
         """Return random limits. One schedule in four gets a run or spending limit that it may exhaust."""
-        base_limits = Limits(ETHER, self.random.choice((2, 100)) * GWEI)
+        base_limits = SpendingLimits(ETHER, self.random.choice((2, 100)) * GWEI)
         if self.random.random() < 0.75:
             return base_limits
         if self.random.random() < 0.5:
@@ -96,9 +96,9 @@ class SimulatedSchedules:
         began = loop.time()
         for moment in moments:
             await asyncio.sleep(began + moment - loop.time())
-            self.burst(self.random.randint(1, self.random.choice(BURST_SIZE_LIMITS)))
+            self.emit_event_burst(self.random.randint(1, self.random.choice(BURST_SIZE_LIMITS)))
 
-    def burst(self, transactions: int) -> None:
+    def emit_event_burst(self, transactions: int) -> None:
         """Send this many event-emitting transactions at once."""
         for _ in range(transactions):
             words = self.random.randint(1, MAX_EVENTS_PER_TRANSACTION)
@@ -106,7 +106,7 @@ class SimulatedSchedules:
 
     def start_for_fake_event(self, force: float) -> None:
         """Start an execution for an event that never happened, which the schedule contract cannot detect."""
-        for address, schedule_state in self.ledger.newest.state.schedules.items():
+        for address, schedule_state in self.ledger.latest_block.state.schedules.items():
             if (
                 not isinstance(schedule_state.kind, EventScheduleState)
                 or schedule_state.kind.emitter != EMITTER
@@ -120,7 +120,7 @@ class SimulatedSchedules:
 
     def _latest_event(self) -> ChainLog | None:
         for number in range(self.ledger.head.number, 0, -1):
-            mined = self.ledger.mined(number)
+            mined = self.ledger.get_block(number)
             for log in () if mined is None else mined.logs:
                 if log.emitter == EMITTER:
                     return log

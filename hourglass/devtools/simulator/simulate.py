@@ -12,9 +12,9 @@ import structlog
 
 from hourglass.devtools.simulator.destination_chain import SimulatedDestinationChain
 from hourglass.devtools.simulator.faults import clear_faults, inject_fault
-from hourglass.devtools.simulator.invariants import Counts
+from hourglass.devtools.simulator.invariants import EventCounts
 from hourglass.devtools.simulator.network import SimulatedNetwork
-from hourglass.devtools.simulator.plan import InjectedFault, Plan, brief_faults, schedule
+from hourglass.devtools.simulator.plan import InjectedFault, Plan, generate_brief_faults, schedule_faults
 from hourglass.devtools.simulator.schedules import SimulatedSchedules
 from hourglass.devtools.simulator.workflows import TIMEOUT_S, main_workflows
 from hourglass.testing.virtual_time import DeadlockError, run_simulated
@@ -54,7 +54,7 @@ class SeedResult:
     violations: tuple[str, ...]
     trace_digest: str
     trace: tuple[str, ...]
-    counts: Counts
+    counts: EventCounts
     virtual_s: float
     cpu_s: float
 
@@ -72,10 +72,12 @@ def simulate(
     Byzantine nodes are active regardless of `only`, unless `plan.faults` excludes them. The simulation runs on virtual
     time and uses no files, sockets or subprocesses.
     """
-    executions = executions_for(plan, seed)
+    executions = required_execution_count(plan, seed)
     calm = max(1, executions // CALM_SHARE)
     storm_s = max(MIN_FAULT_PERIOD_S, (executions - calm) * EXECUTION_INTERVAL_S)
-    faults = tuple(fault for fault in schedule(plan, seed, storm_s) if only is None or fault.number in only)
+    faults = tuple(
+        fault for fault in schedule_faults(plan, seed, storm_s) if only is None or fault.number in only
+    )
 
     async def storm(world: SimulatedNetwork) -> None:
         await _run(world, faults, storm_s, executions - calm, calm)
@@ -83,7 +85,7 @@ def simulate(
     return run_scenario(plan, seed, storm, faults, keep_trace)
 
 
-def executions_for(plan: Plan, seed: int) -> int:
+def required_execution_count(plan: Plan, seed: int) -> int:
     """Return the number of executions needed to reach `plan.phases`, cycling through the workflows.
 
     The minimum is two: one for the period of heavy faults and one for the calm period.
@@ -158,7 +160,9 @@ async def _run(
         for fault in faults:
             storm.create_task(_inject_when_due(world, fault))
         for number in range(stormy):
-            storm.create_task(_execute_at(world, number * min(EXECUTION_INTERVAL_S, storm_s / stormy)))
+            storm.create_task(
+                _start_execution_at(world, number * min(EXECUTION_INTERVAL_S, storm_s / stormy))
+            )
         await asyncio.sleep(storm_s)
     clear_faults(world)
     # Wait until all killed nodes have restarted and transactions sent during the faults have had time to be mined.
@@ -167,7 +171,7 @@ async def _run(
     must_complete = [await world.execute() for _ in range(calm)]
     brief_fault_task = asyncio.get_running_loop().create_task(_inject_brief_faults(world))
     try:
-        await until_ended(world, must_complete)
+        await wait_until_ended(world, must_complete)
     finally:
         brief_fault_task.cancel()
         await asyncio.gather(brief_fault_task, return_exceptions=True)
@@ -177,17 +181,17 @@ async def _run(
     if world.services is not None:
         await wait_for_schedules(world, world.services)
     # The remaining executions must end without restarts, which could hide a node that is stuck.
-    await until_ended(world)
+    await wait_until_ended(world)
     await _wait_while(world.open_tasks, EXECUTION_TIMEOUT_S)
-    await until_delivered(world)
+    await wait_until_delivered(world)
     if world.destination_chain is not None:
         await wait_for_cross_chain_deliveries(world, world.destination_chain)
-    world.checker.check_ended(must_complete)
+    world.checker.check_final_state(must_complete)
     world.checker.check_liveness(calm_since)
 
 
 async def _inject_brief_faults(world: SimulatedNetwork) -> None:
-    for fault in brief_faults(world.plan, world.seed):
+    for fault in generate_brief_faults(world.plan, world.seed):
         await asyncio.sleep(fault.at_s)
         await inject_fault(world, fault)
 
@@ -201,15 +205,15 @@ async def _inject_when_due(world: SimulatedNetwork, fault: InjectedFault) -> Non
     await inject_fault(world, fault)
 
 
-async def _execute_at(world: SimulatedNetwork, at_s: float) -> None:
+async def _start_execution_at(world: SimulatedNetwork, at_s: float) -> None:
     await asyncio.sleep(at_s)
     await world.execute()
 
 
-async def until_ended(world: SimulatedNetwork, chosen: Collection[ExecutionId] | None = None) -> None:
+async def wait_until_ended(world: SimulatedNetwork, chosen: Collection[ExecutionId] | None = None) -> None:
     """Wait up to `EXECUTION_TIMEOUT_S` for the chosen executions to end, or for all executions if `chosen` is None."""
     await _wait_while(
-        lambda: any(chosen is None or execution_id in chosen for execution_id in world.running()),
+        lambda: any(chosen is None or execution_id in chosen for execution_id in world.running_executions()),
         EXECUTION_TIMEOUT_S,
     )
 
@@ -219,20 +223,22 @@ async def wait_for_schedules(world: SimulatedNetwork, services: SimulatedSchedul
 
     def is_busy() -> object:
         is_early = world.ledger.head.timestamp < services.ends_at
-        return is_early or world.running() or world.checker.schedules.pending_starts()
+        return is_early or world.running_executions() or world.checker.schedules.pending_starts()
 
     await _wait_while(is_busy, SCHEDULE_TIMEOUT_S)
 
 
-async def until_delivered(world: SimulatedNetwork) -> None:
+async def wait_until_delivered(world: SimulatedNetwork) -> None:
     """Wait, up to a time limit, until all results have been delivered to their consumers."""
-    await _wait_while(world.checker.undelivered, DELIVERY_TIMEOUT_S)
+    await _wait_while(world.checker.undelivered_results, DELIVERY_TIMEOUT_S)
 
 
 async def wait_for_cross_chain_deliveries(world: SimulatedNetwork, second: SimulatedDestinationChain) -> None:
     """Wait until all results have been delivered to the destination chain. Report a violation on timeout."""
-    if not await _wait_while(second.missing, DELIVERY_TIMEOUT_S):
-        world.checker.report_violation(f"The destination chain never received {', '.join(second.missing())}.")
+    if not await _wait_while(second.undelivered_results, DELIVERY_TIMEOUT_S):
+        world.checker.report_violation(
+            f"The destination chain never received {', '.join(second.undelivered_results())}."
+        )
 
 
 async def _wait_while(is_pending: Callable[[], object], limit_s: float) -> bool:

@@ -37,10 +37,10 @@ class SlowPerformer(DirectPerformer):
         await self._wait(timeout_s)
         return await DirectPerformer.watch(self, work, timeout_s)
 
-    async def condition(self, work: PerformerCall, timeout_s: float) -> Condition:
+    async def compute_condition(self, work: PerformerCall, timeout_s: float) -> Condition:
         """Evaluate the phase's condition after the injected delay."""
         await self._wait(timeout_s)
-        return await DirectPerformer.condition(self, work, timeout_s)
+        return await DirectPerformer.compute_condition(self, work, timeout_s)
 
     async def _wait(self, timeout_s: float) -> None:
         if self.node.handler_delay_s:

@@ -61,24 +61,29 @@ class CompiledWorkflow:
 @cache
 def main_workflows() -> tuple[CompiledWorkflow, ...]:
     """Return the main workflows, compiled once."""
-    made = (_five_types(), _agree_then_act(), _two_curves(), _update_then_validate())
+    made = (
+        _all_phase_types_workflow(),
+        _agree_then_act_workflow(),
+        _two_curve_workflow(),
+        _update_then_validate_workflow(),
+    )
     return tuple(map(_compile, made))
 
 
 @cache
 def scheduled_workflow() -> CompiledWorkflow:
     """The workflow that schedules execute: a single phase, so that there can be many executions."""
-    return _compile(_with_one_phase(Workflow("service")))
+    return _compile(_single_phase_workflow(Workflow("service")))
 
 
 @cache
 def insurable_workflow() -> CompiledWorkflow:
     """Return the workflow whose executions can be insured."""
-    return _compile(_with_one_phase(Workflow("covered", timeout=2 * TIMEOUT_S)))
+    return _compile(_single_phase_workflow(Workflow("covered", timeout=2 * TIMEOUT_S)))
 
 
 @cache
-def ticker() -> CompiledWorkflow:
+def stream_workflow() -> CompiledWorkflow:
     """Return a workflow with one short stream."""
     workflow = Workflow("ticker")
 
@@ -106,9 +111,9 @@ def event_triggered_workflow() -> CompiledWorkflow:
 
 
 @cache
-def source() -> CompiledWorkflow:
-    """Return the upstream workflow of `follower`. It also defines the handler for TaskMailbox tasks."""
-    workflow = _with_one_phase(Workflow("source"))
+def upstream_workflow() -> CompiledWorkflow:
+    """Return the upstream workflow of `downstream_workflow`. It also defines the handler for TaskMailbox tasks."""
+    workflow = _single_phase_workflow(Workflow("source"))
 
     @workflow.task
     async def task(ctx: TaskContext) -> bytes:
@@ -118,7 +123,7 @@ def source() -> CompiledWorkflow:
 
 
 @cache
-def follower() -> CompiledWorkflow:
+def downstream_workflow() -> CompiledWorkflow:
     """The workflow that starts after each result of `source`."""
     workflow = Workflow("follower")
 
@@ -130,7 +135,7 @@ def follower() -> CompiledWorkflow:
     async def agree(ctx: Context) -> int:
         return noisy_observation(ctx.operator, ctx.payload)
 
-    workflow.after(source().workflow, source().definition.phases[0].name)
+    workflow.after(upstream_workflow().workflow, upstream_workflow().definition.phases[0].name)
     return _compile(workflow)
 
 
@@ -140,10 +145,10 @@ def all_workflows() -> tuple[CompiledWorkflow, ...]:
         *main_workflows(),
         scheduled_workflow(),
         insurable_workflow(),
-        ticker(),
+        stream_workflow(),
         event_triggered_workflow(),
-        source(),
-        follower(),
+        upstream_workflow(),
+        downstream_workflow(),
     )
 
 
@@ -152,7 +157,7 @@ def _compile(workflow: Workflow) -> CompiledWorkflow:
     return CompiledWorkflow(workflow, definition, definition_hash(definition))
 
 
-def _with_one_phase(workflow: Workflow) -> Workflow:
+def _single_phase_workflow(workflow: Workflow) -> Workflow:
     @workflow.immediate(**ON_BN254)
     async def measure(ctx: Context) -> int:
         return true_value(ctx.payload)
@@ -160,7 +165,7 @@ def _with_one_phase(workflow: Workflow) -> Workflow:
     return workflow
 
 
-def _five_types() -> Workflow:
+def _all_phase_types_workflow() -> Workflow:
     workflow = Workflow("five types")
 
     @workflow.immediate(attempts=2, **ON_BN254)
@@ -191,7 +196,7 @@ def _five_types() -> Workflow:
     return workflow
 
 
-def _agree_then_act() -> Workflow:
+def _agree_then_act_workflow() -> Workflow:
     workflow = Workflow("agree then act")
 
     @workflow.coordination(reduce=stake_weighted_median, attempts=2, **ON_BN254)
@@ -205,7 +210,7 @@ def _agree_then_act() -> Workflow:
     return workflow
 
 
-def _two_curves() -> Workflow:
+def _two_curve_workflow() -> Workflow:
     workflow = Workflow("two curves")
 
     @workflow.immediate(attempts=3, deliver_to=REVERTING_CONSUMER, **ON_ECDSA)
@@ -219,7 +224,7 @@ def _two_curves() -> Workflow:
     return workflow
 
 
-def _update_then_validate() -> Workflow:
+def _update_then_validate_workflow() -> Workflow:
     workflow = Workflow("update then validate")
 
     @workflow.immediate(attempts=2, deliver_to=ACCEPTING_CONSUMER, **ON_BN254)

@@ -11,19 +11,19 @@ from enum import Enum
 from random import Random
 
 from hourglass.chain.calls import Account, Call, CallContract, ExecuteWorkflow, RegisterWorkflow
-from hourglass.devtools.simulator.oracle.causes import events_in
+from hourglass.devtools.simulator.oracle.causes import trigger_events_in_block
 from hourglass.devtools.simulator.schedules import ETHER, GWEI, MOVED_TOPIC
 from hourglass.devtools.simulator.workflows import (
     TIMEOUT_S,
     CompiledWorkflow,
+    downstream_workflow,
     event_triggered_workflow,
-    follower,
-    source,
-    ticker,
+    stream_workflow,
+    upstream_workflow,
 )
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call, encode_start
-from hourglass.extensions.schedules.contracts.port import Limits, Occurrence
+from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, EventScheduleState
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, OperatorSetId
@@ -77,13 +77,13 @@ class Workloads:
         """Register the chosen workflows and create their schedules, in the next block."""
         chosen = set(self.chosen)
         if chosen & {Workload.STREAM, Workload.THIRD_PARTY_STREAM}:
-            self._send(self.creator, RegisterWorkflow(ticker().definition))
+            self._send(self.creator, RegisterWorkflow(stream_workflow().definition))
         if chosen & {Workload.EVENT, Workload.FALSE_EVENT}:
             self.ledger.emitters[EVENT_EMITTER] = MOVED_TOPIC
-            self._schedule(event_triggered_workflow(), ChainEvent(EVENT_EMITTER, (MOVED_TOPIC,)))
+            self._create_schedule(event_triggered_workflow(), ChainEvent(EVENT_EMITTER, (MOVED_TOPIC,)))
         if chosen & {Workload.AFTER, Workload.THIRD_PARTY_AFTER}:
-            self._send(self.creator, RegisterWorkflow(source().definition))
-            self._schedule(follower(), self._upstream_results())
+            self._send(self.creator, RegisterWorkflow(upstream_workflow().definition))
+            self._create_schedule(downstream_workflow(), self._upstream_result_filter())
 
     async def run(self, mined: Callable[[], None]) -> None:
         """Start each chosen workload once, at a random time. `mined` is called whenever a workload mines an extra
@@ -101,54 +101,57 @@ class Workloads:
                 self.ledger.create_task(self.random.choice(self.operator_sets), word, TIMEOUT_S)
                 mined()
             case Workload.STREAM:
-                self._execute(self.creator, ticker(), word)
+                self._execute(self.creator, stream_workflow(), word)
             case Workload.THIRD_PARTY_STREAM:
-                self._execute(self.third_party, ticker(), word)
+                self._execute(self.third_party, stream_workflow(), word)
             case Workload.EVENT:
                 self._send(self.third_party, CallContract(EVENT_EMITTER, word))
             case Workload.FALSE_EVENT:
-                self._start_for(StartingEvent(EVENT_EMITTER, word, 0, (MOVED_TOPIC,), word))
+                self._start_schedules_for_event(StartingEvent(EVENT_EMITTER, word, 0, (MOVED_TOPIC,), word))
             case Workload.AFTER:
-                self._execute(self.creator, source(), word)
+                self._execute(self.creator, upstream_workflow(), word)
             case Workload.THIRD_PARTY_AFTER:
-                await self._follow_third_party(word)
+                await self._trigger_with_third_party_result(word)
 
-    async def _follow_third_party(self, word: bytes) -> None:
+    async def _trigger_with_third_party_result(self, word: bytes) -> None:
         """Trigger the creator's schedule with a fake result, or with the result of a third party's execution."""
         if self.random.random() < 0.25:
-            awaited = self._upstream_results()
-            self._start_for(
+            awaited = self._upstream_result_filter()
+            self._start_schedules_for_event(
                 StartingEvent(awaited.emitter, word, 0, awaited.topics, encode_result_log_data(word))
             )
             return
-        self._execute(self.third_party, source(), word)
+        self._execute(self.third_party, upstream_workflow(), word)
         first = self.ledger.head.number
         for _ in range(RESULT_WAIT_S):
             await asyncio.sleep(1.0)
-            for block in filter(None, map(self.ledger.mined, range(first, self.ledger.head.number + 1))):
-                for event in events_in(block, self.ledger.home.state_machine):
-                    if event.upstream is not None and block.state.executions[event.upstream].payload == word:
-                        self._start_for(StartingEvent(*event))
+            for block in filter(None, map(self.ledger.get_block, range(first, self.ledger.head.number + 1))):
+                for event in trigger_events_in_block(block, self.ledger.home.state_machine):
+                    if (
+                        event.upstream_execution_id is not None
+                        and block.state.executions[event.upstream_execution_id].payload == word
+                    ):
+                        self._start_schedules_for_event(StartingEvent(*event))
                         return
             first = self.ledger.head.number
 
-    def _upstream_results(self) -> ResultEvent:
-        definition = source().definition
+    def _upstream_result_filter(self) -> ResultEvent:
+        definition = upstream_workflow().definition
         awaited = AwaitedResult(definition.name, definition.phases[0].name)
         return awaited.event(self.creator.address, self.ledger.home.state_machine)
 
-    def _schedule(self, work: CompiledWorkflow, event: ChainEvent | ResultEvent) -> None:
+    def _create_schedule(self, work: CompiledWorkflow, event: ChainEvent | ResultEvent) -> None:
         self._send(self.creator, RegisterWorkflow(work.definition))
-        terms = self.creator.address, work.definition.name, event, Limits(ETHER, 100 * GWEI)
+        terms = self.creator.address, work.definition.name, event, SpendingLimits(ETHER, 100 * GWEI)
         self._send(self.creator, build_create_for_events_call(SCHEDULES, *terms, ETHER))
 
     def _execute(self, account: Account, work: CompiledWorkflow, payload: bytes) -> None:
-        for workflow_id, workflow in self.ledger.newest.state.workflows.items():
+        for workflow_id, workflow in self.ledger.latest_block.state.workflows.items():
             if workflow.definition_hash == work.definition_hash:
                 self._send(account, ExecuteWorkflow(workflow_id, payload))
 
-    def _start_for(self, event: StartingEvent) -> None:
-        for address, schedule in self.ledger.newest.state.schedules.items():
+    def _start_schedules_for_event(self, event: StartingEvent) -> None:
+        for address, schedule in self.ledger.latest_block.state.schedules.items():
             if isinstance(schedule.kind, EventScheduleState) and schedule.kind.emitter == event.emitter:
                 self._send(
                     self.third_party, CallContract(address, encode_start(Occurrence(address, 0, event)))

@@ -8,14 +8,14 @@ from typing import Any
 from aiohttp import web
 from prometheus_client.metrics_core import Metric as Family
 
-from aggregator.extension import Core, Extension, Job
+from aggregator.extension import Extension, Job, NodeCore
 from aggregator.leader_rotation import DELIVERY_RETRY_POLICY
 from aggregator.responses import ResponseHandler
 from aggregator.sending_order import SendingOrder
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import Call
 from hourglass.chain.past_events import EventContract
-from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.port import Deliveries, DeliverResult
 from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliveries, Reports
@@ -23,9 +23,13 @@ from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
 from hourglass.extensions.delivery.jobs.report_signatures import ReportSignatures
 from hourglass.extensions.delivery.jobs.reports import CrossChainDeliveries, ReportWork
 from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
-from hourglass.extensions.delivery.metrics import delivery_families, feed_families, remote_delivery_families
+from hourglass.extensions.delivery.metrics import (
+    delivery_metric_families,
+    feed_metric_families,
+    remote_delivery_metric_families,
+)
 from hourglass.extensions.delivery.routes import report_routes
-from hourglass.extensions.delivery.sponsorship import DeliveryPayers, cause_of_delivery
+from hourglass.extensions.delivery.sponsorship import DeliveryPayers, classify_delivery_sponsor
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 
@@ -54,7 +58,7 @@ class DeliveryExtension(Extension):
         reports: Reports | None,
         other_chains: Sequence[DestinationChain],
         payers: DeliveryPayers | None,
-        core: Core,
+        core: NodeCore,
     ) -> None:
         reports = reports if other_chains else None
         self._causes, self._payers = core.source.causes, payers
@@ -67,7 +71,9 @@ class DeliveryExtension(Extension):
         self._feeds: list[StreamFeedWork] = []
         if self._local is None:
             return
-        core.speculation.add_companion(partial(self._local.deliver_in_same_block, core.order.send_urgent))
+        core.speculation.add_submission_hook(
+            partial(self._local.deliver_in_same_block, core.order.send_urgent)
+        )
         self._feeds.append(_build_feed_job(core, self._local, core.sender))
         if reports is not None:
             for destination in other_chains:
@@ -89,19 +95,19 @@ class DeliveryExtension(Extension):
         """Return the handler that collects operators' signatures of cross-chain reports."""
         return {ContractKind.REPORT: self._signatures.receive} if self._remote else {}
 
-    def call_names(self) -> Mapping[type[Call], str]:
+    def transaction_labels(self) -> Mapping[type[Call], str]:
         """Return the label of delivery transactions."""
         return {DeliverResult: "deliver"}
 
-    async def cause_of(self, call: Call) -> Cause | None:
+    async def classify_sponsor(self, call: Call) -> TransactionCause | None:
         """Return the sponsor category of a delivery call, or None for any other call."""
-        return await cause_of_delivery(self._causes, self._payers, call)
+        return await classify_delivery_sponsor(self._causes, self._payers, call)
 
     def metrics(self) -> Iterator[Family]:
         """Return the metrics of deliveries and feeds."""
-        yield from delivery_families(self._local)
-        yield from remote_delivery_families(self._remote)
-        yield from feed_families(self._feeds)
+        yield from delivery_metric_families(self._local)
+        yield from remote_delivery_metric_families(self._remote)
+        yield from feed_metric_families(self._feeds)
 
     def routes(self) -> Sequence[web.RouteDef]:
         """Return the HTTP route that serves certified cross-chain reports."""
@@ -127,11 +133,11 @@ class DeliveryExtension(Extension):
 
     def result_states(self, execution_id: ExecutionId) -> Mapping[PhaseIndex, str]:
         """Return the state of each delivery on the source chain."""
-        results = () if self._local is None else self._local.pending.of_execution(execution_id)
+        results = () if self._local is None else self._local.pending.deliveries_for_execution(execution_id)
         return {result.arguments.phase_index: result.state for result in results}
 
 
-def _build_local_job(core: Core, deliveries: Deliveries) -> DeliveryWork:
+def _build_local_job(core: NodeCore, deliveries: Deliveries) -> DeliveryWork:
     return DeliveryWork(
         turns=core.turns,
         stopping=core.stopping,
@@ -145,7 +151,7 @@ def _build_local_job(core: Core, deliveries: Deliveries) -> DeliveryWork:
 
 
 def _build_remote_job(
-    core: Core,
+    core: NodeCore,
     local: DeliveryWork,
     reports: Reports,
     signatures: ReportSignatures,
@@ -160,7 +166,7 @@ def _build_remote_job(
         deliveries=CrossChainDeliveries(
             core.chain, local.deliveries, reports, destination.deliveries, signatures
         ),
-        send=SendingOrder(destination.sender.send, core.source.causes.cause_of).send_deferred,
+        send=SendingOrder(destination.sender.send, core.source.causes.classify_sponsor).send_deferred,
         waits=local.waits,
         delivered=local.delivered,
         request_rescan=local.request_rescan,
@@ -168,14 +174,14 @@ def _build_remote_job(
     )
 
 
-def _build_feed_job(core: Core, deliveries: DeliveryWork, sender: TransactionSender) -> StreamFeedWork:
+def _build_feed_job(core: NodeCore, deliveries: DeliveryWork, sender: TransactionSender) -> StreamFeedWork:
     """Build the feed job of one chain. It shares the consumer registry and send priority of that chain's deliveries."""
     return StreamFeedWork(
         name=f"feeds on chain {sender.chain.chain_id}",
         turns=core.turns,
         stopping=core.stopping,
         chain=sender.chain,
-        consumer_of=deliveries.deliveries.consumer_of,
+        consumer_of=deliveries.deliveries.get_consumer,
         send=deliveries.send,
         sender=sender.account.address,
         creators=frozenset(map(Address.parse, core.config.feeds_of)),

@@ -42,7 +42,7 @@ FEEDS = define_metric(
 METRICS = (DELIVERIES, GIVEN_UP, REMOTE_DELIVERIES, REMOTE_WAIT, FEEDS)
 
 
-def delivery_families(work: DeliveryWork | None) -> Iterator[Family]:
+def delivery_metric_families(work: DeliveryWork | None) -> Iterator[Family]:
     """Yield the source-chain delivery metrics. All values are zero if the node has no delivery job."""
     counted = Counter(
         () if work is None else (delivery.state for delivery in work.pending.deliveries.values())
@@ -53,7 +53,7 @@ def delivery_families(work: DeliveryWork | None) -> Iterator[Family]:
     yield GIVEN_UP.with_value(0 if work is None else work.given_up)
 
 
-def remote_delivery_families(works: Sequence[ReportWork]) -> Iterator[Family]:
+def remote_delivery_metric_families(works: Sequence[ReportWork]) -> Iterator[Family]:
     """Yield the delivery metrics of all destination chains."""
     counted = Counter(
         (str(work.chain_id), delivery.state)
@@ -71,7 +71,7 @@ def remote_delivery_families(works: Sequence[ReportWork]) -> Iterator[Family]:
     yield REMOTE_WAIT.with_samples({(str(work.chain_id),): work.longest_wait_s for work in works})
 
 
-def feed_families(works: Sequence[StreamFeedWork]) -> Iterator[Family]:
+def feed_metric_families(works: Sequence[StreamFeedWork]) -> Iterator[Family]:
     """Yield the stream feed metrics of all chains."""
     counted = {str(work.chain.chain_id): work.count_by_state() for work in works}
     yield FEEDS.with_samples(

@@ -2,10 +2,10 @@
 
 from typing import Protocol
 
-from aggregator.sponsorship import SponsorshipResolver, confirmed_in_time
+from aggregator.sponsorship import SponsorshipResolver, read_bool_with_timeout
 from hourglass.chain.calls import Call
 from hourglass.chain.codec import SELECTOR_BYTES
-from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.extensions.delivery.contracts.port import DeliverResult
 from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId
@@ -19,9 +19,9 @@ class DeliveryPayers(Protocol):
         ...
 
 
-async def cause_of_delivery(
+async def classify_delivery_sponsor(
     causes: SponsorshipResolver, payers: DeliveryPayers | None, call: Call
-) -> Cause | None:
+) -> TransactionCause | None:
     """Return the sponsor category of a delivery call, or None for any other call.
 
     An execution's fee does not pay for its deliveries, so a third party's delivery counts as paid only if the
@@ -35,7 +35,7 @@ async def cause_of_delivery(
         else ExecutionId(call.data[SELECTOR_BYTES : SELECTOR_BYTES + WORD_BYTES])
     )
     started = await causes.sponsorship_of(execution_id)
-    if started is None or started.cause is Cause.CREATOR:
-        return Cause.STRANGER if started is None else started.cause
-    is_paid = payers is not None and await confirmed_in_time(payers.pays_for_deliveries(started.creator))
-    return Cause.PAYING_STRANGER if is_paid else Cause.STRANGER
+    if started is None or started.cause is TransactionCause.CREATOR:
+        return TransactionCause.STRANGER if started is None else started.cause
+    is_paid = payers is not None and await read_bool_with_timeout(payers.pays_for_deliveries(started.creator))
+    return TransactionCause.PAYING_STRANGER if is_paid else TransactionCause.STRANGER

@@ -9,7 +9,7 @@ from typing import Any
 from hourglass.chain.calls import CallContract, Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract, read_contract
-from hourglass.chain.create2 import address_of_creation
+from hourglass.chain.create2 import compute_create2_address
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.fees.tokens import ETHER
@@ -67,7 +67,7 @@ class EvmCover(DeployedContract):
         By default, the address is the one at which `hourglass deploy execution-cover` deploys the contract. Raises
         `ConfigError(CONTRACT_MISSING)` if the address has no code.
         """
-        address = named or address_of_creation(creation_code(chain))
+        address = named or compute_create2_address(creation_code(chain))
         if not await chain.has_code(address):
             detail = (
                 f"State machine {chain.state_machine} has no insurance contract. Deploy one with `hourglass deploy "
@@ -78,7 +78,7 @@ class EvmCover(DeployedContract):
         if named is None:
             return cover
         try:
-            await cover.account_of(ZERO_ADDRESS)
+            await cover.buyer_account_address(ZERO_ADDRESS)
         except RevertedError:
             return cls(chain, address, first_version_contract())
         return cover
@@ -86,18 +86,22 @@ class EvmCover(DeployedContract):
     @classmethod
     async def find_first_version(cls, chain: EvmChain) -> "EvmCover | None":
         """Return a client for the contract's first version, or None if it is not deployed for this state machine."""
-        address = address_of_creation(first_version_contract().creation(str(chain.state_machine)))
+        address = compute_create2_address(
+            first_version_contract().encode_creation_code(str(chain.state_machine))
+        )
         return cls(chain, address, first_version_contract()) if await chain.has_code(address) else None
 
     @classmethod
     async def find_second_version(cls, chain: EvmChain) -> "EvmCover | None":
         """Return a client for the version that ignores `maxTableAge`, or None if it is not deployed."""
-        address = address_of_creation(second_version_contract().creation(str(chain.state_machine)))
+        address = compute_create2_address(
+            second_version_contract().encode_creation_code(str(chain.state_machine))
+        )
         return cls(chain, address, second_version_contract()) if await chain.has_code(address) else None
 
     # ── Offers ────────────────────────────────────────────────────────────────────────────────────────
 
-    async def offers(self, workflow_id: WorkflowId | None = None) -> tuple[CoverOffer, ...]:
+    async def list_offers(self, workflow_id: WorkflowId | None = None) -> tuple[CoverOffer, ...]:
         """Return the offers for one workflow, or for all workflows, cheapest first."""
         found: list[CoverOffer] = []
         # Offers are numbered from 0 without gaps and are never removed.
@@ -118,23 +122,25 @@ class EvmCover(DeployedContract):
 
     async def _read_legacy_page(self, first: int) -> list[CoverOffer]:
         page = await gather_or_cancel(
-            self._offer_if_any(number) for number in range(first, first + LEGACY_READ_CONCURRENCY)
+            self._read_offer_or_none(number) for number in range(first, first + LEGACY_READ_CONCURRENCY)
         )
         return [offer for offer in page if offer is not None]
 
-    async def _offer_if_any(self, number: int) -> CoverOffer | None:
+    async def _read_offer_or_none(self, number: int) -> CoverOffer | None:
         try:
-            return await self.offer(number)
+            return await self.read_offer(number)
         except RevertedError:
             return None
 
-    async def cheapest(self, workflow_id: WorkflowId, amount_wei: int, payload: bytes = b"") -> CoverOffer:
+    async def find_cheapest_offer(
+        self, workflow_id: WorkflowId, amount_wei: int, payload: bytes = b""
+    ) -> CoverOffer:
         """Return the cheapest offer that insures `amount_wei` for an execution with this payload.
 
         Raises `ConfigError(UNKNOWN_NAME)` if there is no such offer.
         """
         wanted = keccak(payload)
-        offers = [offer for offer in await self.offers(workflow_id) if offer.payload_hash == wanted]
+        offers = [offer for offer in await self.list_offers(workflow_id) if offer.payload_hash == wanted]
         for offer in offers:
             if offer.available_wei >= amount_wei:
                 return offer
@@ -146,22 +152,22 @@ class EvmCover(DeployedContract):
         )
         raise ConfigError(Reason.UNKNOWN_NAME, detail)
 
-    async def offer(self, number: int) -> CoverOffer:
+    async def read_offer(self, number: int) -> CoverOffer:
         """The offer with this number."""
         return _decode_offer(number, await self.read("offers", number))
 
     # ── Accounts ──────────────────────────────────────────────────────────────────────────────────────
 
-    async def account_of(self, buyer: Address) -> Address:
+    async def buyer_account_address(self, buyer: Address) -> Address:
         """Return the address of the account that starts this buyer's insured executions. It may not be deployed yet."""
         return Address.parse(await self.read_one("accountOf", buyer))
 
-    async def covered_wei(self, execution_id: ExecutionId) -> int:
+    async def insured_amount_wei(self, execution_id: ExecutionId) -> int:
         """Return the amount locked for an execution, or 0 if the execution is uninsured or already settled."""
         _, amount, _ = await self.read("covers", execution_id)
         return int(amount)
 
-    async def owed_wei(self, account: Address) -> int:
+    async def withdrawable_wei(self, account: Address) -> int:
         """The amount that the account can withdraw."""
         return int(await self.read_one("owed", account))
 
@@ -173,7 +179,7 @@ class EvmCover(DeployedContract):
         """Build the call that starts an insured execution and pays the execution fee and the premium."""
         # Pass the workflow ID too, because a reorg may assign the offer number to a different offer.
         arguments = offer.workflow_id, offer.number, amount_wei, payload
-        return self.call("startOnly", *arguments, value_wei=offer.premium_wei(amount_wei) + fee_wei)
+        return self.build_call("startOnly", *arguments, value_wei=offer.premium_wei(amount_wei) + fee_wei)
 
 
 def _decode_offer(number: int, fields: Sequence[Any]) -> CoverOffer:
@@ -191,12 +197,12 @@ def started_execution_id(receipt: Receipt) -> ExecutionId:
 
 def build_account_call(account: Address, function: str, *arguments: object) -> CallContract:
     """Build a `cancel` or `collect` call to a buyer's `CoverAccount`."""
-    return CallContract(account, load_contract("CoverAccount").call(function, *arguments))
+    return CallContract(account, load_contract("CoverAccount").encode_call(function, *arguments))
 
 
 def creation_code(chain: EvmChain) -> bytes:
     """Return the creation code of the insurance contract for the chain's state machine."""
-    return load_contract("ExecutionCover").creation(str(chain.state_machine))
+    return load_contract("ExecutionCover").encode_creation_code(str(chain.state_machine))
 
 
 @cache

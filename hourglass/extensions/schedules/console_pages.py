@@ -47,7 +47,7 @@ class SchedulePages:
         runs = _runs_by_initiator(data)
         rows = [
             build_schedule_page(schedule, runs.get(schedule.stands.schedule, ()), data.now)
-            for schedule in await self._schedules(data)
+            for schedule in await self._list_schedules(data)
         ]
         return {"rows": rows, "is_served": self.starts is not None}
 
@@ -55,13 +55,13 @@ class SchedulePages:
         if self.starts is None:
             return None
         address = Address(bytes.fromhex(request.match_info["address"][2:]))
-        for schedule in await self._schedules(data):
+        for schedule in await self._list_schedules(data):
             if schedule.stands.schedule == address:
-                runs, missed = _runs_by_initiator(data), await self.starts.latest_missed(address)
+                runs, missed = _runs_by_initiator(data), await self.starts.latest_missed_occurrence(address)
                 return {"view": build_schedule_page(schedule, runs.get(address, ()), data.now, missed)}
         return None
 
-    async def _schedules(self, data: ConsoleData) -> list[ScheduleSnapshot]:
+    async def _list_schedules(self, data: ConsoleData) -> list[ScheduleSnapshot]:
         """Return all schedules, with the names of the workflows whose results they wait for."""
         schedules = () if self.starts is None else self.starts.snapshots()
         awaited = (schedule.stands.awaits for schedule in schedules)

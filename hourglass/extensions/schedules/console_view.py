@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 
 from aggregator.console.formats import EXECUTIONS, DisplayState
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
-from hourglass.extensions.schedules.contracts.port import Overview
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.status import (
     MissedOccurrence,
     ScheduleStatus,
@@ -17,7 +17,7 @@ from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution import ExecutionState
 from hourglass.workflow.identifiers import ChainTime
-from hourglass.workflow.starting_event import is_result, name_topics
+from hourglass.workflow.starting_event import is_phase_result_log, name_topics
 
 MAX_DISPLAYED_RUNS = 12
 
@@ -26,7 +26,7 @@ MAX_DISPLAYED_RUNS = 12
 class SchedulePage:
     """The data that the console displays for one schedule."""
 
-    overview: Overview
+    overview: ScheduleOverview
     state: str
     status: ScheduleStatus
     """The status sentence and advice, as printed by `hourglass why`."""
@@ -71,7 +71,7 @@ def build_schedule_page(
 def add_trigger_names(scheduled: ScheduleSnapshot, known: Iterable[WorkflowDefinition]) -> ScheduleSnapshot:
     """If the schedule is triggered by another workflow's results, add the workflow and phase names found in `known`."""
     awaits = scheduled.stands.awaits
-    if awaits is None or not is_result(awaits.topics):
+    if awaits is None or not is_phase_result_log(awaits.topics):
         return scheduled
     for definition in known:
         for phase in definition.phases:

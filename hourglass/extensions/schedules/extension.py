@@ -5,16 +5,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.console.pages import ConsolePage
-from aggregator.extension import Core, Extension, Job
+from aggregator.extension import Extension, Job, NodeCore
 from hourglass.chain.calls import Call
 from hourglass.chain.past_events import EventContract
-from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.extensions.schedules.console_pages import SchedulePages
 from hourglass.extensions.schedules.contracts.port import Schedules, StartOccurrence
 from hourglass.extensions.schedules.jobs.payments import PaymentWork
 from hourglass.extensions.schedules.jobs.starts import StartWork
-from hourglass.extensions.schedules.metrics import schedule_families
-from hourglass.extensions.schedules.sponsorship import cause_of_start
+from hourglass.extensions.schedules.metrics import schedule_metric_families
+from hourglass.extensions.schedules.sponsorship import classify_start_sponsor
 
 
 class SchedulesExtension(Extension):
@@ -25,7 +25,7 @@ class SchedulesExtension(Extension):
         creations: Tracks schedule creation events, which avoids polling the contract's lists.
     """
 
-    def __init__(self, schedules: Schedules | None, creations: EventContract | None, core: Core) -> None:
+    def __init__(self, schedules: Schedules | None, creations: EventContract | None, core: NodeCore) -> None:
         self._creations = creations
         self._authorization = core.source.causes.authorization
         self._starts = None if schedules is None else _build_start_job(core, schedules)
@@ -38,26 +38,26 @@ class SchedulesExtension(Extension):
         """Return the contract whose schedule creation events the aggregator follows."""
         return () if self._creations is None else (self._creations,)
 
-    def call_names(self) -> Mapping[type[Call], str]:
+    def transaction_labels(self) -> Mapping[type[Call], str]:
         """Return the label of transactions that start scheduled executions."""
         return {StartOccurrence: "start"}
 
-    async def cause_of(self, call: Call) -> Cause | None:
+    async def classify_sponsor(self, call: Call) -> TransactionCause | None:
         """Return the sponsor category of a scheduled start, or None for any other call."""
         if self._starts is None:
             return None
-        return await cause_of_start(self._authorization, self._starts.find_schedule, call)
+        return await classify_start_sponsor(self._authorization, self._starts.find_schedule, call)
 
     def metrics(self) -> Iterator[Family]:
         """Return the metrics of due starts and deposits."""
-        return schedule_families(self._starts)
+        return schedule_metric_families(self._starts)
 
     def console_pages(self) -> Sequence[ConsolePage]:
         """Return the schedule list and the page of a single schedule."""
         return SchedulePages(self._starts).pages()
 
 
-def _build_start_job(core: Core, schedules: Schedules) -> StartWork:
+def _build_start_job(core: NodeCore, schedules: Schedules) -> StartWork:
     send = core.order.send_deferred
     return StartWork(
         turns=core.turns,

@@ -28,9 +28,11 @@ STARTED = define_metric("schedules_started_total", COUNTER, "Executions started 
 METRICS = (DUE, DEPOSIT_EXHAUSTION_TIME, STARTED)
 
 
-def schedule_families(work: StartWork | None) -> Iterator[Family]:
+def schedule_metric_families(work: StartWork | None) -> Iterator[Family]:
     """Yield the schedule metrics. Counts are zero if the node serves no schedules."""
-    pending = [] if work is None else [start for start in work.starts.all() if not start.is_started]
+    pending = (
+        [] if work is None else [start for start in work.starts.iter_occurrences() if not start.is_started]
+    )
     stuck = [start for start in pending if start.progress.error]
     yield DUE.with_samples({("waiting",): len(pending) - len(stuck), ("failing",): len(stuck)})
     active = [

@@ -2,17 +2,17 @@
 
 from collections.abc import Callable
 
-from aggregator.sponsorship import confirmed_in_time
+from aggregator.sponsorship import read_bool_with_timeout
 from hourglass.chain.authorization import Authorization
 from hourglass.chain.calls import Call
-from hourglass.chain.transactions.pricing import Cause
-from hourglass.extensions.schedules.contracts.port import Overview, StartOccurrence
+from hourglass.chain.transactions.pricing import TransactionCause
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, StartOccurrence
 from hourglass.workflow.identifiers import Address
 
 
-async def cause_of_start(
-    authorization: Authorization, find_schedule: Callable[[Address], Overview | None], call: Call
-) -> Cause | None:
+async def classify_start_sponsor(
+    authorization: Authorization, find_schedule: Callable[[Address], ScheduleOverview | None], call: Call
+) -> TransactionCause | None:
     """Return the sponsor category of a scheduled start, or None for any other call."""
     if not isinstance(call, StartOccurrence):
         return None
@@ -23,8 +23,10 @@ async def cause_of_start(
         and schedule.is_registered
         and (
             schedule.is_creator_owned
-            or await confirmed_in_time(authorization.trusts(schedule.creator, call.to, schedule.owner))
+            or await read_bool_with_timeout(
+                authorization.has_authorized_any(schedule.creator, call.to, schedule.owner)
+            )
         )
     ):
-        return Cause.CREATOR
-    return Cause.PAYING_STRANGER if call.is_paid else Cause.STRANGER
+        return TransactionCause.CREATOR
+    return TransactionCause.PAYING_STRANGER if call.is_paid else TransactionCause.STRANGER

@@ -186,7 +186,7 @@ def webhook_payload(notice: Notification) -> dict[str, Any]:
         "version": VERSION,
         "groupKey": f"{{}}:{{{named}}}",
         "truncatedAlerts": 0,
-        "status": _status(bool(notice.firing)),
+        "status": _alert_status(bool(notice.firing)),
         "receiver": RECEIVER,
         "groupLabels": group,
         "commonLabels": common,
@@ -198,7 +198,7 @@ def webhook_payload(notice: Notification) -> dict[str, Any]:
 
 def _alert_payload(alert: Alert) -> dict[str, Any]:
     return {
-        "status": _status(alert.is_firing),
+        "status": _alert_status(alert.is_firing),
         "labels": dict(alert.labels),
         "annotations": dict(alert.annotations),
         "startsAt": _format_time(alert.fired_at or alert.since),
@@ -217,7 +217,7 @@ def fingerprint(labels: Mapping[str, str]) -> str:
     return f"{found:016x}"
 
 
-def _status(fires: bool) -> str:
+def _alert_status(fires: bool) -> str:
     return "firing" if fires else "resolved"
 
 

@@ -215,7 +215,7 @@ class _BinaryExpression(Expression):
         )
         return f"{left} {self.symbol} {right}"
 
-    def pairs(self, metrics: MetricHistory) -> dict[Labels, tuple[float, float]]:
+    def matching_value_pairs(self, metrics: MetricHistory) -> dict[Labels, tuple[float, float]]:
         """Return the left and right value for each label set that both operands have."""
         left, right = self.left.evaluate(metrics), self.right.evaluate(metrics)
         if isinstance(self.left, Constant | Now):
@@ -239,7 +239,7 @@ class Arithmetic(_BinaryExpression):
     def evaluate(self, metrics: MetricHistory) -> Vector:
         """Apply the operator to each pair of matching values."""
         compute = ARITHMETIC[self.symbol]
-        return {labels: compute(*operands) for labels, operands in self.pairs(metrics).items()}
+        return {labels: compute(*operands) for labels, operands in self.matching_value_pairs(metrics).items()}
 
 
 class ComparisonExpression(_BinaryExpression):
@@ -250,7 +250,11 @@ class ComparisonExpression(_BinaryExpression):
     def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the left-hand values for which the comparison is true."""
         holds = COMPARISONS[self.symbol]
-        return {labels: operands[0] for labels, operands in self.pairs(metrics).items() if holds(*operands)}
+        return {
+            labels: operands[0]
+            for labels, operands in self.matching_value_pairs(metrics).items()
+            if holds(*operands)
+        }
 
 
 class And(_BinaryExpression):

@@ -41,7 +41,7 @@ THRESHOLD = MetricSeries("hourglass_aggregator_threshold_ratio")
 CONFIRMATIONS = MetricSeries("hourglass_aggregator_setting", {"name": "chain.confirmations"})
 
 
-def _on_any_node(name: str, condition: Callable[[MetricSeries], Expression]) -> Expression:
+def _any_node_condition(name: str, condition: Callable[[MetricSeries], Expression]) -> Expression:
     """Build a condition on a metric that both agents and aggregators export."""
     agent, aggregator = (condition(MetricSeries(f"hourglass_{node}_{name}")) for node in NODES)
     return agent | aggregator
@@ -51,7 +51,7 @@ def _has_recent_refusals(node: str, reasons: str, window_s: int = 5 * MINUTE_S) 
     return Increase(MetricSeries(f"hourglass_{node}_refusals_total", {"reason": reasons}), window_s) > 0
 
 
-def _chain_lags(node: str) -> Expression:
+def _chain_lag_condition(node: str) -> Expression:
     """Build the condition for a stale head block.
 
     The chain readiness check must also fail, because an old head block is normal on a local chain that mines on demand.
@@ -74,7 +74,7 @@ RULES = (
     ),
     Rule(
         "HourglassNodeNotReady",
-        _on_any_node("check_passes", lambda passes: passes < 1),
+        _any_node_condition("check_passes", lambda passes: passes < 1),
         2 * MINUTE_S,
         AlertSeverity.CRITICAL,
         "{{ $labels.instance }} is not ready: its check `{{ $labels.check }}` fails.",
@@ -222,8 +222,8 @@ RULES = (
     ),
     Rule(
         "HourglassClockWrong",
-        _on_any_node("clock_ahead_seconds", lambda ahead: ahead > 15)
-        | _on_any_node("clock_ahead_seconds", lambda ahead: ahead < -15),
+        _any_node_condition("clock_ahead_seconds", lambda ahead: ahead > 15)
+        | _any_node_condition("clock_ahead_seconds", lambda ahead: ahead < -15),
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} ahead of the bus server's.",
@@ -232,7 +232,7 @@ RULES = (
     ),
     Rule(
         "HourglassChainLags",
-        _chain_lags("agent") | _chain_lags("aggregator"),
+        _chain_lag_condition("agent") | _chain_lag_condition("aggregator"),
         2 * MINUTE_S,
         AlertSeverity.WARNING,
         "The head block that {{ $labels.instance }} sees is {{ $value | humanizeDuration }} old.",
@@ -252,7 +252,7 @@ RULES = (
     ),
     Rule(
         "HourglassNodeStops",
-        _on_any_node("event_loop_lag_max_seconds", lambda lag: lag > 1),
+        _any_node_condition("event_loop_lag_max_seconds", lambda lag: lag > 1),
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "The event loop of {{ $labels.instance }} repeatedly stalls for up to {{ $value | humanizeDuration }}.",
@@ -279,7 +279,7 @@ RULES = (
     Rule(
         "HourglassBusCertificateExpires",
         # Servers with 90-day certificates renew them 30 days before expiry, so this threshold is not normally reached.
-        _on_any_node("bus_certificate_expiry_timestamp_seconds", lambda end: end - Now() < 21 * DAY_S),
+        _any_node_condition("bus_certificate_expiry_timestamp_seconds", lambda end: end - Now() < 21 * DAY_S),
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "{{ $labels.instance }} reports that a TLS certificate of the bus expires in {{ $value | humanizeDuration "

@@ -20,7 +20,7 @@ from hourglass.monitoring.alerts.expressions import MetricHistory
 from hourglass.monitoring.alerts.rules import RULES, Rule
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.monitoring.config import AlertsConfig
-from hourglass.monitoring.metrics import Exposition
+from hourglass.monitoring.metrics import MetricsExporter
 from hourglass.reasons import Reason, reason_by_code
 
 EVALUATION_INTERVAL_S = 5.0
@@ -40,7 +40,7 @@ log = structlog.get_logger(__name__)
 @asynccontextmanager
 async def send_alerts(
     config: AlertsConfig | None,
-    exposition: Exposition,
+    exposition: MetricsExporter,
     node: Mapping[str, str],
     cause_of: CauseOf = lambda _name, _value: None,
 ) -> AsyncIterator[None]:
@@ -53,14 +53,16 @@ async def send_alerts(
         yield
         return
     groups = [AlertGroup(rule, node) for rule in enabled_rules(config)]
-    watch = AlertWatch(exposition, Webhook.from_config(config), groups, cause_of, check_reuse_factor(config))
+    watch = AlertWatch(
+        exposition, Webhook.from_config(config), groups, cause_of, readiness_cache_factor(config)
+    )
     async with asyncio.TaskGroup() as group:
         tasks = (
             group.create_task(watch.evaluate_forever(), name="alerts"),
             group.create_task(watch.notify_forever(), name="webhook"),
         )
         try:
-            with exposition.lag.measuring():
+            with exposition.lag.measure_lag():
                 yield
         finally:
             for task in tasks:
@@ -75,7 +77,7 @@ def enabled_rules(config: AlertsConfig) -> Iterable[Rule]:
             yield replace(rule, after_s=after_s)
 
 
-def check_reuse_factor(config: AlertsConfig) -> float:
+def readiness_cache_factor(config: AlertsConfig) -> float:
     """Return the factor that scales how long alert evaluation reuses a successful readiness check.
 
     The factor is 1 by default. It is smaller if `config` shortens the delay of an alert that depends on such a check.
@@ -89,7 +91,7 @@ def check_reuse_factor(config: AlertsConfig) -> float:
 class AlertWatch:
     """Evaluates one node's alert rules and sends notifications to the webhook."""
 
-    exposition: Exposition
+    exposition: MetricsExporter
     webhook: Webhook
     groups: list[AlertGroup]
     cause_of: CauseOf
@@ -110,8 +112,8 @@ class AlertWatch:
             await asyncio.sleep(EVALUATION_INTERVAL_S)
 
     async def _evaluate(self) -> None:
-        failures = await self.exposition.readiness.failures(self.reuse)
-        families = await self.exposition.families(failures)
+        failures = await self.exposition.readiness.run_checks(self.reuse)
+        families = await self.exposition.metric_families(failures)
         # Correct for a fast local clock, which has its own alert and must not make blocks appear stale.
         self._metrics.update(families, time.time() - max(0.0, self.exposition.dependencies.bus.clock_ahead_s))
 

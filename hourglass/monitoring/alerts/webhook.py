@@ -7,7 +7,7 @@ from typing import Any
 
 import aiohttp
 
-from hourglass.chain.endpoints.urls import masked
+from hourglass.chain.endpoints.urls import mask_url
 from hourglass.errors import ConfigError, WebhookError
 from hourglass.monitoring.config import AlertsConfig
 from hourglass.reasons import Reason
@@ -33,7 +33,7 @@ class Webhook:
     @property
     def host(self) -> str:
         """The URL's host, which is safe to log."""
-        return masked(self.url)
+        return mask_url(self.url)
 
     async def post(self, body: dict[str, Any]) -> None:
         """Post a notification and wait for the response. Raises `WebhookError` unless the status is 2xx."""
@@ -49,13 +49,13 @@ class Webhook:
                 status = response.status
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
             # Drop the original exception, because its message may contain the URL.
-            raise self._error(Reason.WEBHOOK_UNREACHABLE, type(error).__name__) from None
+            raise self._webhook_error(Reason.WEBHOOK_UNREACHABLE, type(error).__name__) from None
         if not 200 <= status < 300:
             is_transient = status >= 500 or status == TOO_MANY_REQUESTS
             reason = Reason.WEBHOOK_UNREACHABLE if is_transient else Reason.WEBHOOK_REFUSED
-            raise self._error(reason, f"HTTP status {status}")
+            raise self._webhook_error(reason, f"HTTP status {status}")
 
-    def _error(self, reason: Reason, problem: str) -> WebhookError:
+    def _webhook_error(self, reason: Reason, problem: str) -> WebhookError:
         return WebhookError(reason, f"{self.host}: {problem}.")
 
 

@@ -18,7 +18,7 @@ from hourglass.bus.port import (
     StoredMessage,
     StreamSpec,
     SubjectFilter,
-    matches_any,
+    subject_matches_any,
 )
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
@@ -69,7 +69,7 @@ class _StoredMessage:
 
 
 @dataclass(slots=True)
-class _Durable:
+class _DurableConsumer:
     subjects: tuple[str, ...]
     since: float
     """The event loop time at which the consumer was created."""
@@ -88,7 +88,7 @@ class _Stream:
     spec: StreamSpec
     since: float
     messages: list[_StoredMessage] = field(default_factory=list)
-    durables: dict[str, _Durable] = field(default_factory=dict)
+    durables: dict[str, _DurableConsumer] = field(default_factory=dict)
 
 
 @dataclass(slots=True, eq=False)
@@ -132,11 +132,11 @@ class MemoryHub:
         self.streams.pop(name, None)
         self.notify()
 
-    def durable(self, stream: str, name: str) -> _Durable | None:
+    def find_durable_consumer(self, stream: str, name: str) -> _DurableConsumer | None:
         """Return a durable consumer, or None if the stream or the consumer does not exist."""
         return self.streams[stream].durables.get(name) if stream in self.streams else None
 
-    def delete_durable(self, name: str) -> None:
+    def delete_durable_consumer(self, name: str) -> None:
         """Delete a durable consumer from every stream. A recreated consumer starts at the stream's first message."""
         for stream in self.streams.values():
             stream.durables.pop(name, None)
@@ -148,7 +148,7 @@ class MemoryHub:
             now = asyncio.get_running_loop().time()
             self.streams[stream].messages.append(_StoredMessage(subject, data, traceparent, now))
             for waiter in self._waiting:
-                if waiter.stream == stream and matches_any(waiter.subjects, subject):
+                if waiter.stream == stream and subject_matches_any(waiter.subjects, subject):
                     waiter.woken.set()
 
     def notify(self) -> None:
@@ -177,7 +177,7 @@ class MemoryDelivery:
     data: bytes
     redelivered: bool
     traceparent: str | None
-    _durable: _Durable
+    _durable: _DurableConsumer
     _position: int
     _link: Link
     backlog_age_s: float = 0.0
@@ -201,7 +201,7 @@ class MemoryBus:
     async def ensure_streams(self, streams: tuple[StreamSpec, ...]) -> None:
         """Create or update these streams, and remember them so that they can be recreated."""
         self._streams.update({stream.name: stream for stream in streams})
-        await self._wait_until(self._is_linked)
+        await self._wait_until(self._is_connected)
         self._make_streams()
 
     async def check(self, streams: tuple[StreamSpec, ...], access: Access | None = None) -> None:
@@ -214,7 +214,9 @@ class MemoryBus:
         """Publish a message and wait for the stream's acknowledgement. Raises BusError on failure."""
         await self._wait_until(lambda: self.hub.up and self.link.can_send and not self.hub.full)
         self._make_streams()
-        stream = next((s for s in self.hub.streams.values() if matches_any(s.spec.subjects, subject)), None)
+        stream = next(
+            (s for s in self.hub.streams.values() if subject_matches_any(s.spec.subjects, subject)), None
+        )
         if stream is None:
             raise BusError(Reason.BUS_UNREACHABLE, f"no stream accepts {subject}")
         if len(data) > stream.spec.max_message_bytes:
@@ -226,23 +228,23 @@ class MemoryBus:
 
     async def read(self, stream: str, subjects: tuple[str, ...]) -> AsyncIterator[StoredMessage]:
         """Yield the stream's stored messages on the given subjects, oldest first."""
-        await self._wait_until(self._is_linked)
+        await self._wait_until(self._is_connected)
         stored_stream = self.hub.streams.get(stream)
         for message in () if stored_stream is None else tuple(stored_stream.messages):
-            if matches_any(subjects, message.subject):
+            if subject_matches_any(subjects, message.subject):
                 yield StoredMessage(message.subject, message.data, message.at)
 
     async def consumer_state(self, stream: str, durable: str) -> ConsumerState | None:
         """Return the state of a node's durable consumer, or None if the consumer does not exist."""
-        await self._wait_until(self._is_linked)
-        found = self.hub.durable(stream, durable)
+        await self._wait_until(self._is_connected)
+        found = self.hub.find_durable_consumer(stream, durable)
         if found is None:
             return None
         return ConsumerState(found.since, found.last, bool(found.listeners), found.notes())
 
     async def history_complete_since(self, stream: str) -> float | None:
         """Return the stream's creation time. The fake never evicts messages, so its history starts at that time."""
-        await self._wait_until(self._is_linked)
+        await self._wait_until(self._is_connected)
         stored_stream = self.hub.streams.get(stream)
         return None if stored_stream is None else stored_stream.since
 
@@ -272,26 +274,26 @@ class MemoryBus:
         try:
             # Closed explicitly: the garbage collector would close it at a time that no seed reproduces.
             async with aclosing(
-                self._deliveries(stream, durable, subjects, notes, only, subscription)
+                self._iter_deliveries(stream, durable, subjects, notes, only, subscription)
             ) as deliveries:
                 yield deliveries
         finally:
-            if (found := self.hub.durable(stream, durable)) is not None:
+            if (found := self.hub.find_durable_consumer(stream, durable)) is not None:
                 found.listeners.discard(subscription)
 
     async def count_listeners(
         self, stream: str, durable: str, subjects: tuple[str, ...], notes: MetadataProvider = dict
     ) -> int:
         """Return the number of connections that are currently subscribed to a durable consumer."""
-        await self._wait_until(self._is_linked)
-        found = self.hub.durable(stream, durable)
+        await self._wait_until(self._is_connected)
+        found = self.hub.find_durable_consumer(stream, durable)
         return 0 if found is None else len(found.listeners)
 
     async def certificate_expiry(self) -> float | None:
         """Return None, since the fake bus has no TLS certificate that could expire."""
         return None
 
-    async def _deliveries(
+    async def _iter_deliveries(
         self,
         stream: str,
         durable: str,
@@ -310,7 +312,7 @@ class MemoryBus:
                 connected_at = loop.time() if connected_at is None else connected_at
                 self._make_streams()
                 stored_stream = self.hub.streams[stream]
-                consumer = stored_stream.durables.setdefault(durable, _Durable(subjects, loop.time()))
+                consumer = stored_stream.durables.setdefault(durable, _DurableConsumer(subjects, loop.time()))
                 waiting = len(stored_stream.messages) - consumer.next
                 consumer.subjects, consumer.notes = only(waiting) or subjects, notes
                 consumer.listeners.add(subscription)
@@ -327,13 +329,13 @@ class MemoryBus:
             await self._wait(stream, durable, subjects, due)
 
     def _next_delivery(
-        self, stream: _Stream, durable: str, consumer: _Durable, connected_at: float
+        self, stream: _Stream, durable: str, consumer: _DurableConsumer, connected_at: float
     ) -> MemoryDelivery | None:
         now = asyncio.get_running_loop().time()
         position = next((at for at, due in consumer.unacknowledged.items() if due <= now), None)
         while position is None and consumer.next < len(stream.messages):
             candidate, consumer.next = consumer.next, consumer.next + 1
-            if matches_any(consumer.subjects, stream.messages[candidate].subject):
+            if subject_matches_any(consumer.subjects, stream.messages[candidate].subject):
                 position = candidate
         if position is None:
             return None
@@ -356,7 +358,7 @@ class MemoryBus:
 
     async def _wait(self, stream: str, durable: str, subjects: tuple[str, ...], due: float) -> None:
         """Wait for a new message, a delayed delivery or a redelivery."""
-        consumer = self.hub.durable(stream, durable)
+        consumer = self.hub.find_durable_consumer(stream, durable)
         redelivery_at = (
             min(consumer.unacknowledged.values(), default=float("inf")) if consumer is not None else due
         )
@@ -367,7 +369,7 @@ class MemoryBus:
             timeout_s = RECONNECT_S
         await self.hub.wait_for_change(stream, subjects, timeout_s)
 
-    def _is_linked(self) -> bool:
+    def _is_connected(self) -> bool:
         return self.hub.up and self.link.can_send and self.link.can_receive
 
     async def _wait_until(self, predicate: Callable[[], bool]) -> None:

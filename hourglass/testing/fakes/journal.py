@@ -53,32 +53,32 @@ class MemoryJournal:
 
     def is_pruned(self, slot: ObservationSlot | Slot) -> bool:
         """Return True if signatures for the slot may have been pruned, by this journal or by an imported journal."""
-        if slot.tick and self._latest_ticks.get(_attempt(slot), 0) >= slot.tick + RETAINED_TICKS:
+        if slot.tick and self._latest_ticks.get(_attempt_key(slot), 0) >= slot.tick + RETAINED_TICKS:
             return True
         return (slot.execution_id, slot.phase_index, slot.attempt) in self._past
 
     def record_attestation(self, digest: Digest, attestation: Attestation) -> JournalEntry:
         """Record an attestation unless the slot already has one, and return the slot's stored entry."""
         slot = attestation.slot
-        self._forget_old_ticks(slot)
+        self._prune_old_ticks(slot)
         rounds = self._attestations.setdefault(slot.observation_slot, {})
         return rounds.setdefault(slot.round, JournalEntry(digest, attestation))
 
     def record_observation(self, observation: Observation) -> Observation:
         """Record an observation unless the slot already has one, and return the slot's stored observation."""
-        self._forget_old_ticks(observation.slot)
+        self._prune_old_ticks(observation.slot)
         return self._observations.setdefault(observation.slot, observation)
 
-    def _forget_old_ticks(self, slot: ObservationSlot | Slot) -> None:
+    def _prune_old_ticks(self, slot: ObservationSlot | Slot) -> None:
         observed = slot.observation_slot if isinstance(slot, Slot) else slot
-        attempt = _attempt(slot)
+        attempt = _attempt_key(slot)
         self._latest_ticks[attempt] = max(slot.tick, self._latest_ticks.get(attempt, Tick(0)))
         if slot.tick > RETAINED_TICKS:
             old = observed.at_tick(Tick(slot.tick - RETAINED_TICKS))
             self._attestations.pop(old, None)
             self._observations.pop(old, None)
 
-    def record_time(self, alive: ChainTime, watermark: ChainTime) -> None:
+    def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime) -> None:
         """Advance the heartbeat time and the watermark. Neither value ever decreases."""
         self.last_heartbeat = ChainTime(max(self.last_heartbeat or 0, alive))
         self.watermark = ChainTime(max(self.watermark, watermark))
@@ -101,8 +101,8 @@ class MemoryJournal:
         for observation in observations:
             self.record_observation(observation)
         self._past = self._past.union(past)
-        self.record_time(alive, watermark)
+        self.record_heartbeat_time(alive, watermark)
 
 
-def _attempt(slot: ObservationSlot | Slot) -> PrunedAttempt:
+def _attempt_key(slot: ObservationSlot | Slot) -> PrunedAttempt:
     return slot.execution_id, slot.phase_index, slot.attempt

@@ -85,7 +85,7 @@ def _is_collection_never_awaited(collection: ast.expr, parents: Parents, names: 
             return all(
                 _is_collection_never_awaited(use, parents, names) for use in _variable_reads(name, parents)
             )
-        case ast.Call(func=called) as call if names.resolve(called).names & PASS_THROUGH_BUILTINS:
+        case ast.Call(func=called) as call if names.resolve(called).qualified_names & PASS_THROUGH_BUILTINS:
             return _is_collection_never_awaited(call, parents, names)
         case ast.Call(func=called):
             return _expects_plain_values(names.resolve(called))
@@ -96,7 +96,7 @@ def _is_collection_never_awaited(collection: ast.expr, parents: Parents, names: 
 def _expects_plain_values(called: ResolvedName) -> bool:
     return any(
         name.startswith(NON_AWAITING_MODULES) and not name.startswith(CONTAINER_METHOD_PREFIXES)
-        for name in called.names
+        for name in called.qualified_names
     )
 
 
@@ -148,7 +148,8 @@ def find_order_dependent_sets(function: ast.AST, names: NameResolver) -> Iterato
     order_independent = {
         id(argument)
         for node in ast.walk(function)
-        if isinstance(node, ast.Call) and names.resolve(node.func).names & ORDER_INDEPENDENT_BUILTINS
+        if isinstance(node, ast.Call)
+        and names.resolve(node.func).qualified_names & ORDER_INDEPENDENT_BUILTINS
         for argument in node.args
     }
     for node in ast.walk(function):
@@ -165,7 +166,7 @@ def find_order_dependent_sets(function: ast.AST, names: NameResolver) -> Iterato
                 yield source
             case ast.Call(args=arguments) if (
                 id(node) not in order_independent
-                and names.resolve(node.func).names & ORDER_DEPENDENT_BUILTINS
+                and names.resolve(node.func).qualified_names & ORDER_DEPENDENT_BUILTINS
             ):
                 yield from (argument for argument in arguments if is_set(argument))
             case ast.Starred(value=source) if is_set(source):

@@ -30,7 +30,7 @@ class ResolvedName:
     """True if the expression is an instance of the class `value`, rather than `value` itself."""
 
     @property
-    def names(self) -> frozenset[str]:
+    def qualified_names(self) -> frozenset[str]:
         """The dotted names that lint rules are matched against. An object can have two: the name through which the
         source code refers to it, and the name of the module that defines it plus its own name.
         """
@@ -63,9 +63,9 @@ class NameResolver:
         stored = Counter(_assigned_names(self.node))
         self._locals = dict.fromkeys(stored, UNKNOWN) | dict(_local_imports(self.node))
         self._pending_assignments = {
-            name: value for name, value in _assignments(self.node) if stored[name] == 1
+            name: value for name, value in _iter_assignments(self.node) if stored[name] == 1
         }
-        for argument in _arguments(self.node):
+        for argument in _iter_arguments(self.node):
             resolved = (
                 UNKNOWN if argument.annotation is None else self._resolve_annotation(argument.annotation)
             )
@@ -89,7 +89,7 @@ class NameResolver:
                 return self.resolve(awaited)
         return UNKNOWN
 
-    def value(self, expression: ast.AST) -> object:
+    def resolve_constant(self, expression: ast.AST) -> object:
         """Return the value of a literal or a global name, or NOTHING if it cannot be determined."""
         match expression:
             case ast.Constant(value=value):
@@ -215,7 +215,7 @@ def _assigned_names(node: ast.AST) -> Iterator[str]:
                 yield name
 
 
-def _assignments(node: ast.AST) -> Iterator[tuple[str, ast.expr]]:
+def _iter_assignments(node: ast.AST) -> Iterator[tuple[str, ast.expr]]:
     for child in ast.walk(node):
         match child:
             case ast.Assign(targets=[ast.Name(id=name)], value=value):
@@ -237,7 +237,7 @@ def _local_imports(node: ast.AST) -> Iterator[tuple[str, ResolvedName]]:
                     yield alias.asname or alias.name, _resolve_attribute(owner, alias.name)
 
 
-def _arguments(node: ast.AST) -> Iterator[ast.arg]:
+def _iter_arguments(node: ast.AST) -> Iterator[ast.arg]:
     for child in ast.walk(node):
         if isinstance(child, ast.arguments):
             yield from (*child.posonlyargs, *child.args, *child.kwonlyargs)

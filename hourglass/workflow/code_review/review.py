@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from types import FunctionType
 from typing import Any
 
-from hourglass.workflow.abi_signatures import event
+from hourglass.workflow.abi_signatures import parse_event_signature
 from hourglass.workflow.authored_phase import Phase, event_filters_of
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.code_review.expressions import find_order_dependent_sets, find_unawaited_calls
@@ -71,7 +71,7 @@ class CodeFinding:
 
 
 @dataclass(frozen=True, slots=True)
-class _Visit:
+class _FunctionVisit:
     """A function to check, together with the context in which it is called."""
 
     function: FunctionType
@@ -94,9 +94,9 @@ def review_code(workflow: Workflow, read: ReadSource) -> tuple[CodeFinding, ...]
         ]
         if phase.reducer is not None:
             entry_points += [(part.reduce, True, False) for part in leaf_reducers(phase.reducer)]
-        findings += _review(entry_points, sources, phase.index, _unreadable_phases(workflow, phase))
+        findings += _review_function(entry_points, sources, phase.index, _unreadable_phases(workflow, phase))
     if workflow.task_handler is not None:
-        findings += _review([(workflow.task_handler, True, True)], sources, None)
+        findings += _review_function([(workflow.task_handler, True, True)], sources, None)
     return tuple(findings)
 
 
@@ -108,26 +108,26 @@ def _unreadable_phases(workflow: Workflow, phase: Phase[Any]) -> frozenset[Phase
     return frozenset(candidate for candidate in workflow.phases if candidate.name not in after)
 
 
-def _review(
+def _review_function(
     starts: list[_EntryPoint],
     sources: "_SourceCache",
     phase: PhaseIndex | None,
     unreadable_phases: frozenset[Phase[Any]] = frozenset(),
 ) -> list[CodeFinding]:
     pending = [
-        _Visit(inspect.unwrap(function), is_deterministic, is_on_loop)
+        _FunctionVisit(inspect.unwrap(function), is_deterministic, is_on_loop)
         for function, is_deterministic, is_on_loop in starts
         if isinstance(function, FunctionType)
     ]
     project_dir = pending[0].function.__code__.co_filename.rpartition("/")[0] if pending else ""
-    seen: set[_Visit] = set()
+    seen: set[_FunctionVisit] = set()
     findings: set[CodeFinding] = set()
     while pending:
         visit = pending.pop()
         if visit in seen or not _is_user_code(visit.function, project_dir):
             continue
         seen.add(visit)
-        node = sources.node_of(visit.function)
+        node = sources.find_function_node(visit.function)
         if node is None:
             continue
         reader = _FunctionChecker(visit, NameResolver(visit.function, node), node, unreadable_phases)
@@ -135,7 +135,7 @@ def _review(
         pending += reader.callees
         file = visit.function.__code__.co_filename
         for violation, rule in reader.violations:
-            if not sources.is_silenced(file, violation, rule):
+            if not sources.is_suppressed(file, violation, rule):
                 code = ast.unparse(violation)
                 excerpt = code if len(code) <= MAX_EXCERPT_LENGTH else code[:MAX_EXCERPT_LENGTH] + "…"
                 findings.add(CodeFinding(file, violation.lineno, excerpt, rule, phase))
@@ -158,7 +158,7 @@ class _SourceCache:
     _functions: dict[str, dict[tuple[int, str], ast.AST]] = field(default_factory=dict)
     """Functions by file, line and name."""
 
-    def node_of(self, function: FunctionType) -> ast.AST | None:
+    def find_function_node(self, function: FunctionType) -> ast.AST | None:
         """Return the function's AST node, or None if its source is missing or has changed."""
         code = function.__code__
         if code.co_filename not in self._functions:
@@ -166,13 +166,13 @@ class _SourceCache:
             self._lines[code.co_filename] = text.splitlines()
             try:
                 # If functions on one line share a key, keep the outer function, which contains the inner one.
-                found = reversed(list(_functions(ast.parse(text))))
+                found = reversed(list(_iter_function_nodes(ast.parse(text))))
                 self._functions[code.co_filename] = dict(found)
             except (SyntaxError, ValueError):
                 self._functions[code.co_filename] = {}
         return self._functions[code.co_filename].get((code.co_firstlineno, code.co_name))
 
-    def is_silenced(self, file: str, node: ast.expr, rule: CodeRule) -> bool:
+    def is_suppressed(self, file: str, node: ast.expr, rule: CodeRule) -> bool:
         """Return True if a `# hourglass: ignore` comment on one of the node's lines suppresses the rule."""
         for line in self._lines[file][node.lineno - 1 : node.end_lineno]:
             comment = IGNORE_COMMENT_PATTERN.search(line)
@@ -181,7 +181,7 @@ class _SourceCache:
         return False
 
 
-def _functions(tree: ast.AST) -> Iterator[tuple[tuple[int, str], ast.AST]]:
+def _iter_function_nodes(tree: ast.AST) -> Iterator[tuple[tuple[int, str], ast.AST]]:
     for node in ast.walk(tree):
         match node:
             case (
@@ -197,13 +197,13 @@ def _functions(tree: ast.AST) -> Iterator[tuple[tuple[int, str], ast.AST]]:
 class _FunctionChecker:
     """Checks the body of one function against the rules."""
 
-    visit: _Visit
+    visit: _FunctionVisit
     names: NameResolver
     node: ast.AST
     unreadable_phases: frozenset[Phase[Any]]
     """Phases whose results this function is not allowed to read."""
     violations: list[tuple[ast.expr, CodeRule]] = field(default_factory=list)
-    callees: list[_Visit] = field(default_factory=list)
+    callees: list[_FunctionVisit] = field(default_factory=list)
 
     def check(self) -> None:
         """Collect the function's findings, and the other functions that it calls or references."""
@@ -227,7 +227,7 @@ class _FunctionChecker:
             case ast.AsyncFunctionDef():
                 is_on_loop = True
             case ast.Subscript(value=value) if self.visit.is_deterministic:
-                if self.names.resolve(value).names & {"os.environ", "os._Environ"}:
+                if self.names.resolve(value).qualified_names & {"os.environ", "os._Environ"}:
                     self.violations.append((node, ENVIRONMENT))
             case ast.Name(id=name, ctx=ast.Load()) if not self.names.is_defined(name):
                 self.violations.append((node, UNDEFINED))
@@ -241,15 +241,17 @@ class _FunctionChecker:
         meaning = self.names.resolve(node.func)
         if _is_logging_call(node, meaning):
             return
-        rule = find_nondeterminism_rule(meaning.names, node) if self.visit.is_deterministic else None
+        rule = (
+            find_nondeterminism_rule(meaning.qualified_names, node) if self.visit.is_deterministic else None
+        )
         if rule is None and is_on_loop:
-            rule = find_blocking_rule(meaning.names)
+            rule = find_blocking_rule(meaning.qualified_names)
         if rule is None:
-            rule = find_socket_rule(meaning.names, node) or self._check_threaded_call(node)
+            rule = find_socket_rule(meaning.qualified_names, node) or self._check_threaded_call(node)
         if rule is None and _has_ambiguous_indexing(node, self.names):
             rule = INDEXED
-        if meaning.names & RESULT_ACCESSORS and node.args:
-            read = self.names.value(node.args[0])
+        if meaning.qualified_names & RESULT_ACCESSORS and node.args:
+            read = self.names.resolve_constant(node.args[0])
             rule = NOT_IN_AFTER if any(read is phase for phase in self.unreadable_phases) else rule
         if rule is not None:
             self.violations.append((node, rule))
@@ -276,14 +278,14 @@ class _FunctionChecker:
             ):
                 call = ast.Call(function, arguments, node.keywords)
                 find_rule = find_nondeterminism_rule if self.visit.is_deterministic else find_socket_rule
-                return find_rule(self.names.resolve(function).names, call)
+                return find_rule(self.names.resolve(function).qualified_names, call)
         return None
 
     def _queue_callee(self, meaning: ResolvedName, is_on_loop: bool) -> None:
         function = meaning.python_function()
         if function is not None:
             runs_there = is_on_loop or bool(function.__code__.co_flags & inspect.CO_COROUTINE)
-            self.callees.append(_Visit(function, self.visit.is_deterministic, runs_there))
+            self.callees.append(_FunctionVisit(function, self.visit.is_deterministic, runs_there))
 
     def _check_context_access(self, node: ast.AST) -> None:
         if not self.visit.is_deterministic or not isinstance(node, ast.Attribute):
@@ -313,11 +315,13 @@ def _has_ambiguous_indexing(call: ast.Call, names: NameResolver) -> bool:
             | ast.Call(func=ast.Attribute(attr="events"), args=[_, signature, *_])
             | ast.Call(func=ast.Name(id="chain_event"), args=[_, signature, *_])
         ):
-            signature_text = names.value(signature)
+            signature_text = names.resolve_constant(signature)
         case _:
             return False
     try:
-        return isinstance(signature_text, str) and not event(signature_text).has_known_indexing
+        return (
+            isinstance(signature_text, str) and not parse_event_signature(signature_text).has_known_indexing
+        )
     except ValueError:
         return False
 

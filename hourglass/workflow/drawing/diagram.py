@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import decode_continuous, tick_schedule_of
-from hourglass.workflow.trigger_description import describe
+from hourglass.workflow.series import decode_continuous_metadata, tick_schedule_of
+from hourglass.workflow.trigger_description import describe_condition
 from hourglass.workflow.trigger_encoding import decode
 
 SHOWN_DIGITS = 4
@@ -64,7 +64,7 @@ def build_drawing(definition: WorkflowDefinition) -> Drawing:
             DiagramNode(phase.name, tuple(_label_lines(phase)), index in fallbacks)
             for index, phase in enumerate(definition.phases)
         ),
-        tuple(_edges(definition)),
+        tuple(_build_edges(definition)),
     )
 
 
@@ -87,7 +87,7 @@ def format_threshold(basis_points: int) -> str:
     return f"{whole}{decimals} % of stake"
 
 
-def _edges(definition: WorkflowDefinition) -> Iterator[DiagramEdge]:
+def _build_edges(definition: WorkflowDefinition) -> Iterator[DiagramEdge]:
     for number, phase in enumerate(definition.phases):
         index, fallback = PhaseIndex(number), phase.fallback
         # A fallback has the same dependencies as its primary phase, so only the edge from that phase is drawn.
@@ -112,8 +112,8 @@ def _label_lines(phase: PhaseDefinition) -> Iterator[str]:
         yield _ticks_label(phase)
     if PLANS[phase.phase_type].gated:
         yield from _condition_labels(phase)
-    if phase.options.attempts > 1:
-        yield f"up to {phase.options.attempts} attempts"
+    if phase.options.effective_max_attempts > 1:
+        yield f"up to {phase.options.effective_max_attempts} attempts"
     if phase.options.on_failure is FailurePolicy.CONTINUE:
         yield "on failure: continue"
     if phase.hash_only:
@@ -121,14 +121,14 @@ def _label_lines(phase: PhaseDefinition) -> Iterator[str]:
 
 
 def _ticks_label(phase: PhaseDefinition) -> str:
-    interval_s = decode_continuous(phase.metadata).interval_s
-    ticks = tick_schedule_of(phase.metadata, 0, phase.timeout_s).ticks
+    interval_s = decode_continuous_metadata(phase.metadata).interval_s
+    ticks = tick_schedule_of(phase.metadata, 0, phase.timeout_s).tick_count
     return f"{ticks} tick{'s' if ticks != 1 else ''}, each {format_duration(interval_s)}"
 
 
 def _condition_labels(phase: PhaseDefinition) -> Iterator[str]:
     checker = "a source" if phase.options.trigger_mode is TriggerMode.SOURCE else "its operators"
-    condition = describe(decode(phase.trigger_condition, phase.dependencies))
+    condition = describe_condition(decode(phase.trigger_condition, phase.dependencies))
     yield f"when {condition[:1].lower()}{condition[1:]}, checked by {checker}"
     if phase.options.skip_if_unmet:
         yield "otherwise skipped"
@@ -142,7 +142,7 @@ def _abbreviate_address(address: Address) -> str:
 # ── Mermaid ───────────────────────────────────────────────────────────────────────────────────────────
 
 
-def mermaid(definition: WorkflowDefinition) -> str:
+def render_mermaid(definition: WorkflowDefinition) -> str:
     """Render the workflow as a Mermaid flowchart (https://mermaid.js.org), for embedding in Markdown."""
     drawing = build_drawing(definition)
     lines = ["---", f'title: "{_escape_yaml(drawing.title)}"', "---", "flowchart TD"]

@@ -56,7 +56,7 @@ class _LayoutItem:
     x: float = 0.0
 
     @property
-    def middle(self) -> float:
+    def center_x(self) -> float:
         """The x coordinate of the item's centre."""
         return self.x + self.width / 2
 
@@ -155,7 +155,7 @@ def _route_points(
     points = []
     for item in through:
         # If a node is shorter than its row, its edge first runs straight down to clear the neighbouring nodes.
-        points.append((item.middle, tops[item.layer] + item.height))
-        points.append((item.middle, tops[item.layer] + heights[item.layer]))
-    points.append((target.middle, tops[target.layer]))
+        points.append((item.center_x, tops[item.layer] + item.height))
+        points.append((item.center_x, tops[item.layer] + heights[item.layer]))
+    points.append((target.center_x, tops[target.layer]))
     return tuple(points)

@@ -39,7 +39,7 @@ STYLE = """
 """
 
 
-def svg(definition: WorkflowDefinition) -> str:
+def render_svg(definition: WorkflowDefinition) -> str:
     """Render a definition that has passed `validate` as an SVG document."""
     drawing = build_drawing(definition)
     texts = [_wrap_node_labels(node) for node in drawing.nodes]
@@ -57,8 +57,8 @@ def svg(definition: WorkflowDefinition) -> str:
             f'  <rect class="paper" {size} rx="8"/>',
             f'  <text class="title" x="{MARGIN}" y="{MARGIN + LINE_HEIGHT}">{_escape_xml(title)}</text>',
             f'  <g transform="translate({(width - layout.width) / 2:g} {MARGIN + TITLE_HEIGHT})">',
-            *_edges(layout),
-            *_nodes(drawing, texts, layout),
+            *_render_edges(layout),
+            *_render_nodes(drawing, texts, layout),
             "  </g>",
             "</svg>",
             "",
@@ -76,7 +76,7 @@ def _arrow_markers() -> Iterator[str]:
     yield "  </defs>"
 
 
-def _edges(layout: Layout) -> Iterator[str]:
+def _render_edges(layout: Layout) -> Iterator[str]:
     for edge, points in layout.routes:
         kind = "edge fallback" if edge.is_fallback else "edge"
         yield f'    <path class="{kind}" data-edge="{edge.source}-{edge.target}" d="{edge_path(points)}"/>'
@@ -96,7 +96,7 @@ def edge_path(points: Sequence[tuple[float, float]]) -> str:
     return " ".join(steps)
 
 
-def _nodes(drawing: Drawing, texts: Sequence[Sequence[str]], layout: Layout) -> Iterator[str]:
+def _render_nodes(drawing: Drawing, texts: Sequence[Sequence[str]], layout: Layout) -> Iterator[str]:
     for index, (node, lines, box) in enumerate(zip(drawing.nodes, texts, layout.boxes, strict=True)):
         names = len(_wrap(node.name))
         yield f'    <g class="node{" stand-in" if node.is_fallback else ""}" data-phase="{index}">'

@@ -125,7 +125,7 @@ async def _fill_disk(one: Kept, fault: Fault, tell: Tell) -> None:
         try:
             await asyncio.sleep(fault.lasts_s)
         finally:
-            if one.process.running:
+            if one.process.is_running:
                 resource.prlimit(one.process.pid, resource.RLIMIT_FSIZE, (most, most))
 
 
@@ -145,7 +145,7 @@ async def _strike_bus(stage: Stage, fault: Fault, tell: Tell) -> None:
         if fault.kind is FaultKind.BUS_EMPTIED:
             await asyncio.to_thread(nats.delete_store)
         await asyncio.sleep(fault.lasts_s)
-        await nats.up()
+        await nats.start_process()
 
 
 async def _delete(
@@ -208,9 +208,9 @@ async def _strike_chain(stage: Stage, fault: Fault, tell: Tell) -> None:
             case _:
                 tell(fault, "anvil")
                 state = stage.network.folder / "chain.json"
-                await anvil.down(state)
+                await anvil.save_and_stop(state)
                 await asyncio.sleep(fault.lasts_s)
-                await anvil.up(state)
+                await anvil.restart_from_state(state)
                 stage.final_block = await _head(anvil)
 
 

@@ -72,9 +72,9 @@ async def ledger_of(chain: EvmChain) -> Ledger:
 
 async def _submissions(chain: EvmChain, newest: int) -> AsyncIterator[Submission]:
     """Every transaction that carries a phase's certificate, in order."""
-    selector = load_contract("WorkflowStateMachine").call("submitPhaseResult", bytes(WORD), 0, 0, b"", b"")[
-        :SELECTOR
-    ]
+    selector = load_contract("WorkflowStateMachine").encode_call(
+        "submitPhaseResult", bytes(WORD), 0, 0, b"", b""
+    )[:SELECTOR]
     completed: set[tuple[ExecutionId, PhaseIndex]] = set()
     for number in range(newest + 1):
         block = await chain.rpc.request("eth_getBlockByNumber", hex(number), True)

@@ -108,7 +108,7 @@ async def run(plan: Plan, say: Callable[[str], None]) -> Outcome:
             async with _meanwhile(life.begin_for_ever(plan.execution_every_s)):
                 await _storm(stage, plan, admin, diary)
             diary.note(f"the storm is over, {len(life.history.running)} executions are under way")
-            calm = [await life.begin() for _ in range(CALM_BATCH)]
+            calm = [await life.reset_from_block() for _ in range(CALM_BATCH)]
             await life.until_ended(calm, PATIENCE_S)
             diary.note(f"{len(life.history.executions)} executions, {len(life.history.running)} still run")
         facts = await _gather(stage, life, ear, calm, plan.duplicates_allowed)

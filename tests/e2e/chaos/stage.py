@@ -17,7 +17,13 @@ from faulty_endpoint import FaultyEndpoint, faulty_endpoint
 from served_signer import move_keys_out
 
 from hourglass.errors import ConfigError
-from hourglass.testing.local_network import LocalNetwork, LocalNode, NetworkPlan, OperatorPlan, start_local
+from hourglass.testing.local_network import (
+    LocalNetwork,
+    LocalNode,
+    NetworkPlan,
+    OperatorPlan,
+    start_local_network,
+)
 from hourglass.testing.nats_server import free_port
 from hourglass.testing.node_processes import NodeProcess
 
@@ -55,7 +61,7 @@ class Kept:
 
     async def start(self) -> None:
         """Until it is up: it ends at once while bus or chain are away."""
-        while not self.process.running:
+        while not self.process.is_running:
             try:
                 await self.process.start()
             except ConfigError:
@@ -65,7 +71,7 @@ class Kept:
     def look(self) -> None:
         """How much memory it takes now."""
         pid = self.process.pid
-        if pid is None or not self.process.running:
+        if pid is None or not self.process.is_running:
             return
         try:
             status = Path(f"/proc/{pid}/status").read_text("utf-8")
@@ -123,7 +129,7 @@ class Stage:
         while True:
             for one in self.kept:
                 one.look()
-                if not one.held and not one.process.running:
+                if not one.held and not one.process.is_running:
                     code = one.process.process.returncode if one.process.process else None
                     self.unasked_ends.append(f"{one.name} ended by itself, with exit code {code}.")
                     one.held = True
@@ -158,7 +164,7 @@ async def set_stage(tell: Callable[[str], None]) -> AsyncIterator[Stage]:
             await signer.start()
             signers.append(Kept(signer, held=False))
 
-        async with start_local(plan, tell, prepare) as network:
+        async with start_local_network(plan, tell, prepare) as network:
             stage = Stage(
                 network,
                 [wired[node.name] for node in network.agents],

@@ -57,7 +57,7 @@ class Life:
             stage.final_block = receipt.block
             yield cls(chain, sender, registered.workflow_id, tell_end)
 
-    async def begin(self) -> ExecutionId:
+    async def reset_from_block(self) -> ExecutionId:
         """Start an execution. Raises ChainError if the chain does not take it in time."""
         self.started_executions += 1
         receipt = await self.sender.send(
@@ -71,7 +71,7 @@ class Life:
 
         async def try_to_begin() -> None:
             with suppress(ChainError):
-                await self.begin()
+                await self.reset_from_block()
 
         async with asyncio.TaskGroup() as group:
             while True:

@@ -17,7 +17,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal
 from hourglass.extensions.insurance.contract import build_account_call, started_execution_id
-from hourglass.extensions.schedules.contracts.port import Limits, NotStarted, Occurrence
+from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits, StartRejection
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
@@ -26,7 +26,7 @@ GWEI = 10**9
 PAUSE_S = 5.0
 EMPTY_SCHEDULES = 15
 """At once: some ten thousand in an hour."""
-NOTHING = Limits(0, 0)
+NOTHING = SpendingLimits(0, 0)
 
 
 @dataclass(slots=True)
@@ -69,8 +69,8 @@ class Attacker:
     async def start(self, event: StartingEvent) -> None:
         """An execution for an event, by the service's schedule. Raises ChainError."""
         occurrence = Occurrence(self.service.for_events, 0, event)
-        ready = await self.service.schedules.prepare(occurrence, self.account.address)
-        if isinstance(ready, NotStarted):
+        ready = await self.service.schedules.prepare_start(occurrence, self.account.address)
+        if isinstance(ready, StartRejection):
             raise ChainError(ready.reason, ready.detail)
         await self.send(ready)
 
@@ -102,7 +102,7 @@ async def fill_the_lists(one: Attacker) -> None:
     """Schedules that hold next to nothing, of both kinds."""
     service, me = one.service, one.account.address
     wanted = ChainEvent(service.emitter, service.awaited.topics)
-    made = service.schedules.create_for_events(me, "", wanted, NOTHING, one.tries % 2)
+    made = service.schedules.build_create_event_schedule_call(me, "", wanted, NOTHING, one.tries % 2)
     for _ in range(EMPTY_SCHEDULES):
         sent = {"from": str(me), "to": str(made.to), "data": "0x" + made.data.hex(), "gas": hex(1_000_000)}
         await service.chain.rpc.request("eth_sendTransaction", sent | {"value": hex(made.value_wei)})
@@ -120,11 +120,13 @@ async def bring_a_price(one: Attacker) -> None:
 async def deliver(one: Attacker, execution: ExecutionId, phase: PhaseIndex) -> None:
     """Raises ChainError if the consumer is not called."""
     service = one.service
-    result = await service.deliveries.result_of(execution, phase)
+    result = await service.deliveries.read_phase_result(execution, phase)
     if result is None:
         return
-    arguments = DeliveryArguments(execution, phase, await service.deliveries.number_of(execution), result)
-    ready = await service.deliveries.prepare(arguments, one.account.address)
+    arguments = DeliveryArguments(
+        execution, phase, await service.deliveries.get_execution_number(execution), result
+    )
+    ready = await service.deliveries.prepare_delivery(arguments, one.account.address)
     if isinstance(ready, DeliveryRefusal):
         one.refused += 1
         return
@@ -134,10 +136,10 @@ async def deliver(one: Attacker, execution: ExecutionId, phase: PhaseIndex) -> N
 async def start_at_any_price(one: Attacker) -> None:
     """Be faster than the aggregators, with a tip that the owner is to pay."""
     service, me = one.service, one.account.address
-    due = await service.schedules.due_at(service.timed)
+    due = await service.schedules.due_timestamp(service.timed)
     if due is None:
         return
-    start = load_contract("TimedSchedule").call("start")
+    start = load_contract("TimedSchedule").encode_call("start")
     price = {"maxFeePerGas": hex(100 * GWEI), "maxPriorityFeePerGas": hex(90 * GWEI)}
     sent = {"from": str(me), "to": str(service.timed), "data": "0x" + start.hex(), "gas": hex(1_000_000)}
     await service.chain.rpc.request("eth_sendTransaction", sent | price)
@@ -148,9 +150,9 @@ async def have_the_aggregator_pay(one: Attacker) -> None:
     service, me = one.service, one.account.address
     wanted = ChainEvent(service.emitter, service.awaited.topics)
     owner = service.network.deployment.admin.address
-    made = service.schedules.create_for_events(owner, "prices", wanted, LIMITS, ETHER // 100)
+    made = service.schedules.build_create_event_schedule_call(owner, "prices", wanted, LIMITS, ETHER // 100)
     await one.send(made)
-    mine: Address = await service.schedules.newest_of(me, for_events=True)
+    mine: Address = await service.schedules.latest_schedule_of_owner(me, for_events=True)
     await asyncio.sleep(30.0)
     await one.send(service.schedules.build_owner_call(mine, "withdraw", 2**256 - 1))
 
@@ -159,24 +161,24 @@ async def have_cover_paid_out(one: Attacker) -> None:
     """Buy cover for what is certain to fail: a payload for no handler, what runs already, what is cancelled."""
     service, cover = one.service, one.service.cover
     premium = COVERED_WEI * PREMIUM_BPS // 10_000
-    offer = await cover.offer(0)
+    offer = await cover.read_offer(0)
     if one.tries % 3 == 0:
         await one.send(cover.build_start_call(offer, COVERED_WEI, b"seven", 0))
     elif one.tries % 3 == 1:
         execution = started_execution_id(
             await one.send(ExecuteWorkflow(service.workflows["covered"], b"seven"))
         )
-        await one.send(cover.call("buy", 0, execution, COVERED_WEI, value_wei=premium))
+        await one.send(cover.build_call("buy", 0, execution, COVERED_WEI, value_wei=premium))
     else:
         execution = started_execution_id(
             await one.send(cover.build_start_call(offer, COVERED_WEI, INSURED_PAYLOAD, 0))
         )
-        account = await cover.account_of(one.account.address)
+        account = await cover.buyer_account_address(one.account.address)
         with suppress(ChainError):
             await one.send(build_account_call(account, "cancel", execution))
         await asyncio.sleep(15.0)
-        await one.send(cover.call("settle", execution))
-        await one.send(cover.call("withdraw"))
+        await one.send(cover.build_call("settle", execution))
+        await one.send(cover.build_call("withdraw"))
 
 
 ATTACKS: dict[str, Callable[[Attacker], Awaitable[None]]] = {

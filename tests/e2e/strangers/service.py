@@ -25,12 +25,12 @@ from hourglass.cli.common.network import load_network
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.insurance.contract import EvmCover, creation_code
-from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, PhaseIndex, WorkflowId
-from hourglass.workflow.schedules import schedule
+from hourglass.workflow.schedules import build_schedule
 from hourglass.workflow.trigger_conditions import ChainEvent
 from hourglass.workflow.triggers import chain_event
 
@@ -44,7 +44,7 @@ LATEST_S = 12
 """After a start is due: a turn of the aggregator, and some blocks."""
 ETHER = 10**18
 DEPOSIT_WEI = 20 * ETHER
-LIMITS = Limits(10 * ETHER, 100 * 10**9)
+LIMITS = SpendingLimits(10 * ETHER, 100 * 10**9)
 INSURED_PAYLOAD = b"7"
 COVERED_WEI = ETHER
 PREMIUM_BPS = 200
@@ -86,16 +86,20 @@ class Service:
             place = self.workflows["prices"], PhaseIndex(phase)
             await set_consumer(self.chain, self.deliveries.address, admin, *place, consumer)
         now = (await self.chain.head()).timestamp
-        wanted = schedule(f"{EVERY_S}s", payload=b"%d" % PRICE, overlap="start")
-        made = self.schedules.create(admin.address, "prices", wanted, LIMITS, now, DEPOSIT_WEI)
+        wanted = build_schedule(f"{EVERY_S}s", payload=b"%d" % PRICE, overlap="start")
+        made = self.schedules.build_create_timed_schedule_call(
+            admin.address, "prices", wanted, LIMITS, now, DEPOSIT_WEI
+        )
         await self.owner.send(made)
-        self.timed = await self.schedules.newest_of(admin.address)
+        self.timed = await self.schedules.latest_schedule_of_owner(admin.address)
         await self.owner.send(self.deliveries.build_set_starter_call(self.timed))
-        waits = self.schedules.create_for_events(admin.address, "moved", self.awaited, LIMITS, DEPOSIT_WEI)
+        waits = self.schedules.build_create_event_schedule_call(
+            admin.address, "moved", self.awaited, LIMITS, DEPOSIT_WEI
+        )
         await self.owner.send(waits)
-        self.for_events = await self.schedules.newest_of(admin.address, for_events=True)
+        self.for_events = await self.schedules.latest_schedule_of_owner(admin.address, for_events=True)
         offered = self.workflows["covered"], keccak(INSURED_PAYLOAD), COVERED_WEI, PREMIUM_BPS
-        await self.owner.send(self.cover.call("offerFor", *offered, value_wei=5 * COVERED_WEI))
+        await self.owner.send(self.cover.build_call("offerFor", *offered, value_wei=5 * COVERED_WEI))
 
     async def happen(self) -> None:
         """An event now and then, for ever."""
@@ -133,7 +137,9 @@ class Service:
         late = []
         contract = load_contract("TimedSchedule")
         head = (await self.chain.head()).number
-        for log in await self.schedules.logs(self.timed, (contract.topic("Started"),), BlockNumber(0), head):
+        for log in await self.schedules.logs(
+            self.timed, (contract.event_topic("Started"),), BlockNumber(0), head
+        ):
             match contract.event(list(log.topics), log.data):
                 case _, {"occurrence": at}:
                     block = await self.chain.block(log.block)
@@ -143,12 +149,12 @@ class Service:
 
     async def _lost_by_underwriting(self) -> list[str]:
         """Every execution that operators can work completes: there is nothing to pay for."""
-        offer = await self.cover.offer(0)
+        offer = await self.cover.read_offer(0)
         lost = 5 * COVERED_WEI - offer.free_wei - offer.covered_wei
         return [f"the underwriter has lost {lost / ETHER} ether"] if lost else []
 
     async def _late_starts(self) -> list[str]:
-        runs = await self.schedules.runs(self.timed)
+        runs = await self.schedules.occurrence_outcomes(self.timed)
         found = [f"the schedule has {one.outcome} {one.at}" for one in runs if one.outcome != "started"]
         if late := [one for one in await self.starts() if one > LATEST_S]:
             found.append(f"{len(late)} starts were late, by up to {max(late)} s")
@@ -209,7 +215,9 @@ async def running() -> AsyncIterator[Service]:
     """The service on a network of its own, with a block every two seconds."""
     specs = tuple(f"{FILE}:{name}" for name in NAMES)
     operators = tuple(OperatorPlan(f"operator-{n}", 100, specs) for n in (1, 2, 3))
-    async with start_local(NetworkPlan(operators, aggregators=2), prepare=_with_usual_limits) as network:
+    async with start_local_network(
+        NetworkPlan(operators, aggregators=2), prepare=_with_usual_limits
+    ) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             play = LocalNetworkDriver(network, chain, config)

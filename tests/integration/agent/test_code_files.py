@@ -75,7 +75,7 @@ async def test_an_edited_module_is_at_work_at_once_and_what_had_begun_ends_with_
 ) -> None:
     async with PythonPerformer.start((f"{author.folder}/edited.py",), {}) as performer:
         with capture_logs() as logged:
-            async with CodeFiles(reload=True).watching([performer]), asyncio.TaskGroup() as group:
+            async with CodeFiles(reload=True).watch_source_files([performer]), asyncio.TaskGroup() as group:
                 begun = group.create_task(answer_of(performer, takes_s=3 * PATIENCE))
                 await asyncio.sleep(0.1)
                 author.answers(b"new")
@@ -91,7 +91,7 @@ async def test_a_mistake_is_told_with_its_line_and_the_old_code_goes_on_until_it
     author: Author,
 ) -> None:
     spec, files = f"{author.folder}/edited.py:wf", CodeFiles(reload=True)
-    async with PythonPerformer.start((spec,), {}) as performer, files.watching([performer]):
+    async with PythonPerformer.start((spec,), {}) as performer, files.watch_source_files([performer]):
         with capture_logs() as logged:
 
             async def told(number: int) -> Any:
@@ -116,7 +116,7 @@ async def test_a_change_of_the_definition_is_told(author: Author) -> None:
     spec = f"{author.folder}/edited.py:wf"
     async with PythonPerformer.start((spec,), {}) as performer:
         with capture_logs() as logged:
-            async with CodeFiles(reload=True).watching([performer]):
+            async with CodeFiles(reload=True).watch_source_files([performer]):
                 author.workflow(SOURCE.replace("timeout=60", "timeout=61"))
                 await until(lambda: logged)
         assert logged[0]["redefined"] == [spec]
@@ -129,7 +129,7 @@ async def test_who_does_not_reload_says_that_its_code_is_old(
     files = CodeFiles()
     async with PythonPerformer.start((f"{author.folder}/edited.py",), {}) as performer:
         with capture_logs() as logged:
-            async with files.watching([performer]):
+            async with files.watch_source_files([performer]):
                 author.answers(b"new")
                 await until(lambda: files.changed)
                 assert files.changed == (f"{author.folder}/helper.py",)

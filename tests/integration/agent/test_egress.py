@@ -531,7 +531,7 @@ async def test_large_response_is_scrubbed_in_steps_and_takes_no_thread(world: Wo
 
 
 async def test_result_is_checked_only_for_secrets_that_its_code_may_have_seen(world: World) -> None:
-    KNOWN.remember("password", [Secret("operators-password")])
+    KNOWN.register("password", [Secret("operators-password")])
     owner, rival = samples.OPERATORS[:2]
     settings = {
         "egress": {"secrets": {"KEY": {"file": world.file, "hosts": ["api.test"]}}},
@@ -699,7 +699,7 @@ async def test_release_is_held_to_its_manifest(world: World, tmp_path: Path) -> 
 
 
 async def test_refusal_of_a_release_confirms_no_guess(world: World, tmp_path: Path) -> None:
-    KNOWN.remember("password", [Secret("moonlight")])
+    KNOWN.register("password", [Secret("moonlight")])
     world.file.write_text("own-secret")
     file = write_workflow(tmp_path / "code")
     file.write_text(WORKFLOW.replace("return (await ctx", "raise ValueError(ctx.payload.decode())  #"))

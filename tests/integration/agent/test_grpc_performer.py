@@ -92,7 +92,7 @@ async def test_conditions_and_reducers_are_the_agent_s(address: str, connect: Op
     performer = await connect(address)
     assert await performer.watch(phase(PhaseType.CONDITIONAL), TIMEOUT_S) is None
     with pytest.raises(HandlerError, match="list the workflow under `workflows`"):
-        await performer.condition(phase(PhaseType.CONDITIONAL), TIMEOUT_S)
+        await performer.compute_condition(phase(PhaseType.CONDITIONAL), TIMEOUT_S)
     observations = [(word(value), StakeWeight(1)) for value in (3, 9, 4)]
     agreed = samples.continuous()
     ticks = [(TickValue(False, value).encode(), weight) for value, weight in observations]

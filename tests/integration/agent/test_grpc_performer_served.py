@@ -13,7 +13,7 @@ from performer_work import TASK_HASH, phase, task, word
 
 from agent.performers.config import PerformerConfig
 from agent.performers.grpc import EXECUTE_TASK, HEALTH, GrpcPerformer, build_task_request
-from agent.performers.grpc_server import serving
+from agent.performers.grpc_server import serve_performer
 from agent.performers.python import PythonPerformer
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
@@ -85,7 +85,7 @@ async def python(spec: str) -> AsyncIterator[PythonPerformer]:
 
 @pytest.fixture
 async def port(python: PythonPerformer) -> AsyncIterator[int]:
-    async with serving(python, "127.0.0.1:0", 30) as where:
+    async with serve_performer(python, "127.0.0.1:0", 30) as where:
         yield where
 
 
@@ -194,7 +194,7 @@ async def test_it_says_that_it_serves_and_no_longer_and_ends_what_is_under_way(
 ) -> None:
     mark = tmp_path / "begun"
     work = task(b"begin " + str(mark).encode())
-    async with serving(python, "127.0.0.1:0", 30) as port:
+    async with serve_performer(python, "127.0.0.1:0", 30) as port:
         channel = grpc.aio.insecure_channel(f"127.0.0.1:{port}")
         assert await ask(channel, HEALTH, b"") == b"\x08\x01"
         under_way = asyncio.create_task(
@@ -209,5 +209,5 @@ async def test_it_says_that_it_serves_and_no_longer_and_ends_what_is_under_way(
 
 async def test_a_port_is_served_by_one(python: PythonPerformer, port: int) -> None:
     with pytest.raises(ConfigError):
-        async with serving(python, f"127.0.0.1:{port}", 30):
+        async with serve_performer(python, f"127.0.0.1:{port}", 30):
             pass

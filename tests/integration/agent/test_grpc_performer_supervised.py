@@ -17,7 +17,7 @@ from performer_work import phase, task
 from agent.performers.command import WRAPPER_SCRIPT
 from agent.performers.config import PerformerConfig
 from agent.performers.grpc import GrpcPerformer
-from agent.performers.restarts import open_launcher, supervised
+from agent.performers.restarts import open_launcher, supervise_performer
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import free_port
@@ -54,7 +54,7 @@ async def running(config: PerformerConfig) -> AsyncIterator[GrpcPerformer]:
     async with (
         GrpcPerformer.open(config) as performer,
         open_launcher(config, OPERATOR) as launch,
-        supervised(launch, performer, config),
+        supervise_performer(launch, performer, config),
     ):
         yield performer
 

@@ -445,31 +445,31 @@ async def test_the_code_says_how_often_a_condition_is_looked_at(start: Start) ->
 
 async def test_the_code_is_asked_for_the_condition(start: Start) -> None:
     performer = await start()
-    assert await performer.condition(work(performer, "later", observe=500), TIMEOUT_S) == at_time(500)
+    assert await performer.compute_condition(work(performer, "later", observe=500), TIMEOUT_S) == at_time(500)
     with pytest.raises(HandlerError, match="a time is -1") as failed:
-        await performer.condition(work(performer, "later", observe=-1), TIMEOUT_S)
+        await performer.compute_condition(work(performer, "later", observe=-1), TIMEOUT_S)
     assert failed.value.reason is Reason.HANDLER_FAILED
 
 
 async def test_the_code_is_asked_which_event_it_wants(start: Start) -> None:
     performer = await start()
     asked, token, topics = work(performer, "large"), Address(b"\x70" * 20), (keccak(b"Paid(uint256)"),)
-    assert await performer.condition(asked, TIMEOUT_S) == any_of(
+    assert await performer.compute_condition(asked, TIMEOUT_S) == any_of(
         at_time(5), FilteredEvent(token, topics, place=1)
     )
 
     def paid(amount: int) -> SeenEvent:
         return SeenEvent(token, topics, word(amount), BlockNumber(9), 1, bytes(32))
 
-    assert await performer.first_accepted(asked, 1, [paid(5), paid(6), paid(7)], TIMEOUT_S) == 1
-    assert await performer.first_accepted(asked, 1, [paid(6)], TIMEOUT_S) == 0
-    assert await performer.first_accepted(asked, 1, [paid(5)], TIMEOUT_S) is None
+    assert await performer.find_first_accepted_event(asked, 1, [paid(5), paid(6), paid(7)], TIMEOUT_S) == 1
+    assert await performer.find_first_accepted_event(asked, 1, [paid(6)], TIMEOUT_S) == 0
+    assert await performer.find_first_accepted_event(asked, 1, [paid(5)], TIMEOUT_S) is None
 
     # A function may have read what is no more by the time that an event comes: it is not called again for that.
     again = work(performer, "remembered")
-    await performer.condition(again, TIMEOUT_S)
+    await performer.compute_condition(again, TIMEOUT_S)
     for _ in range(2):
-        assert await performer.first_accepted(again, 0, [paid(2), paid(1)], TIMEOUT_S) == 1
+        assert await performer.find_first_accepted_event(again, 0, [paid(2), paid(1)], TIMEOUT_S) == 1
 
 
 async def test_a_watch_gives_a_value_approvals_or_nothing(start: Start) -> None:

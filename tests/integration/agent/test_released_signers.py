@@ -54,7 +54,7 @@ def signer(vouched_at):
     return made
 
 def agent(signer, view, result):
-    return Operator(view, work=result, attest=signer.attest, recall=signer.recall)
+    return Operator(view, work=result, attest=signer.attest, read_signed_history=signer.recall)
 
 def show(*agents):
     print([(signed.slot.round, signed.result) for agent in agents for signed in agent.published])
@@ -68,7 +68,7 @@ show(first, second)
 # A second duty for the slot (after an eviction, or in a standby agent) read the journal before the first one signed.
 shared = signer(BEGAN - 1)
 first, second = agent(shared, foretold(), b"a"), agent(shared, started(), b"b")
-second.outcomes["recall"] = shared.recall(samples.OBSERVATION_SLOT)
+second.outcomes["read_signed_history"] = shared.recall(samples.OBSERVATION_SLOT)
 first.hears(AHEAD)
 second.hears(LATER)
 show(first, second)

@@ -33,7 +33,7 @@ from hourglass.releases.bundle import Bundle
 from hourglass.testing.fakes.store import MemoryStore
 from hourglass.workflow.identifiers import Address, ChainTime
 from messages.releases import ReleaseStatus, decode_release_state
-from messages.subjects import serves
+from messages.subjects import serves_definition
 
 ALICE, BOB = Address(b"\x01" * 20), Address(b"\x02" * 20)
 ONE, TWO, THREE = release("one"), release("two"), release("three")
@@ -171,7 +171,7 @@ async def test_release_serves_only_its_creator_digest_and_definition(world: Worl
         await world.polls()
         notes = world.manager.bus_metadata()
         assert decode_release_state(notes, BOB, TWO.digest).is_ready
-        assert serves(notes, hash_of(TWO)) is False, "a process's claims are never advertised"
+        assert serves_definition(notes, hash_of(TWO)) is False, "a process's claims are never advertised"
         assert world.head_reads == head_reads
         assert stranger not in world.polled
 

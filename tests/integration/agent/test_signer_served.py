@@ -26,7 +26,7 @@ from agent.journal.sqlite import Journal
 from agent.signer.client import RemoteSigner
 from agent.signer.config import RemoteSignerConfig
 from agent.signer.port import MAX_CLOCK_SKEW_S
-from agent.signer.server import MAX_CONNECTIONS, SigningService, serving
+from agent.signer.server import MAX_CONNECTIONS, SigningService, serve_signer
 from agent.signer.signer import OperatorKeys, Signer
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from agent.signer.wire import (
@@ -90,7 +90,7 @@ def asked_by(folder: Path) -> RemoteSignerConfig:
 async def server(folder: Path) -> AsyncIterator[None]:
     """A signer on this folder's journal and socket, for as long as it is open."""
     with Journal.open(folder / "journal") as journal:
-        async with serving(
+        async with serve_signer(
             settings_of(folder), Signer(journal, samples.operator_keys(0)), lambda: float(NOW)
         ):
             yield
@@ -120,7 +120,7 @@ async def test_it_signs_what_the_agent_s_own_signer_would_and_remembers(tmp_path
         with pytest.raises(SignerError) as refused:
             await attest(remote, b"b")
         assert refused.value.reason is Reason.WOULD_EQUIVOCATE
-        recalled = await asyncio.to_thread(remote.recall, samples.OBSERVATION_SLOT)
+        recalled = await asyncio.to_thread(remote.read_signed_history, samples.OBSERVATION_SLOT)
         assert recalled == (seen, (samples.attestation(0, b"a"),))
 
 
@@ -166,7 +166,7 @@ async def test_a_key_that_hangs_holds_up_nobody_who_asks_for_something_else(tmp_
     asking = asyncio.get_running_loop().run_in_executor
     with ThreadPoolExecutor(MAX_CONNECTIONS) as agent:
         async with (
-            serving(settings_of(tmp_path), signer, lambda: float(NOW)),
+            serve_signer(settings_of(tmp_path), signer, lambda: float(NOW)),
             client(asked_by(tmp_path)) as remote,
         ):
             await asking(agent, remote.check_freshness, NOW, 0)
@@ -176,7 +176,7 @@ async def test_a_key_that_hangs_holds_up_nobody_who_asks_for_something_else(tmp_
             ]
             while key.asked < 5:
                 await asyncio.sleep(0.01)
-            await asking(agent, remote.recall, samples.OBSERVATION_SLOT)
+            await asking(agent, remote.read_signed_history, samples.OBSERVATION_SLOT)
             assert not any(one.done() for one in signing)
             key.let.set()
             await asyncio.gather(*signing)
@@ -231,7 +231,7 @@ async def test_a_signer_takes_no_other_s_socket(tmp_path: Path) -> None:
     second = Signer(MemoryJournal(), samples.operator_keys(1))
     async with server(tmp_path):
         with pytest.raises(ExceptionGroup) as refused:
-            async with serving(settings_of(tmp_path), second):
+            async with serve_signer(settings_of(tmp_path), second):
                 pass
         assert refused.group_contains(ConfigError, match="Another process listens")
         async with client(asked_by(tmp_path)) as remote:
@@ -257,7 +257,7 @@ async def test_over_tls_both_sides_show_who_they_are(tmp_path: Path) -> None:
 
     async def outcome(server_trusts: str, client_trusts: str) -> Reason | None:
         listen = settings_of(tmp_path, address="127.0.0.1:0", client_ca_file=TLS / server_trusts, **ours)
-        async with serving(listen, signer, lambda: float(NOW)) as port:
+        async with serve_signer(listen, signer, lambda: float(NOW)) as port:
             config = RemoteSignerConfig(
                 operator=str(ME), address=f"127.0.0.1:{port}", ca_file=TLS / client_trusts, **shown
             )
@@ -324,7 +324,7 @@ async def test_a_false_signer_is_not_believed(tmp_path: Path) -> None:
         asking: tuple[Callable[[], Any], ...] = (
             lambda: remote.attest(ATTEST),
             lambda: remote.observe(samples.unsigned_observation(b"\x01")),
-            lambda: remote.recall(samples.OBSERVATION_SLOT),
+            lambda: remote.read_signed_history(samples.OBSERVATION_SLOT),
             lambda: remote.check_freshness(NOW, 0),
         )
         for ask in asking:

@@ -37,7 +37,7 @@ class Contract:
 
     async def accepts(self, digest: bytes, g1: G1Point, g2: G2Point, signature: G1Point) -> bool:
         """Both of its booleans; False if it reverts."""
-        data = self.codec.call(
+        data = self.codec.encode_call(
             "trySignatureVerification",
             digest,
             (g1.x, g1.y),

@@ -179,7 +179,7 @@ async def test_full_server_disk_is_reported_and_nodes_recover_after_restart(
                 while await trouble(reader) is not Reason.BUS_FULL:
                     await asyncio.sleep(0.1)
             await server.stop()
-            await server.up()
+            await server.start_process()
             await publish(bus, 3)
             # What the server did not confirm is sent again until it does.
             await until(heard, {1, 2, 3})

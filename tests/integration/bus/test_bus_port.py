@@ -13,7 +13,7 @@ from effort import PATIENCE
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_client import strip_credentials
-from hourglass.bus.port import Bus, ConsumerState, Delivery, StreamReader, StreamSpec, matches
+from hourglass.bus.port import Bus, ConsumerState, Delivery, StreamReader, StreamSpec, subject_matches
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
@@ -68,7 +68,7 @@ async def nats(folder: Path) -> AsyncIterator[Server]:
         async def up(forget: bool) -> None:
             if forget:
                 server.delete_store()
-            await server.up()
+            await server.start_process()
 
         yield Server(connect, server.kill, up)
 
@@ -389,7 +389,7 @@ async def test_a_server_that_is_not_there_is_an_error_without_its_password() -> 
     ],
 )
 def test_patterns_match_as_the_server_s_do(pattern: str, subject: str, expected: bool) -> None:
-    assert matches(pattern, subject) is expected
+    assert subject_matches(pattern, subject) is expected
 
 
 async def test_a_second_connection_to_one_consumer_is_counted_until_it_is_gone(server: Server) -> None:

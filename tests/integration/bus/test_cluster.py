@@ -30,12 +30,12 @@ from secured_bus import (
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
-from hourglass.bus.server_files import folder_of
+from hourglass.bus.server_files import server_folder
 from hourglass.bus.topology import Server, Topology
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import NatsServer, free_port
-from messages.subjects import STREAMS, agent_consumer, aggregator_consumer
+from messages.subjects import STREAMS, agent_consumer_name, aggregator_consumer_name
 
 
 @dataclass(slots=True)
@@ -117,8 +117,8 @@ async def until_longer(acknowledged: list[bytes]) -> None:
 
 async def test_three_servers_keep_what_is_said_and_how_far_each_node_has_read(pair: Pair) -> None:
     async with (
-        hearing(pair.alice, "PHASES", agent_consumer(ALICE)) as requests,
-        hearing(pair.asking, "RESPONSES", aggregator_consumer(AGGREGATOR)) as answers,
+        hearing(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests,
+        hearing(pair.asking, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as answers,
     ):
         await pair.asking.publish(request(), b"work")
         assert await next_of(requests) == (request(), b"work")
@@ -127,7 +127,7 @@ async def test_three_servers_keep_what_is_said_and_how_far_each_node_has_read(pa
         stream = await pair.asking.jetstream.stream_info("PHASES")
         assert stream.config.num_replicas == 3
     # An agent may not look at its consumer, but making it again says the same.
-    consumer = await pair.alice.jetstream.add_consumer("PHASES", durable_name=agent_consumer(ALICE))
+    consumer = await pair.alice.jetstream.add_consumer("PHASES", durable_name=agent_consumer_name(ALICE))
     assert consumer.cluster is not None
     assert consumer.cluster.replicas is not None
     assert len(consumer.cluster.replicas) == 2
@@ -136,7 +136,7 @@ async def test_three_servers_keep_what_is_said_and_how_far_each_node_has_read(pa
 async def test_acknowledged_messages_survive_loss_of_the_leader(pair: Pair) -> None:
     async with (
         asking_on_and_on(pair.asking) as acknowledged,
-        hearing(pair.alice, "PHASES", agent_consumer(ALICE)) as requests,
+        hearing(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests,
     ):
         await until_longer(acknowledged)
         await (await pair.leader()).kill()
@@ -147,17 +147,17 @@ async def test_acknowledged_messages_survive_loss_of_the_leader(pair: Pair) -> N
 async def test_servers_are_started_anew_one_by_one_and_nothing_is_lost(pair: Pair) -> None:
     async with (
         asking_on_and_on(pair.asking) as acknowledged,
-        hearing(pair.alice, "PHASES", agent_consumer(ALICE)) as requests,
+        hearing(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests,
     ):
         for server in pair.bus.servers.values():
             await server.stop()
-            await server.up()
+            await server.start_process()
             await until_longer(acknowledged)
         await until(requests, *acknowledged)
 
 
 async def test_a_cluster_without_a_majority_is_waited_for(pair: Pair) -> None:
-    async with hearing(pair.alice, "PHASES", agent_consumer(ALICE)) as requests:
+    async with hearing(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests:
         await pair.asking.publish(request(), b"before")
         await next_of(requests)
         leader = await pair.leader()
@@ -171,7 +171,7 @@ async def test_a_cluster_without_a_majority_is_waited_for(pair: Pair) -> None:
         assert caught.value.reason is Reason.BUS_UNREACHABLE
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(pair.asking.publish(request(), b"patient"))
-            await first.up()
+            await first.start_process()
         await until(requests, b"patient")
 
 
@@ -212,7 +212,7 @@ async def test_only_a_server_of_the_cluster_is_linked_to_it(
     async with secured_bus(tmp_path, place=await cluster(agent(ALICE))) as bus:
         tls = ssl.create_default_context(cafile=tmp_path / "authority.pem")
         if of is not None:
-            folder = folder_of(tmp_path, of)
+            folder = server_folder(tmp_path, of)
             tls.load_cert_chain(folder / "server.pem", folder / "server.key")
         port = bus.place.servers[0].cluster_port
         async with asyncio.timeout(PATIENCE_S):

@@ -72,5 +72,5 @@ async def test_a_node_goes_on_with_its_last_credentials_while_the_file_is_incomp
             await bus.publish("work.1", b"before")
             creds.write_text(complete[:40])
             await server.stop()
-            await server.up()
+            await server.start_process()
             await bus.publish("work.2", b"after")

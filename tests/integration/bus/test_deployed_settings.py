@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from hourglass.bus.node_keys import new_seed
-from hourglass.bus.tls_certificates import issue_server_certificate, new_authority
+from hourglass.bus.tls_certificates import create_certificate_authority, issue_server_certificate
 from hourglass.testing.nats_server import find_nats_server
 
 DEPLOY = Path(__file__).parents[3] / "deploy" / "nats"
@@ -20,7 +20,7 @@ async def test_a_server_takes_the_settings_as_they_stand(kind: str, tmp_path: Pa
             file.read_text("utf-8").replace("/etc/nats", str(tmp_path)), "utf-8"
         )
     now = datetime.now(UTC)
-    authority = new_authority(now)
+    authority = create_certificate_authority(now)
     server = issue_server_certificate(authority, ["nats.example.org"], now, in_cluster=True)
     (tmp_path / "authority.pem").write_bytes(authority.certificate)
     (tmp_path / "server.pem").write_bytes(server.certificate)

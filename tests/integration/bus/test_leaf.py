@@ -33,9 +33,9 @@ from hourglass.bus.topology import Server, Topology
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import free_port
-from messages.subjects import STREAMS, agent_consumer, aggregator_consumer
+from messages.subjects import STREAMS, agent_consumer_name, aggregator_consumer_name
 
-ALICE_S, AGGREGATOR_S = agent_consumer(ALICE), aggregator_consumer(AGGREGATOR)
+ALICE_S, AGGREGATOR_S = agent_consumer_name(ALICE), aggregator_consumer_name(AGGREGATOR)
 
 
 @dataclass(slots=True)
@@ -96,7 +96,7 @@ async def test_a_site_that_was_away_hears_what_was_said_meanwhile(sites: Sites) 
         await sites.bus.servers["site"].kill()
         for data in (b"1", b"2"):
             await sites.asking.publish(request(), data)
-        await sites.bus.servers["site"].up()
+        await sites.bus.servers["site"].start_process()
         await until(requests, b"1", b"2")
 
 
@@ -111,7 +111,7 @@ async def test_a_site_whose_link_was_gone_goes_on_when_it_is_back(sites: Sites) 
         with pytest.raises(BusError) as caught:
             await sites.alice.publish(answer(ALICE), b"into the void")
         assert caught.value.reason is Reason.BUS_UNREACHABLE
-        await sites.bus.server.up()
+        await sites.bus.server.start_process()
         await sites.asking.publish(request(), b"after")
         await until(requests, b"after")
         await sites.alice.publish(answer(ALICE), b"done")
@@ -154,7 +154,7 @@ async def test_operator_key_cannot_authenticate_a_leaf_server(sites: Sites) -> N
     await server.stop()
     (server.folder / "key.conf").write_text(f"nkey: {seed.read_text('ascii')}", "ascii")
     before = len(sites.bus.server.log.read_text())
-    await server.up()
+    await server.start_process()
     async with asyncio.timeout(PATIENCE_S):
         while "authentication error" not in sites.bus.server.log.read_text()[before:]:
             await asyncio.sleep(0.01)

@@ -22,7 +22,7 @@ from hourglass.bus.node_health import find_denied_subjects, inspect_server
 from hourglass.bus.permissions import is_v2_ack_subject
 from hourglass.workflow.identifiers import OperatorSetId
 from messages.node_permissions import STREAM_NAMES, agent_access, aggregator_access
-from messages.subjects import STREAMS, agent_consumer, aggregator_consumer
+from messages.subjects import STREAMS, agent_consumer_name, aggregator_consumer_name
 
 OTHER_SET = OperatorSetId(SET.avs, 2)
 
@@ -41,15 +41,15 @@ async def test_nothing_is_stored_and_no_message_is_taken(bus: SecuredBus) -> Non
         "it may make them, and has not"
     )
     await anne.ensure_streams(STREAMS)
-    async with hearing(alice, "PHASES", agent_consumer(ALICE)) as heard:
+    async with hearing(alice, "PHASES", agent_consumer_name(ALICE)) as heard:
         await anne.publish(request(), b"first")
         assert await next_of(heard) == (request(), b"first")
     await anne.publish(request(), b"second")
     assert await find_denied_subjects(alice, agent_access(ALICE, (SET,))) == ()
     assert await find_denied_subjects(anne, aggregator_access(AGGREGATOR, (SET,))) == ()
-    async with hearing(alice, "PHASES", agent_consumer(ALICE)) as heard:
+    async with hearing(alice, "PHASES", agent_consumer_name(ALICE)) as heard:
         assert await next_of(heard) == (request(), b"second"), "the consumer's own, still"
-    async with hearing(anne, "RESPONSES", aggregator_consumer(AGGREGATOR)) as heard:
+    async with hearing(anne, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as heard:
         await alice.publish(answer(ALICE), b"the only one")
         assert await next_of(heard) == (answer(ALICE), b"the only one")
 
@@ -61,12 +61,12 @@ async def test_what_is_forbidden_is_named(bus: SecuredBus) -> None:
     assert [one.split(".")[0] for one in refused] == ["observe", "attest", "refuse"]
     assert all("-2." in one for one in refused)
     as_anne = await find_denied_subjects(alice, aggregator_access(AGGREGATOR, (SET,)))
-    assert f"$JS.API.CONSUMER.MSG.NEXT.RESPONSES.{aggregator_consumer(AGGREGATOR)}" in as_anne
+    assert f"$JS.API.CONSUMER.MSG.NEXT.RESPONSES.{aggregator_consumer_name(AGGREGATOR)}" in as_anne
 
 
 async def test_what_a_node_can_do_without_is_not_called_forbidden(bus: SecuredBus) -> None:
     """Settings of the release before know a consumer by its plain name only, and nodes go by that then."""
-    users, consumer = bus.folder / "users.conf", agent_consumer(ALICE)
+    users, consumer = bus.folder / "users.conf", agent_consumer_name(ALICE)
     lines = users.read_text().splitlines(keepends=True)
     users.write_text("".join(line for line in lines if f"{consumer}-" not in line))
     await bus.server.reload()

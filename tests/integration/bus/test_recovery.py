@@ -35,7 +35,7 @@ from hourglass.monitoring.probe import check_node
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import NatsServer
 from hourglass.workflow.identifiers import Address
-from messages.subjects import STREAMS, aggregator_consumer
+from messages.subjects import STREAMS, aggregator_consumer_name
 
 pytestmark = pytest.mark.timeout(240 * PATIENCE)
 
@@ -92,7 +92,7 @@ async def running(tmp_path: Path) -> AsyncIterator[Cluster]:
         for node in (*aggregators, alice):
             await node.ensure_streams(STREAMS, ELECTION_S)
         received = [
-            await stack.enter_async_context(hearing(node, "RESPONSES", aggregator_consumer(address)))
+            await stack.enter_async_context(hearing(node, "RESPONSES", aggregator_consumer_name(address)))
             for node, address in zip(aggregators, AGGREGATORS, strict=True)
         ]
         running = Cluster(bus, alice, aggregators, received, [], logs)
@@ -131,14 +131,14 @@ async def test_responses_resume_while_the_third_server_stays_down(
         await servers[index].kill()
     await asyncio.sleep(down_s)
     for index in returning:
-        await servers[index].up()
+        await servers[index].start_process()
     returned_at = clock()
     await running.until_answers_arrive()
     record_property("recovery_s", round(clock() - returned_at, 1))
     assert running.replacements <= len(AGGREGATORS)
     await running.aggregators[0].retry(lambda: running.aggregators[0].check(STREAMS), limit_s=ELECTION_S)
 
-    await servers[lost[-1]].up()
+    await servers[lost[-1]].start_process()
     for name in running.bus.servers:
         await running.until_healthy(name)
     async with asyncio.timeout(ELECTION_S):
@@ -163,7 +163,7 @@ async def test_rolling_restart_keeps_every_answer(running: Cluster) -> None:
         assert server.process is not None
         server.process.send_signal(signal.SIGUSR2)
         await asyncio.wait_for(server.process.wait(), ELECTION_S)
-        await server.up()
+        await server.start_process()
         await running.until_healthy(name)
     confirmed = tuple(running.confirmed)
     reader = await running.bus.connect(aggregator(), publish_timeout_s=ELECTION_S)

@@ -61,7 +61,7 @@ async def test_the_servers_of_a_cluster_reload_theirs_and_still_admit_each_other
 
         first, *_ = bus.servers.values()
         await first.kill()
-        await first.up()
+        await first.start_process()
         await anne.publish(request(), b"work")
         found = (await anne.jetstream.stream_info("PHASES")).cluster
         assert found is not None

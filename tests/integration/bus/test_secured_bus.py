@@ -34,17 +34,17 @@ from hourglass.bus.node_keys import new_seed, public_key
 from hourglass.bus.permissions import (
     consumer_name,
     durable_create_subject,
-    inbox_of,
+    ephemeral_consumer_name,
+    node_inbox_prefix,
     pull_subject,
     reader_create_subject,
-    reader_name,
 )
 from hourglass.bus.secured_bus import BusMember
 from hourglass.bus.topology import Server, Topology
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import NatsServer, free_port
-from messages.subjects import STREAMS, agent_consumer, aggregator_consumer
+from messages.subjects import STREAMS, agent_consumer_name, aggregator_consumer_name
 from messages.wire import MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES
 
 TLS = Path(__file__).parents[2] / "tls"
@@ -52,7 +52,7 @@ NEVER_S = 600.0
 """A time limit that no test sees the end of: what is refused is refused before."""
 SETTLED_S = 0.3
 """Longer than the server takes to do what it was made to do."""
-ALICE_S, BOB_S = agent_consumer(ALICE), agent_consumer(BOB)
+ALICE_S, BOB_S = agent_consumer_name(ALICE), agent_consumer_name(BOB)
 
 
 @pytest.fixture
@@ -86,7 +86,7 @@ async def test_requests_and_answers_travel(bus: SecuredBus) -> None:
     await alice.ensure_streams(STREAMS)
     async with (
         hearing(alice, "PHASES", ALICE_S) as requests,
-        hearing(asking, "RESPONSES", aggregator_consumer(AGGREGATOR)) as answers,
+        hearing(asking, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as answers,
     ):
         await asking.publish(request(), b"work")
         assert await next_of(requests) == (request(), b"work")
@@ -193,7 +193,7 @@ async def test_an_operator_s_connection_has_few_subscriptions(bus: SecuredBus) -
 async def test_an_operator_overhears_nobody(bus: SecuredBus, subject: str) -> None:
     alice, seed = await bus.connect(agent(ALICE)), bus.config(agent(BOB)).nkey_seed_file
     assert seed is not None
-    wanted = f"{inbox_of(public_key(seed))}.>" if subject == "bob's inbox" else subject
+    wanted = f"{node_inbox_prefix(public_key(seed))}.>" if subject == "bob's inbox" else subject
     assert (await refusal(listen(alice, wanted))).reason is Reason.BUS_DENIED
 
 
@@ -219,10 +219,12 @@ async def test_an_observer_reads_what_was_said_before_it_came_and_takes_it_from_
     await asking.publish(request("task"), b"more")
     for _ in range(2):
         assert [kept.data async for kept in console.read("PHASES", (">",))] == [b"work", b"more"]
-    assert await console.consumer_state("PHASES", agent_consumer(ALICE)) is None, "it may ask"
+    assert await console.consumer_state("PHASES", agent_consumer_name(ALICE)) is None, "it may ask"
     assert await console.history_complete_since("RESPONSES") is not None
-    assert (await refusal(asking.consumer_state("PHASES", agent_consumer(ALICE)))).reason is Reason.BUS_DENIED
-    theirs = f"$JS.API.CONSUMER.MSG.NEXT.RESPONSES.{aggregator_consumer(AGGREGATOR)}"
+    assert (
+        await refusal(asking.consumer_state("PHASES", agent_consumer_name(ALICE)))
+    ).reason is Reason.BUS_DENIED
+    theirs = f"$JS.API.CONSUMER.MSG.NEXT.RESPONSES.{aggregator_consumer_name(AGGREGATOR)}"
     assert (await refusal(ask(console, theirs))).reason is Reason.BUS_DENIED
 
 
@@ -263,14 +265,14 @@ async def test_operator_cannot_drain_other_nodes_consumers(bus: SecuredBus, way:
     await asking.ensure_streams(STREAMS)
     async with (
         hearing(bob, "PHASES", BOB_S) as requests,
-        hearing(asking, "RESPONSES", aggregator_consumer(AGGREGATOR)) as answers,
+        hearing(asking, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as answers,
     ):
         await asking.publish(request(), b"first")
         await bob.publish(answer(BOB), b"first")
         await next_of(requests)
         await next_of(answers)
         if way == "unasked":
-            theirs = pull_subject("RESPONSES", aggregator_consumer(AGGREGATOR))
+            theirs = pull_subject("RESPONSES", aggregator_consumer_name(AGGREGATOR))
             again = {"ack_wait": 10_000_000, "deliver_subject": theirs}
             await pull_into(alice, agent(ALICE), inbox_prefix(alice.config), ack_policy="explicit", **again)
         else:
@@ -325,7 +327,7 @@ async def pull_into(node: NatsBus, who: BusMember, subject: str, **config: Any) 
         ((_, name),) = who.access.consumers
         made, config = durable_create_subject("PHASES", name), {"durable_name": name, **config}
     else:
-        name = reader_name(inbox_prefix(node.config))
+        name = ephemeral_consumer_name(inbox_prefix(node.config))
         made, config = reader_create_subject("PHASES", name), {"name": name, **config}
     wanted = {"stream_name": "PHASES", "config": {"ack_policy": "none", **config}}
     told = await node.client.request(made, json.dumps(wanted).encode(), timeout=PATIENCE_S)
@@ -443,7 +445,7 @@ async def test_operators_wait_for_a_wiped_bus_until_an_aggregator_has_made_it_ag
         await next_of(requests)
         await bus.server.kill()
         bus.server.delete_store()
-        await bus.server.up()
+        await bus.server.start_process()
         error = await refusal(alice.publish(answer(ALICE), b"too early"))
         assert error.reason is Reason.BUS_UNREACHABLE
         await asking.publish(request(), b"after")

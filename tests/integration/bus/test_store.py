@@ -44,7 +44,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.nats_server import NatsServer, free_port
 from hourglass.workflow.identifiers import Address
 from messages.node_permissions import author_access, author_name, observer_access
-from messages.subjects import STREAMS, agent_consumer
+from messages.subjects import STREAMS, agent_consumer_name
 
 CAROL, DAVE = Address(b"\xcc" * 20), Address(b"\xdd" * 20)
 BUCKET = Bucket(CAROL)
@@ -120,7 +120,7 @@ async def test_bucket_can_shrink_below_its_contents(bus: SecuredBus, restart: bo
     await bus.change(*EVERYBODY, author(CAROL))
     if restart:
         await bus.server.stop()
-        await bus.server.up()
+        await bus.server.start_process()
     await (await store_of(bus, author(CAROL))).put(CAROL, bundle(6))
     assert await read(await store_of(bus, agent(BOB)), CAROL, bundle(6)) == bundle(6)
 
@@ -132,7 +132,7 @@ async def test_publishing_again_restores_a_wiped_bus(bus: SecuredBus) -> None:
     await carol.put(CAROL, bundle(0))
     await bus.server.stop()
     bus.server.delete_store()
-    await bus.server.up()
+    await bus.server.start_process()
     assert await read(alice, CAROL, bundle(0)) is None
     await carol.put(CAROL, bundle(0))
     assert await read(alice, CAROL, bundle(0)) == bundle(0)
@@ -166,12 +166,12 @@ async def test_author_reads_readiness_but_cannot_reach_phase_traffic(bus: Secure
     members = (aggregator(), agent(ALICE), author(CAROL), observer())
     sender, alice, carol, console = [await bus.connect(member) for member in members]
     await sender.ensure_streams(STREAMS)
-    async with hearing(alice, "PHASES", agent_consumer(ALICE)) as requests:
+    async with hearing(alice, "PHASES", agent_consumer_name(ALICE)) as requests:
         await sender.publish(request(), b"request")
         await next_of(requests)
     await alice.publish(answer(ALICE), b"response")
-    assert await carol.consumer_state("PHASES", agent_consumer(ALICE)) is not None
-    assert await carol.consumer_state("PHASES", agent_consumer(BOB)) is None
+    assert await carol.consumer_state("PHASES", agent_consumer_name(ALICE)) is not None
+    assert await carol.consumer_state("PHASES", agent_consumer_name(BOB)) is None
 
     for subject in (
         *(

@@ -26,7 +26,7 @@ from hourglass.bus.permissions import stream_create_subject, stream_update_subje
 from hourglass.cli.doctor.bus import check_bus_server
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.testing.nats_server import NatsServer
-from messages.subjects import MAX_RESPONSES_PER_SUBJECT, RESPONSES, STREAMS, aggregator_consumer
+from messages.subjects import MAX_RESPONSES_PER_SUBJECT, RESPONSES, STREAMS, aggregator_consumer_name
 
 AS_RELEASED = {
     "name": "RESPONSES",
@@ -61,7 +61,7 @@ async def test_a_stream_on_the_disk_moves_to_memory_while_nodes_use_it(tmp_path:
         asking, alice = await bus.connect(aggregator()), await bus.connect(agent(ALICE))
         assert "error" not in await configure(asking, stream_create_subject(RESPONSES.name))
         assert (await settings(asking))["storage"] == "file"
-        async with hearing(asking, RESPONSES.name, aggregator_consumer(AGGREGATOR)) as heard:
+        async with hearing(asking, RESPONSES.name, aggregator_consumer_name(AGGREGATOR)) as heard:
             await alice.publish(answer(ALICE), b"before")
             assert await next_of(heard) == (answer(ALICE), b"before")
             for _ in range(2):
@@ -95,7 +95,7 @@ async def test_users_that_an_earlier_release_has_written_keep_the_stream_on_the_
         await bob.ensure_streams(STREAMS)
         found = await settings(asking)
         assert (found["storage"], found["max_msgs"]) == ("file", RESPONSES.max_messages)
-        async with hearing(asking, RESPONSES.name, aggregator_consumer(AGGREGATOR)) as heard:
+        async with hearing(asking, RESPONSES.name, aggregator_consumer_name(AGGREGATOR)) as heard:
             assert await next_of(heard) == (answer(BOB), b"kept")
         examined: Any = SimpleNamespace(bus=SimpleNamespace(get_or_raise_cause=lambda: bob))
         (found,) = [one async for one in check_bus_server(examined)]
@@ -114,7 +114,7 @@ async def test_what_an_operator_repeats_takes_little_room(tmp_path: Path) -> Non
         found = await asking.fetch_stream_info(RESPONSES.name)
         assert found is not None
         assert found["state"]["messages"] == MAX_RESPONSES_PER_SUBJECT + 1
-        async with hearing(asking, RESPONSES.name, aggregator_consumer(AGGREGATOR)) as heard:
+        async with hearing(asking, RESPONSES.name, aggregator_consumer_name(AGGREGATOR)) as heard:
             assert await next_of(heard) == (answer(ALICE), b"first")
 
 

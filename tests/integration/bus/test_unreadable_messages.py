@@ -18,7 +18,7 @@ from secured_bus import (
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.testing.nats_server import NatsServer
-from messages.subjects import STREAMS, aggregator_consumer
+from messages.subjects import STREAMS, aggregator_consumer_name
 
 ODD = {
     "a subject that is no text": b"PUB attest.\xff 1\r\nx\r\n",
@@ -47,7 +47,7 @@ async def test_no_operator_s_subject_keeps_an_aggregator_from_hearing_the_others
         await asking.ensure_streams(STREAMS)
         hers = answer(ALICE).encode().replace(b"00" * 32, b"\xff")
         await alice.client._send_command(b"PUB " + hers + b" 1\r\nx\r\n")
-        async with hearing(asking, "RESPONSES", aggregator_consumer(AGGREGATOR)) as answers:
+        async with hearing(asking, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as answers:
             assert (await next_of(answers))[1] == b"x"
             # Not before: the server keeps no order between what two of its clients say at one moment.
             await bob.publish(answer(BOB), b"done")

@@ -127,7 +127,7 @@ async def test_who_was_proven_absent_before_needs_no_proof(
     absent = sorted(case.certificate.non_signer_indices)
     assume(absent)
     stored = random.sample(absent, random.randint(1, len(absent)))
-    encoded = case.certificate.without_proofs_of(stored).encode()
+    encoded = case.certificate.without_stored_proofs(stored).encode()
     assert judge(encoded, case.table, stored) == case.signed
     assert await verifier.verify(encoded, case.table, stored) == case.signed
     assert judge(encoded, case.table, stored[1:]) == "VerificationFailed"
@@ -143,7 +143,7 @@ async def test_a_table_that_is_shown_is_as_if_it_were_published(verifier: Verifi
     ]
     chain = verifier.anvil
     deployed = await deploy_local(chain, registrations, [chain.accounts[1].address])
-    latest = verifier.contract.call("latestReferenceTimestamp", (str(LOCAL_AVS), 1))
+    latest = verifier.contract.encode_call("latestReferenceTimestamp", (str(LOCAL_AVS), 1))
     call = {"to": str(deployed.operator_table), "data": "0x" + latest.hex()}
     timestamp = int(await chain.request("eth_call", call, "latest"), 16)
     for slot, value in published(replace(table, reference_timestamp=ReferenceTimestamp(timestamp))).items():

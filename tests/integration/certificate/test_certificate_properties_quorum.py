@@ -25,7 +25,7 @@ from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.port import PhaseView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import phase
+from hourglass.testing.chain_under_test import build_phase_definition
 from hourglass.testing.deployment import LOCAL_AVS, OperatorRegistration, deploy_local
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
@@ -74,13 +74,13 @@ class Open:
     async def submit(self, index: int, table: OperatorTable, signers: tuple[int, ...]) -> str:
         """`submitPhaseResult` of these signers' certificate, as if this table were published: its error, or nothing."""
         encoded = self.case(index, table, signers).certificate.encode()
-        data = MACHINE.call("submitPhaseResult", self.execution, index, 0, RESULT, encoded)
+        data = MACHINE.encode_call("submitPhaseResult", self.execution, index, 0, RESULT, encoded)
         call = {"to": str(self.machine), "data": "0x" + data.hex(), "gas": hex(CALL_GAS)}
         shown = {str(self.verifier): {"stateDiff": published(table)}}
         try:
             await self.anvil.rpc.request("eth_call", call, "latest", shown)
         except RpcRefusedError as refused:
-            return MACHINE.error(refused.data)[0]
+            return MACHINE.decode_error(refused.data)[0]
         return ""
 
     def table(self, size: int, palette: Sequence[Weights]) -> OperatorTable:
@@ -92,7 +92,7 @@ class Open:
 async def running() -> AsyncIterator[Open]:
     """One operator is registered, so that phases start; every case brings its own."""
     definition = WorkflowDefinition(
-        "thresholds", tuple(phase(f"phase {one}", threshold=one) for one in THRESHOLDS)
+        "thresholds", tuple(build_phase_definition(f"phase {one}", threshold=one) for one in THRESHOLDS)
     )
     async with Anvil.start() as anvil:
         member = OperatorRegistration(Address(b"\x01" * 20), secret_key(0), {SET: (1,)})

@@ -11,7 +11,7 @@ from shared_chain import SharedChain
 
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.digests import message_hash
-from hourglass.certificate.evidence import Equivocation, Statement, key_of, statement_of
+from hourglass.certificate.evidence import Equivocation, Statement, build_statement, member_signing_key
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.slots import Slot
@@ -23,7 +23,7 @@ from hourglass.chain.equivocation_judge import Judge
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import RevertedError
 from hourglass.testing.chain_under_test import KEYS, MAIN_SET_ID, ONE_PHASE, OPERATORS
-from hourglass.testing.deployment import SETUP_GAS, Deployment, DeploymentScript, republish
+from hourglass.testing.deployment import SETUP_GAS, Deployment, DeploymentScript, republish_operator_table
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, ReferenceTimestamp, Round, Tick
@@ -70,9 +70,9 @@ async def equivocation(
     def stated(slot: Slot, result: bytes) -> Statement:
         digest = table.digest(message_hash(slot, MAIN_SET_ID, view.inputs_hash, result))
         signature = sign(KEYS[LIAR], digest, default_backend()).to_bytes()
-        return statement_of(table, OPERATORS[LIAR], view.inputs_hash, result, signature)
+        return build_statement(table, OPERATORS[LIAR], view.inputs_hash, result, signature)
 
-    key = key_of(table, OPERATORS[LIAR])
+    key = member_signing_key(table, OPERATORS[LIAR])
     statements = stated(slot, b"one"), stated(other, b"other")
     return Equivocation(
         OPERATORS[LIAR], slot, MAIN_SET_ID, key, *statements, None if other == slot else other.round
@@ -112,7 +112,7 @@ async def test_evidence_file_from_two_signatures_slashes_the_operator(
         again = commands.run("evidence", "submit", "evidence.json", "-n", "network.yaml", cwd=tmp_path)
         assert again.returncode == 1, "nobody is judged twice for one slot"
 
-        await republish(anvil, deployed, MAIN_SET_ID, {})
+        await republish_operator_table(anvil, deployed, MAIN_SET_ID, {})
         table = await chain.operator_table(MAIN_SET_ID, await chain_timestamp(chain, deployed))
         assert table.index_of(OPERATORS[LIAR]) is None
         assert len(table.operators) == len(OPERATORS) - 1
@@ -129,20 +129,20 @@ async def test_two_values_of_a_tick_are_slashed_once_and_only_after_a_commitment
         commit = {
             "from": str(OPERATORS[LIAR]),
             "to": str(judge.address),
-            "data": "0x" + judge.commit().data.hex(),
+            "data": "0x" + judge.build_commit_call().data.hex(),
         }
         await anvil.request("eth_sendTransaction", commit)
-        await republish(anvil, deployed, MAIN_SET_ID, {})
+        await republish_operator_table(anvil, deployed, MAIN_SET_ID, {})
         assert await judge.committed_at(OPERATORS[LIAR]) is not None
         with pytest.raises(RevertedError) as refused:
-            await judge.check_owner(earlier)
+            await judge.check_key_owner(earlier)
         assert refused.value.error_name == "NotCommitted"
 
         execution = await started(chain, deployed)
         evidence = await equivocation(chain, execution, (1, 2), tick=3)
-        await judge.check_owner(evidence)
+        await judge.check_key_owner(evidence)
         assert not await judge.has_judged(evidence)
-        await sender.send(judge.call(evidence))
+        await sender.send(judge.build_judge_call(evidence))
         for rounds in ((1, 2), (5, 0), (4, 4)):
             assert await judge.has_judged(await equivocation(chain, execution, rounds, tick=3))
         assert not await judge.has_judged(await equivocation(chain, execution, (1, 2), tick=4))
@@ -153,15 +153,15 @@ async def test_released_judge_still_takes_evidence_of_one_slot(
 ) -> None:
     async with network(shared_chain) as (anvil, deployed, chain):
         (registrar,) = await chain.view(load_contract("EquivocationJudge"), deployed.judge, "keyRegistrar")
-        code = read_contract(RELEASED_JUDGE.read_text("utf-8")).creation(
+        code = read_contract(RELEASED_JUDGE.read_text("utf-8")).encode_creation_code(
             str(deployed.state_machine), str(registrar), str(deployed.operator_table)
         )
         script = await DeploymentScript.for_account(anvil, deployed.admin)
         released = Judge(chain, script.create("the released judge", code, 12_000_000))
         script.call("OperatorTable", deployed.operator_table, SETUP_GAS, "setJudge", str(released.address))
         await script.run()
-        assert await Judge(chain, deployed.judge).judges_across_rounds()
-        assert not await released.judges_across_rounds()
+        assert await Judge(chain, deployed.judge).supports_cross_round_evidence()
+        assert not await released.supports_cross_round_evidence()
 
         execution = await started(chain, deployed)
         write_network(tmp_path, anvil, replace(deployed, judge=released.address))

@@ -5,11 +5,11 @@ from collections.abc import AsyncIterator
 import pytest
 from shared_chain import SharedChain
 
-from hourglass.testing.chain_under_test import ChainUnderTest, chain_in_memory
+from hourglass.testing.chain_under_test import ChainUnderTest, open_memory_chain
 
 
 @pytest.fixture(params=["memory", "anvil"])
 async def world(request: pytest.FixtureRequest, shared_chain: SharedChain) -> AsyncIterator[ChainUnderTest]:
     """Each test that takes it runs twice."""
-    async with chain_in_memory() if request.param == "memory" else shared_chain.world() as found:
+    async with open_memory_chain() if request.param == "memory" else shared_chain.world() as found:
         yield found

@@ -9,9 +9,9 @@ from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calls import Batch, Receipt, SubmitPhaseResult
 from hourglass.chain.transactions.batches import receipt_for_call
 from hourglass.chain.transactions.plan import TransactionPlan
-from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import Budget, Spending
+from hourglass.chain.transactions.spending import Budget, SpendingLimits
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
@@ -21,7 +21,7 @@ from hourglass.testing.chain_under_test import (
     TWO_PHASES,
     ChainUnderTest,
     build_submission,
-    chain_in_memory,
+    open_memory_chain,
 )
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.workflow.events import PhaseCompleted, WorkflowCompleted
@@ -35,7 +35,9 @@ async def submissions(
 ) -> list[SubmitPhaseResult]:
     workflow = await world.register_workflow(ONE_PHASE)
     executions = [await world.execute(workflow, bytes([number])) for number in range(count)]
-    return [await world.submission(execution, FIRST, b"result", signers) for execution in executions]
+    return [
+        await world.build_result_submission(execution, FIRST, b"result", signers) for execution in executions
+    ]
 
 
 async def send_all(world: ChainUnderTest, calls: list[SubmitPhaseResult]) -> list[Receipt | BaseException]:
@@ -62,9 +64,11 @@ async def test_strangers_results_share_no_transaction_with_others_and_are_counte
     calls = await submissions(world, 4)
     free, own = calls[:2], calls[2:]
     sender = TransactionSender(
-        world.chain, world.admin, timeout_s=20, spending=Spending(third_party_budget=Budget(10**18))
+        world.chain, world.admin, timeout_s=20, spending=SpendingLimits(third_party_budget=Budget(10**18))
     )
-    sent = [sender.send(call, Cause.STRANGER) for call in free] + [sender.send(call) for call in own]
+    sent = [sender.send(call, TransactionCause.STRANGER) for call in free] + [
+        sender.send(call) for call in own
+    ]
     receipts = await asyncio.gather(*sent)
     first, second, third, last = (receipt.tx_hash for receipt in receipts)
     assert first == second != third == last
@@ -86,7 +90,7 @@ async def test_what_is_decided_before_its_batch_is_mined_is_named_and_the_others
     world: ChainUnderTest,
 ) -> None:
     calls = await submissions(world, 3)
-    batch = await world.chain.batch(calls, world.admin.address)
+    batch = await world.chain.build_batch(calls, world.admin.address)
     assert batch is not None
     await world.send(calls[1])
     nonce = await world.chain.next_nonce(world.admin.address)
@@ -116,7 +120,9 @@ async def test_only_contested_results_are_simulated_after_what_waits_in_the_pool
     await world.disable_automine()
     nonce = await world.chain.next_nonce(world.admin.address)
     await world.chain.send(calls[0], TransactionPlan(nonce, 1_000_000, FEE_WEI, TIP_WEI), world.admin)
-    contested, alone = [await world.chain.batch(wanted, world.admin.address) for wanted in (calls, ours)]
+    contested, alone = [
+        await world.chain.build_batch(wanted, world.admin.address) for wanted in (calls, ours)
+    ]
     assert contested is not None
     assert alone is not None
     assert (contested.calls, alone.calls) == (tuple(calls[1:]), tuple(calls))
@@ -131,7 +137,7 @@ async def mined(world: ChainUnderTest, batch: Batch, plan: TransactionPlan) -> R
 
 
 async def test_a_state_machine_without_batches_gets_each_result_by_itself() -> None:
-    async with chain_in_memory() as world:
+    async with open_memory_chain() as world:
         assert isinstance(world.chain, MemoryChain)
         world.chain.ledger.supports_batches = False
         receipts = [
@@ -153,16 +159,16 @@ async def test_an_operator_that_the_verifier_has_stored_need_not_be_proven_again
     dearer = await world.send(first)
     stored = await world.chain.stored_non_signers(view.operator_set, view.reference_timestamp, absent)
     assert stored == (frozenset() if isinstance(world.chain, MemoryChain) else absent)
-    shorter = replace(second, certificate=second.certificate.without_proofs_of(stored))
+    shorter = replace(second, certificate=second.certificate.without_stored_proofs(stored))
     assert (await world.send(shorter)).gas_used <= dearer.gas_used
 
 
 async def two_in_a_row(world: ChainUnderTest) -> list[SubmitPhaseResult]:
     """The certificates of both phases of an execution, before the chain has started the second."""
     execution = await world.register_and_execute(TWO_PHASES)
-    first = await world.submission(execution, FIRST, b"result")
+    first = await world.build_result_submission(execution, FIRST, b"result")
     told = PhaseCertificate(FIRST, first.round, first.result, first.certificate.encode())
-    views = await world.chain.phases_after(execution, (told,), (SECOND,))
+    views = await world.chain.simulate_phases_after_results(execution, (told,), (SECOND,))
     assert views is not None
     table = await world.chain.operator_table(views[0].operator_set, views[0].reference_timestamp)
     second = build_submission(

@@ -27,7 +27,7 @@ from hourglass.testing.chain_under_test import (
     TWO_PHASES,
     WEIGHTS,
     ChainUnderTest,
-    phase,
+    build_phase_definition,
 )
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import LoggedEvent, PhaseStarted, WorkflowExecutionStarted
@@ -49,7 +49,9 @@ from hourglass.workflow.triggers import chain_event
 
 
 async def test_executing_starts_every_phase_that_waits_for_nothing(world: ChainUnderTest) -> None:
-    definition = WorkflowDefinition("w", (phase("a", 1), phase("b"), phase("c")))
+    definition = WorkflowDefinition(
+        "w", (build_phase_definition("a", 1), build_phase_definition("b"), build_phase_definition("c"))
+    )
     workflow = await world.register_workflow(definition)
     receipt = await world.send(ExecuteWorkflow(workflow, b"payload"))
     execution = execution_id(
@@ -106,10 +108,10 @@ async def test_an_execution_whose_phases_have_lost_their_operators_stake_is_refu
     world: ChainUnderTest,
 ) -> None:
     stake = sum(WEIGHTS)
-    first, later = phase("a", stake=stake), phase("b", 0, stake=stake)
+    first, later = build_phase_definition("a", stake=stake), build_phase_definition("b", 0, stake=stake)
     workflows = [
-        await world.register_workflow(WorkflowDefinition("first", (first, phase("b", 0)))),
-        await world.register_workflow(WorkflowDefinition("later", (phase("a"), later))),
+        await world.register_workflow(WorkflowDefinition("first", (first, build_phase_definition("b", 0)))),
+        await world.register_workflow(WorkflowDefinition("later", (build_phase_definition("a"), later))),
     ]
     await world.republish(MAIN_SET_ID, [(weight - 1,) for weight in WEIGHTS], 0)
     for workflow in workflows:
@@ -123,10 +125,12 @@ async def test_only_of_the_phases_that_start_must_the_table_be_fresh_until_the_d
     world: ChainUnderTest,
 ) -> None:
     await world.republish(OTHER_SET_ID, [(1,)], TIMEOUT_S)
-    old = phase("a", operator_set=OTHER_SET)
+    old = build_phase_definition("a", operator_set=OTHER_SET)
     first = await world.register_workflow(WorkflowDefinition("first", (old,)))
     later = await world.register_workflow(
-        WorkflowDefinition("later", (phase("a"), phase("b", 0, operator_set=OTHER_SET)))
+        WorkflowDefinition(
+            "later", (build_phase_definition("a"), build_phase_definition("b", 0, operator_set=OTHER_SET))
+        )
     )
     await world.advance(5)
     with pytest.raises(RevertedError) as refused:
@@ -137,10 +141,12 @@ async def test_only_of_the_phases_that_start_must_the_table_be_fresh_until_the_d
 
 async def test_an_execution_s_deadline_bounds_those_of_its_phases(world: ChainUnderTest) -> None:
     timeout_s = TIMEOUT_S + 100
-    definition = WorkflowDefinition("w", (phase("a"), phase("b", 0)), timeout_s)
+    definition = WorkflowDefinition(
+        "w", (build_phase_definition("a"), build_phase_definition("b", 0)), timeout_s
+    )
     execution = await world.register_and_execute(definition)
     await world.advance(300)
-    await world.send(await world.submission(execution, FIRST, b"r"))
+    await world.send(await world.build_result_submission(execution, FIRST, b"r"))
     found = await world.chain.execution(execution)
     assert found is not None
     assert found.deadline == found.started_at + timeout_s
@@ -149,7 +155,7 @@ async def test_an_execution_s_deadline_bounds_those_of_its_phases(world: ChainUn
     assert second.deadline == found.deadline < second.started_at + TIMEOUT_S
     await world.advance(timeout_s - 200)
     with pytest.raises(RevertedError) as refused:
-        await world.send(await world.submission(execution, SECOND, b"r"))
+        await world.send(await world.build_result_submission(execution, SECOND, b"r"))
     assert refused.value.reason is Reason.DEADLINE_PASSED
 
 
@@ -183,7 +189,7 @@ async def test_blocks_form_a_chain_whose_time_rises(world: ChainUnderTest) -> No
 
 async def test_events_are_the_same_however_they_are_asked_for(world: ChainUnderTest) -> None:
     execution = await world.register_and_execute(TWO_PHASES)
-    await world.send(await world.submission(execution, FIRST, b"r"))
+    await world.send(await world.build_result_submission(execution, FIRST, b"r"))
     first, last = await world.chain.start_block(), (await world.chain.head()).number
     whole = await world.chain.events(first, last)
     one_by_one = [
@@ -195,7 +201,7 @@ async def test_events_are_the_same_however_they_are_asked_for(world: ChainUnderT
     for number in range(first, last + 1):
         block = await world.chain.block(BlockNumber(number))
         assert block is not None
-        found = await world.chain.events_of(block)
+        found = await world.chain.events_in_block(block)
         assert all((one.block, one.block_hash) == (number, block.hash) for one in found)
         by_hash += found
     assert list(whole) == one_by_one == by_hash
@@ -214,7 +220,7 @@ async def test_events_of_a_block_that_is_not_there_are_refused_not_empty(world: 
     head = await world.chain.head()
     replaced = Block(head.number, b"\x07" * 32, head.parent_hash, head.timestamp)
     with pytest.raises(ChainError) as refused:
-        await world.chain.events_of(replaced)
+        await world.chain.events_in_block(replaced)
     assert refused.value.reason is Reason.ENDPOINT_REFUSED
 
 
@@ -259,7 +265,7 @@ async def test_the_state_machine_s_own_events_are_among_those_that_a_condition_c
     world: ChainUnderTest,
 ) -> None:
     execution = await world.register_and_execute(ONE_PHASE)
-    receipt = await world.send(await world.submission(execution, FIRST, b"r"))
+    receipt = await world.send(await world.build_result_submission(execution, FIRST, b"r"))
     completed = chain_event(world.chain.state_machine, "WorkflowCompleted(bytes32)", execution)
     assert isinstance(completed, ChainEvent)
     (log,) = await world.chain.logs_matching(
@@ -300,10 +306,13 @@ async def test_an_account_that_pays_for_transactions_has_ether(world: ChainUnder
 
 async def test_others_are_read_as_of_exactly_one_block(world: ChainUnderTest) -> None:
     admin, head = world.admin.address, await world.chain.head()
-    assert await world.chain.call_at(THIRD_PARTY.address, b"\x01\x02\x03\x04", head) == b""
+    assert await world.chain.call_at_block(THIRD_PARTY.address, b"\x01\x02\x03\x04", head) == b""
     assert await world.chain.balance_at(admin, head) == await world.chain.balance(admin)
     other = replace(head, hash=bytes(32))
-    for read in (world.chain.call_at(THIRD_PARTY.address, b"", other), world.chain.balance_at(admin, other)):
+    for read in (
+        world.chain.call_at_block(THIRD_PARTY.address, b"", other),
+        world.chain.balance_at(admin, other),
+    ):
         with pytest.raises(ChainError) as refused:
             await read
         assert refused.value.reason is Reason.ENDPOINT_REFUSED

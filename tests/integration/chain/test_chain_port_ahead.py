@@ -27,8 +27,8 @@ def _as_told(one: SubmitPhaseResult) -> PhaseCertificate:
 
 async def test_a_certificate_foretells_how_the_next_phase_will_start(world: ChainUnderTest) -> None:
     execution = await world.register_and_execute(TWO_PHASES)
-    call = await world.submission(execution, FIRST, b"agreed")
-    views = await world.chain.phases_after(execution, (_as_told(call),), (FIRST, SECOND))
+    call = await world.build_result_submission(execution, FIRST, b"agreed")
+    views = await world.chain.simulate_phases_after_results(execution, (_as_told(call),), (FIRST, SECOND))
     assert views is not None
     first, second = views
     assert (first.status, first.result, second.status) == (
@@ -41,21 +41,21 @@ async def test_a_certificate_foretells_how_the_next_phase_will_start(world: Chai
     await world.send(call)
     real = await world.view(execution, SECOND)
     assert [getattr(second, name) for name in SAME] == [getattr(real, name) for name in SAME]
-    again = await world.chain.phases_after(execution, (_as_told(call),), (SECOND,))
+    again = await world.chain.simulate_phases_after_results(execution, (_as_told(call),), (SECOND,))
     assert again is not None
     assert again[0].status is PhaseStatus.ACTIVE, "what is mined already is refused, and changes nothing"
 
 
 async def test_invalid_certificate_starts_no_phase_in_simulation(world: ChainUnderTest) -> None:
     execution = await world.register_and_execute(TWO_PHASES)
-    call = _as_told(await world.submission(execution, FIRST, b"agreed"))
+    call = _as_told(await world.build_result_submission(execution, FIRST, b"agreed"))
     for false in (
         call._replace(result=b"other"),
         call._replace(certificate=b""),
         call._replace(certificate=call.certificate[:-32]),
         call._replace(certificate=bytes(1_000)),
     ):
-        views = await world.chain.phases_after(execution, (false,), (SECOND,))
+        views = await world.chain.simulate_phases_after_results(execution, (false,), (SECOND,))
         assert views is not None
         assert views[0].status is PhaseStatus.PENDING
 
@@ -64,7 +64,7 @@ async def test_an_agent_speculates_only_on_a_phase_that_valid_certificates_would
     world: ChainUnderTest,
 ) -> None:
     execution = await world.register_and_execute(TWO_PHASES)
-    call = await world.submission(execution, FIRST, b"agreed")
+    call = await world.build_result_submission(execution, FIRST, b"agreed")
     real, first = _as_told(call), await world.view(execution, FIRST)
     forged = real._replace(result=b"junk")
     reader = SlotReader(world.chain, None)
@@ -87,17 +87,17 @@ async def test_an_agent_speculates_only_on_a_phase_that_valid_certificates_would
 async def test_endpoints_vote_on_a_simulation_of_a_real_chain(shared_chain: SharedChain) -> None:
     async with shared_chain.world() as world:
         execution = await world.register_and_execute(TWO_PHASES)
-        certificate = _as_told(await world.submission(execution, FIRST, b"agreed"))
+        certificate = _as_told(await world.build_result_submission(execution, FIRST, b"agreed"))
         chain, head = evm(world), await world.chain.head()
         voting = EndpointPool((Endpoint(chain.rpc), Endpoint(chain.rpc)), chain.chain_id, quorum=2)
         reader = StateReader(ContractCalls(voting, chain.chain_id, chain.state_machine, chain.machine))
-        (view,) = await reader.phases_after(execution, (certificate,), (SECOND,))
+        (view,) = await reader.simulate_phases_after_results(execution, (certificate,), (SECOND,))
         assert (view.status, view.started_at) == (PhaseStatus.ACTIVE, head.timestamp + 1)
 
 
 async def test_of_an_unknown_execution_nothing_is_foretold(world: ChainUnderTest) -> None:
     with pytest.raises(ChainError) as refused:
-        await world.chain.phases_after(ExecutionId(bytes(32)), (), (FIRST,))
+        await world.chain.simulate_phases_after_results(ExecutionId(bytes(32)), (), (FIRST,))
     assert refused.value.reason is Reason.UNKNOWN_EXECUTION
 
 

@@ -27,7 +27,7 @@ from hourglass.testing.chain_under_test import (
     THIRD_PARTY,
     TIMEOUT_S,
     ChainUnderTest,
-    phase,
+    build_phase_definition,
 )
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.events import (
@@ -56,7 +56,9 @@ ONE, TWO = Attempt(1), Attempt(2)
 
 
 def falling(name: str, to: int, *after: int, operator_set: int = OTHER_SET) -> PhaseDefinition:
-    return phase(name, *after, on_failure=FALLBACK, fallback_phase=PhaseIndex(to), operator_set=operator_set)
+    return build_phase_definition(
+        name, *after, on_failure=FALLBACK, fallback_phase=PhaseIndex(to), operator_set=operator_set
+    )
 
 
 async def told(world: ChainUnderTest, execution: ExecutionId, index: PhaseIndex) -> Sequence[WorkflowEvent]:
@@ -68,7 +70,7 @@ async def told(world: ChainUnderTest, execution: ExecutionId, index: PhaseIndex)
 async def submitted(
     world: ChainUnderTest, execution: ExecutionId, index: PhaseIndex, result: bytes = b"r"
 ) -> list[WorkflowEvent]:
-    receipt = await world.send(await world.submission(execution, index, result))
+    receipt = await world.send(await world.build_result_submission(execution, index, result))
     return [logged.event for logged in receipt.events]
 
 
@@ -84,8 +86,13 @@ async def resolved(world: ChainUnderTest, execution: ExecutionId) -> tuple[Execu
 async def test_another_attempt_has_its_whole_time_the_newest_table_and_the_same_inputs(
     world: ChainUnderTest,
 ) -> None:
-    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("a", max_attempts=2),)))
-    before, stale = await world.view(execution, FIRST), await world.submission(execution, FIRST, b"r")
+    execution = await world.register_and_execute(
+        WorkflowDefinition("w", (build_phase_definition("a", max_attempts=2),))
+    )
+    before, stale = (
+        await world.view(execution, FIRST),
+        await world.build_result_submission(execution, FIRST, b"r"),
+    )
     await world.republish(before.operator_set, [(1,), (2,), (3,), (4,), (0,)], 0)
     await world.advance(TIMEOUT_S + 1)
     timed_out, started = await told(world, execution, FIRST)
@@ -116,8 +123,10 @@ async def test_another_attempt_has_its_whole_time_the_newest_table_and_the_same_
 async def test_a_certificate_of_an_earlier_attempt_is_worth_nothing_though_the_table_is_the_same(
     world: ChainUnderTest,
 ) -> None:
-    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("a", max_attempts=2),)))
-    stale = await world.submission(execution, FIRST, b"r")
+    execution = await world.register_and_execute(
+        WorkflowDefinition("w", (build_phase_definition("a", max_attempts=2),))
+    )
+    stale = await world.build_result_submission(execution, FIRST, b"r")
     await world.advance(TIMEOUT_S + 1)
     await told(world, execution, FIRST)
     with pytest.raises(RevertedError) as refused:
@@ -127,7 +136,7 @@ async def test_a_certificate_of_an_earlier_attempt_is_worth_nothing_though_the_t
 
 async def test_the_last_attempt_that_times_out_ends_the_execution(world: ChainUnderTest) -> None:
     execution = await world.register_and_execute(
-        WorkflowDefinition("w", (phase("a", max_attempts=3), phase("b")))
+        WorkflowDefinition("w", (build_phase_definition("a", max_attempts=3), build_phase_definition("b")))
     )
     for attempt in (1, 2):
         await world.advance(TIMEOUT_S + 1)
@@ -142,7 +151,9 @@ async def test_the_last_attempt_that_times_out_ends_the_execution(world: ChainUn
 
 
 async def test_after_the_execution_s_deadline_there_is_no_other_attempt(world: ChainUnderTest) -> None:
-    definition = WorkflowDefinition("w", (phase("a", max_attempts=9, on_failure=CONTINUE),), TIMEOUT_S + 50)
+    definition = WorkflowDefinition(
+        "w", (build_phase_definition("a", max_attempts=9, on_failure=CONTINUE),), TIMEOUT_S + 50
+    )
     execution = await world.register_and_execute(definition)
     await world.advance(TIMEOUT_S + 1)
     await told(world, execution, FIRST)
@@ -160,7 +171,14 @@ async def test_after_the_execution_s_deadline_there_is_no_other_attempt(world: C
 
 
 async def test_dependents_go_on_without_the_result_of_a_phase_that_is_given_up(world: ChainUnderTest) -> None:
-    definition = WorkflowDefinition("w", (phase("a", on_failure=CONTINUE), phase("b"), phase("c", 1, 0)))
+    definition = WorkflowDefinition(
+        "w",
+        (
+            build_phase_definition("a", on_failure=CONTINUE),
+            build_phase_definition("b"),
+            build_phase_definition("c", 1, 0),
+        ),
+    )
     execution = await world.register_and_execute(definition)
     await submitted(world, execution, SECOND)
     await world.advance(TIMEOUT_S + 1)
@@ -175,7 +193,9 @@ async def test_dependents_go_on_without_the_result_of_a_phase_that_is_given_up(w
 
 
 async def test_an_execution_whose_last_phase_is_given_up_has_completed(world: ChainUnderTest) -> None:
-    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("a", on_failure=CONTINUE),)))
+    execution = await world.register_and_execute(
+        WorkflowDefinition("w", (build_phase_definition("a", on_failure=CONTINUE),))
+    )
     await world.advance(TIMEOUT_S + 1)
     events = await told(world, execution, FIRST)
     assert list(events[1:]) == [PhaseGivenUp(execution, FIRST), WorkflowCompleted(execution)]
@@ -184,9 +204,9 @@ async def test_an_execution_whose_last_phase_is_given_up_has_completed(world: Ch
 
 async def test_a_fallback_stands_in_and_its_result_is_the_phase_s(world: ChainUnderTest) -> None:
     phases = (
-        phase("a", on_failure=FALLBACK, fallback_phase=SECOND),
-        phase("b", threshold=1),
-        phase("c", 0),
+        build_phase_definition("a", on_failure=FALLBACK, fallback_phase=SECOND),
+        build_phase_definition("b", threshold=1),
+        build_phase_definition("c", 0),
     )
     execution = await world.register_and_execute(WorkflowDefinition("w", phases))
     assert (await world.view(execution, SECOND)).status is PhaseStatus.PENDING
@@ -206,7 +226,10 @@ async def test_a_fallback_stands_in_and_its_result_is_the_phase_s(world: ChainUn
 
 
 async def test_an_execution_completes_though_a_fallback_was_never_needed(world: ChainUnderTest) -> None:
-    phases = (phase("a", on_failure=FALLBACK, fallback_phase=SECOND), phase("b"))
+    phases = (
+        build_phase_definition("a", on_failure=FALLBACK, fallback_phase=SECOND),
+        build_phase_definition("b"),
+    )
     execution = await world.register_and_execute(WorkflowDefinition("w", phases))
     assert (await submitted(world, execution, FIRST))[-1] == WorkflowCompleted(execution)
     assert await resolved(world, execution) == (ExecutionStatus.COMPLETED, {0})
@@ -215,10 +238,10 @@ async def test_an_execution_completes_though_a_fallback_was_never_needed(world: 
 
 async def test_a_fallback_that_fails_too_has_its_own_policy(world: ChainUnderTest) -> None:
     for policy, ending in ((CONTINUE, WorkflowCompleted), (FailurePolicy.FAIL_EXECUTION, WorkflowFailed)):
-        last = phase("c", on_failure=policy)
+        last = build_phase_definition("c", on_failure=policy)
         phases = (
-            phase("a", on_failure=FALLBACK, fallback_phase=SECOND),
-            phase("b", on_failure=FALLBACK, fallback_phase=THIRD),
+            build_phase_definition("a", on_failure=FALLBACK, fallback_phase=SECOND),
+            build_phase_definition("b", on_failure=FALLBACK, fallback_phase=THIRD),
             last,
         )
         execution = await world.register_and_execute(WorkflowDefinition(policy.name, phases))
@@ -236,8 +259,10 @@ async def test_a_fallback_that_fails_too_has_its_own_policy(world: ChainUnderTes
 async def test_a_later_phase_that_cannot_start_fails_the_execution_and_keeps_the_result(
     world: ChainUnderTest,
 ) -> None:
-    later = phase("b", 0, operator_set=OTHER_SET, stake=1)
-    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("a"), later)))
+    later = build_phase_definition("b", 0, operator_set=OTHER_SET, stake=1)
+    execution = await world.register_and_execute(
+        WorkflowDefinition("w", (build_phase_definition("a"), later))
+    )
     await world.republish(OTHER_SET_ID, [(1,)], TIMEOUT_S // 2)
     events = await submitted(world, execution, FIRST)
     assert events[1:] == [
@@ -253,12 +278,12 @@ async def test_a_later_phase_that_cannot_start_fails_the_execution_and_keeps_the
 async def test_whatever_cannot_start_is_told_in_one_go_and_the_rest_goes_on(world: ChainUnderTest) -> None:
     """A chain of fallbacks and phases to be given up, none of which has a usable table."""
     phases = (
-        phase("a"),
+        build_phase_definition("a"),
         falling("b", 2, 0),
-        phase("c", 0, on_failure=CONTINUE, operator_set=OTHER_SET),
-        phase("d", 1, on_failure=CONTINUE, operator_set=OTHER_SET),
-        phase("e", 0),
-        phase("f", 3),
+        build_phase_definition("c", 0, on_failure=CONTINUE, operator_set=OTHER_SET),
+        build_phase_definition("d", 1, on_failure=CONTINUE, operator_set=OTHER_SET),
+        build_phase_definition("e", 0),
+        build_phase_definition("f", 3),
     )
     execution = await world.register_and_execute(WorkflowDefinition("w", phases))
     await world.republish(OTHER_SET_ID, [(1,)], TIMEOUT_S // 2)
@@ -278,7 +303,9 @@ async def test_whatever_cannot_start_is_told_in_one_go_and_the_rest_goes_on(worl
 
 
 async def test_an_attempt_that_cannot_start_is_the_last(world: ChainUnderTest) -> None:
-    definition = WorkflowDefinition("w", (phase("a", max_attempts=5, operator_set=OTHER_SET),))
+    definition = WorkflowDefinition(
+        "w", (build_phase_definition("a", max_attempts=5, operator_set=OTHER_SET),)
+    )
     execution = await world.register_and_execute(definition)
     before = await world.view(execution, FIRST)
     await world.republish(OTHER_SET_ID, [(1,)], TIMEOUT_S // 2)
@@ -299,7 +326,7 @@ async def test_an_attempt_that_cannot_start_is_the_last(world: ChainUnderTest) -
 async def test_a_condition_that_has_not_held_by_the_deadline_skips_the_phase(
     world: ChainUnderTest, mode: TriggerMode
 ) -> None:
-    gated = phase(
+    gated = build_phase_definition(
         "a",
         kind=PhaseType.CONDITIONAL,
         condition=encode(price_above(1)),
@@ -307,7 +334,9 @@ async def test_a_condition_that_has_not_held_by_the_deadline_skips_the_phase(
         skip_if_unmet=True,
         max_attempts=4,
     )
-    execution = await world.register_and_execute(WorkflowDefinition("w", (gated, phase("b", 0))))
+    execution = await world.register_and_execute(
+        WorkflowDefinition("w", (gated, build_phase_definition("b", 0)))
+    )
     await world.advance(TIMEOUT_S + 1)
     skipped, started = await told(world, execution, FIRST)
     assert skipped == PhaseSkipped(execution, FIRST, ONE)
@@ -323,8 +352,12 @@ ALARM = encode(result_equals(0, True))
 async def test_certified_true_condition_starts_the_phase_and_its_timeout_fails_the_workflow(
     world: ChainUnderTest,
 ) -> None:
-    act = phase("act", 0, kind=PhaseType.CONDITIONAL, condition=ALARM, skip_if_unmet=True, max_attempts=2)
-    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("alarm"), act)))
+    act = build_phase_definition(
+        "act", 0, kind=PhaseType.CONDITIONAL, condition=ALARM, skip_if_unmet=True, max_attempts=2
+    )
+    execution = await world.register_and_execute(
+        WorkflowDefinition("w", (build_phase_definition("alarm"), act))
+    )
     assert isinstance((await submitted(world, execution, FIRST, BOOL.encode(True)))[-1], PhaseStarted)
     await world.advance(TIMEOUT_S + 1)
     ended, started = await told(world, execution, SECOND)
@@ -339,8 +372,12 @@ async def test_certified_true_condition_starts_the_phase_and_its_timeout_fails_t
 async def test_certified_false_condition_skips_or_fails_the_phase_immediately(
     world: ChainUnderTest, mode: TriggerMode, skips: bool
 ) -> None:
-    act = phase("act", 0, kind=PhaseType.CONDITIONAL, condition=ALARM, trigger_mode=mode, skip_if_unmet=skips)
-    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("alarm"), act)))
+    act = build_phase_definition(
+        "act", 0, kind=PhaseType.CONDITIONAL, condition=ALARM, trigger_mode=mode, skip_if_unmet=skips
+    )
+    execution = await world.register_and_execute(
+        WorkflowDefinition("w", (build_phase_definition("alarm"), act))
+    )
     assert (await submitted(world, execution, FIRST, BOOL.encode(False)))[1:] == (
         [PhaseSkipped(execution, SECOND, ONE), WorkflowCompleted(execution)]
         if skips
@@ -359,7 +396,7 @@ async def test_an_execution_is_cancelled_by_whoever_started_it_and_by_nobody_els
 ) -> None:
     workflow = await world.register_workflow(ONE_PHASE)
     execution = await world.execute(workflow, b"theirs", THIRD_PARTY)
-    submission = await world.submission(execution, FIRST, b"r")
+    submission = await world.build_result_submission(execution, FIRST, b"r")
     with pytest.raises(RevertedError) as refused:
         await world.send(CancelExecution(execution))
     assert (refused.value.error_name, refused.value.reason) == ("NotTheInitiator", Reason.UNAUTHORIZED)
@@ -380,9 +417,11 @@ async def test_an_execution_is_cancelled_by_whoever_started_it_and_by_nobody_els
 async def test_while_paused_nothing_begins_and_no_result_is_taken_but_deadlines_and_ends_go_on(
     world: ChainUnderTest,
 ) -> None:
-    workflow = await world.register_workflow(WorkflowDefinition("w", (phase("a", max_attempts=2),)))
+    workflow = await world.register_workflow(
+        WorkflowDefinition("w", (build_phase_definition("a", max_attempts=2),))
+    )
     first, second = [await world.execute(workflow, bytes([number])) for number in (1, 2)]
-    submission = await world.submission(first, FIRST, b"r")
+    submission = await world.build_result_submission(first, FIRST, b"r")
     with pytest.raises(RevertedError) as unauthorized:
         await world.send(SetPaused(True), THIRD_PARTY)
     assert unauthorized.value.reason is Reason.UNAUTHORIZED
@@ -403,10 +442,10 @@ async def test_while_paused_nothing_begins_and_no_result_is_taken_but_deadlines_
 
 async def test_bn254_phases_neither_complete_nor_start_after_bn254_end(world: ChainUnderTest) -> None:
     workflow = await world.register_workflow(
-        WorkflowDefinition("w", (phase("a", max_attempts=2), phase("b", 0)))
+        WorkflowDefinition("w", (build_phase_definition("a", max_attempts=2), build_phase_definition("b", 0)))
     )
     first, second = [await world.execute(workflow, bytes([number])) for number in (1, 2)]
-    late = await world.submission(first, FIRST, b"r")
+    late = await world.build_result_submission(first, FIRST, b"r")
     now = (await world.view(first, FIRST)).as_of
     end = SetBn254End(ChainTime(now + TIMEOUT_S // 2))
     with pytest.raises(RevertedError) as unauthorized:

@@ -35,7 +35,7 @@ from hourglass.testing.chain_under_test import (
     TWO_PHASES,
     WEIGHTS,
     ChainUnderTest,
-    phase,
+    build_phase_definition,
 )
 from hourglass.workflow.definition import MAX_RESULT_BYTES, MAX_STORED_RESULT_BYTES, WorkflowDefinition
 from hourglass.workflow.events import (
@@ -65,7 +65,8 @@ async def test_a_quorum_completes_a_phase_and_starts_those_that_waited_for_it(wo
     execution = await world.register_and_execute(TWO_PHASES)
     result, round = b"the agreed value, longer than one word of 32 bytes", Round(3)
     receipt = await world.send(
-        await world.submission(execution, FIRST, result, round=round, signers=(1, 3, 4)), THIRD_PARTY
+        await world.build_result_submission(execution, FIRST, result, round=round, signers=(1, 3, 4)),
+        THIRD_PARTY,
     )
     completed, started = (logged.event for logged in receipt.events)
     assert completed == PhaseCompleted(
@@ -74,7 +75,7 @@ async def test_a_quorum_completes_a_phase_and_starts_those_that_waited_for_it(wo
     assert isinstance(started, PhaseStarted)
     assert started.inputs_hash == inputs_hash(b"payload", [(FIRST, result)])
 
-    receipt = await world.send(await world.submission(execution, SECOND, b""))
+    receipt = await world.send(await world.build_result_submission(execution, SECOND, b""))
     assert [logged.event for logged in receipt.events] == [
         PhaseCompleted(execution, SECOND, Attempt(1), ROUND_0, b"", 150, 150, world.admin.address),
         WorkflowCompleted(execution),
@@ -94,7 +95,7 @@ async def test_a_long_result_stands_by_its_hash_alone_and_dependents_commit_to_a
         await world.register_and_execute(TWO_PHASES),
         bytes(index % 251 for index in range(size)),
     )
-    receipt = await world.send(await world.submission(execution, FIRST, result))
+    receipt = await world.send(await world.build_result_submission(execution, FIRST, result))
     completed, started = (logged.event for logged in receipt.events)
     assert isinstance(completed, PhaseCompleted)
     assert isinstance(started, PhaseStarted)
@@ -109,9 +110,9 @@ async def test_a_long_result_stands_by_its_hash_alone_and_dependents_commit_to_a
 async def test_where_only_hashes_are_stored_a_word_is_and_longer_results_come_from_the_event(
     world: ChainUnderTest,
 ) -> None:
-    execution = await world.register_and_execute(TWO_PHASES.with_hash_only(frozenset({FIRST})))
+    execution = await world.register_and_execute(TWO_PHASES.with_hash_only_phases(frozenset({FIRST})))
     result = bytes(range(WORD_BYTES + 1))
-    receipt = await world.send(await world.submission(execution, FIRST, result))
+    receipt = await world.send(await world.build_result_submission(execution, FIRST, result))
     completed, started = (logged.event for logged in receipt.events)
     assert isinstance(completed, PhaseCompleted)
     assert isinstance(started, PhaseStarted)
@@ -119,11 +120,11 @@ async def test_where_only_hashes_are_stored_a_word_is_and_longer_results_come_fr
     assert started.inputs_hash == inputs_hash(b"payload", [(FIRST, result)])
     view = await world.view(execution, FIRST)
     assert (view.result, view.result_hash) == (b"", keccak(result))
-    await world.send(await world.submission(execution, SECOND, result))
+    await world.send(await world.build_result_submission(execution, SECOND, result))
     assert (await world.view(execution, SECOND)).result == result, "the other phase stores all"
 
     execution = await world.execute(view.workflow_id)
-    await world.send(await world.submission(execution, FIRST, result[:WORD_BYTES]))
+    await world.send(await world.build_result_submission(execution, FIRST, result[:WORD_BYTES]))
     assert (await world.view(execution, FIRST)).result == result[:WORD_BYTES]
 
 
@@ -131,10 +132,10 @@ async def test_where_any_stake_suffices_the_least_of_all_does_and_none_does_not(
     world: ChainUnderTest,
 ) -> None:
     kinds = (PhaseType.CONTINUOUS, PhaseType.CONDITIONAL)
-    phases = (phase(kind.name, kind=kind, threshold=0) for kind in kinds)
+    phases = (build_phase_definition(kind.name, kind=kind, threshold=0) for kind in kinds)
     execution = await world.register_and_execute(WorkflowDefinition("w", tuple(phases)))
     for index in (FIRST, SECOND):
-        least = await world.submission(execution, index, b"r", (0,))
+        least = await world.build_result_submission(execution, index, b"r", (0,))
         nobody = _with(least, signature=G1_IDENTITY, apk=G2_IDENTITY)
         with pytest.raises(RevertedError) as refused:
             await world.send(nobody)
@@ -144,21 +145,25 @@ async def test_where_any_stake_suffices_the_least_of_all_does_and_none_does_not(
 
 async def test_stake_of_the_second_kind_alone_is_no_stake(world: ChainUnderTest) -> None:
     await world.republish(FOREIGN_SET_ID, [(4, 4), (0, 12)], 0)
-    gated = phase("a", kind=PhaseType.CONDITIONAL, threshold=0, avs=FOREIGN_AVS)
+    gated = build_phase_definition("a", kind=PhaseType.CONDITIONAL, threshold=0, avs=FOREIGN_AVS)
     execution = await world.register_and_execute(WorkflowDefinition("w", (gated,)))
     with pytest.raises(RevertedError) as refused:
-        await world.send(await world.submission(execution, FIRST, b"r", (1,)))
+        await world.send(await world.build_result_submission(execution, FIRST, b"r", (1,)))
     assert (refused.value.error_name, refused.value.reason) == ("NoStakeSigned", Reason.THRESHOLD_NOT_MET)
 
 
 async def test_exactly_the_threshold_suffices_and_a_hair_less_does_not(world: ChainUnderTest) -> None:
     # 100 of 150 is 6,666.66… basis points.
     execution = await world.register_and_execute(
-        WorkflowDefinition("w", (phase("a", threshold=6_666), phase("b", threshold=6_667)))
+        WorkflowDefinition(
+            "w", (build_phase_definition("a", threshold=6_666), build_phase_definition("b", threshold=6_667))
+        )
     )
-    assert (await world.send(await world.submission(execution, FIRST, b"r", (0, 3, 4)))).succeeded
+    assert (
+        await world.send(await world.build_result_submission(execution, FIRST, b"r", (0, 3, 4)))
+    ).succeeded
     with pytest.raises(RevertedError) as refused:
-        await world.send(await world.submission(execution, SECOND, b"r", (0, 3, 4)))
+        await world.send(await world.build_result_submission(execution, SECOND, b"r", (0, 3, 4)))
     assert (refused.value.reason, refused.value.error_name) == (Reason.THRESHOLD_NOT_MET, "ThresholdNotMet")
 
 
@@ -260,8 +265,10 @@ FORGERIES: dict[str, tuple[Callable[[SubmitPhaseResult], SubmitPhaseResult], Rea
 
 
 async def test_no_forged_certificate_is_taken_and_the_true_one_still_is(world: ChainUnderTest) -> None:
-    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("a"), phase("b"))))
-    true = await world.submission(execution, FIRST, b"r", (1, 3, 4))
+    execution = await world.register_and_execute(
+        WorkflowDefinition("w", (build_phase_definition("a"), build_phase_definition("b")))
+    )
+    true = await world.build_result_submission(execution, FIRST, b"r", (1, 3, 4))
     for name, (forge, reason, error) in FORGERIES.items():
         with pytest.raises(RevertedError) as refused:
             await world.chain.estimate_gas(forge(true), THIRD_PARTY.address)
@@ -270,8 +277,10 @@ async def test_no_forged_certificate_is_taken_and_the_true_one_still_is(world: C
 
 
 async def test_a_phase_is_decided_once(world: ChainUnderTest) -> None:
-    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("a"), phase("b"))))
-    submission = await world.submission(execution, FIRST, b"r")
+    execution = await world.register_and_execute(
+        WorkflowDefinition("w", (build_phase_definition("a"), build_phase_definition("b")))
+    )
+    submission = await world.build_result_submission(execution, FIRST, b"r")
     await world.send(submission)
     with pytest.raises(RevertedError) as refused:
         await world.send(submission)
@@ -280,7 +289,7 @@ async def test_a_phase_is_decided_once(world: ChainUnderTest) -> None:
 
 async def test_a_phase_that_waits_takes_no_result(world: ChainUnderTest) -> None:
     execution = await world.register_and_execute(TWO_PHASES)
-    submission = await world.submission(execution, FIRST, b"r")
+    submission = await world.build_result_submission(execution, FIRST, b"r")
     with pytest.raises(RevertedError) as refused:
         await world.send(replace(submission, phase_index=SECOND))
     assert (refused.value.reason, refused.value.error_name) == (Reason.PHASE_NOT_OPEN, "PhaseNotActive")
@@ -305,8 +314,10 @@ async def test_a_transaction_that_reverts_when_mined_says_so_in_its_receipt(worl
 
 
 async def test_a_phase_times_out_by_the_chains_clock_before_anybody_says_so(world: ChainUnderTest) -> None:
-    execution = await world.register_and_execute(WorkflowDefinition("w", (phase("a"), phase("b"))))
-    submission = await world.submission(execution, FIRST, b"r")
+    execution = await world.register_and_execute(
+        WorkflowDefinition("w", (build_phase_definition("a"), build_phase_definition("b")))
+    )
+    submission = await world.build_result_submission(execution, FIRST, b"r")
     with pytest.raises(RevertedError) as early:
         await world.send(CheckPhaseTimeout(execution, FIRST))
     assert (early.value.reason, early.value.error_name) == (Reason.DEADLINE_NOT_PASSED, "DeadlineNotPassed")

@@ -15,7 +15,7 @@ from hourglass.testing.chain_under_test import (
     TIMEOUT_S,
     TWO_PHASES,
     ChainUnderTest,
-    phase,
+    build_phase_definition,
 )
 from hourglass.workflow import abi
 from hourglass.workflow.definition import (
@@ -52,7 +52,9 @@ SIGNERS = tuple(address_of(secret) for secret in SECRETS)
 
 def gated(condition: Condition, *after: int, **changes: object) -> PhaseDefinition:
     options: dict[str, object] = {"trigger_mode": TriggerMode.SOURCE, **changes}
-    return phase("gated", *after, kind=PhaseType.CONDITIONAL, condition=encode(condition), **options)  # type: ignore[arg-type]
+    return build_phase_definition(
+        "gated", *after, kind=PhaseType.CONDITIONAL, condition=encode(condition), **options
+    )  # type: ignore[arg-type]
 
 
 def price(value: int) -> bytes:
@@ -81,7 +83,10 @@ async def refused(world: ChainUnderTest, call: Trigger, error: str) -> RevertedE
 
 async def test_a_phase_that_waits_for_its_trigger_takes_no_result_before_it(world: ChainUnderTest) -> None:
     execution = await waiting(world, price_above(100))
-    before, early = await world.view(execution, FIRST), await world.submission(execution, FIRST, b"r")
+    before, early = (
+        await world.view(execution, FIRST),
+        await world.build_result_submission(execution, FIRST, b"r"),
+    )
     assert before.status is PhaseStatus.CONDITIONAL_WAITING
     assert before.inputs_hash == inputs_hash(b"payload", ())
     with pytest.raises(RevertedError) as closed:
@@ -100,7 +105,7 @@ async def test_a_phase_that_waits_for_its_trigger_takes_no_result_before_it(worl
     with pytest.raises(RevertedError) as without:
         await world.send(early)
     assert without.value.error_name == "InvalidMessageHash", "it does not commit to the trigger's data"
-    assert (await world.send(await world.submission(execution, FIRST, b"r"))).succeeded
+    assert (await world.send(await world.build_result_submission(execution, FIRST, b"r"))).succeeded
 
 
 async def test_that_it_waits_is_an_event(world: ChainUnderTest) -> None:
@@ -124,7 +129,7 @@ async def test_operators_who_watch_themselves_need_no_trigger(world: ChainUnderT
     assert (await world.view(execution, FIRST)).status is PhaseStatus.ACTIVE
     error = await refused(world, Trigger(execution, FIRST, price(101)), "PhaseNotWaiting")
     assert error.reason is Reason.NOT_WAITING
-    assert (await world.send(await world.submission(execution, FIRST, b"r"))).succeeded
+    assert (await world.send(await world.build_result_submission(execution, FIRST, b"r"))).succeeded
 
 
 async def test_only_sources_trigger_those_of_the_contract_and_the_workflow_s_own(
@@ -241,9 +246,9 @@ async def test_approvals_are_for_one_attempt_and_each_signer_s_own(world: ChainU
 async def test_a_condition_reads_the_results_of_the_phases_it_depends_on(world: ChainUnderTest) -> None:
     for result, met in ((price(6), True), (price(5), False), (b"", False), (price(6) * 129, False)):
         assert met is False or len(result) == 32
-        definition = WorkflowDefinition("w", (phase("a"), gated(result_above(0, 5), 0)))
+        definition = WorkflowDefinition("w", (build_phase_definition("a"), gated(result_above(0, 5), 0)))
         execution = await world.register_and_execute(definition)
-        await world.send(await world.submission(execution, FIRST, result))
+        await world.send(await world.build_result_submission(execution, FIRST, result))
         # What no source could change is not waited for.
         expected = PhaseStatus.CONDITIONAL_WAITING if met else PhaseStatus.FAILED
         assert (await world.view(execution, SECOND)).status is expected
@@ -263,4 +268,4 @@ async def test_a_gate_once_open_stays_open_for_the_next_attempt(world: ChainUnde
     assert (started.attempt, started.waiting, started.inputs_hash) == (2, False, before.inputs_hash)
     after = await world.view(execution, FIRST)
     assert (after.status, after.inputs_hash) == (PhaseStatus.ACTIVE, before.inputs_hash)
-    assert (await world.send(await world.submission(execution, PhaseIndex(0), b"r"))).succeeded
+    assert (await world.send(await world.build_result_submission(execution, PhaseIndex(0), b"r"))).succeeded

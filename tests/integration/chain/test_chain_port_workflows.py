@@ -28,7 +28,7 @@ from hourglass.testing.chain_under_test import (
     TWO_PHASES,
     WEIGHTS,
     ChainUnderTest,
-    phase,
+    build_phase_definition,
 )
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import (
@@ -56,7 +56,7 @@ async def test_a_registered_workflow_is_read_back_as_it_was_written(world: Chain
 
 async def test_registering_a_name_again_makes_the_next_version(world: ChainUnderTest) -> None:
     first = await world.register_workflow(ONE_PHASE)
-    changed = replace(ONE_PHASE, phases=(phase("only", threshold=5_000),))
+    changed = replace(ONE_PHASE, phases=(build_phase_definition("only", threshold=5_000),))
     second = await world.register_workflow(changed)
     latest = await world.chain.latest_workflow(world.admin.address, ONE_PHASE.name)
     assert latest is not None
@@ -139,16 +139,18 @@ async def test_a_workflow_s_creator_says_which_phases_store_hashes_until_it_runs
 
 
 async def test_a_phase_may_be_worked_by_another_avs_s_operators(world: ChainUnderTest) -> None:
-    definition = WorkflowDefinition("w", (phase("a", avs=FOREIGN_AVS, threshold=7_500), phase("b")))
+    definition = WorkflowDefinition(
+        "w", (build_phase_definition("a", avs=FOREIGN_AVS, threshold=7_500), build_phase_definition("b"))
+    )
     found = await world.chain.workflow(await world.register_workflow(definition))
     assert found is not None
     assert [found.operator_set(index) for index in (FIRST, SECOND)] == [FOREIGN_SET_ID, MAIN_SET_ID]
     execution = await world.register_and_execute(definition)
     assert (await world.view(execution, FIRST)).operator_set == FOREIGN_SET_ID
     with pytest.raises(RevertedError) as refused:
-        await world.send(await world.submission(execution, FIRST, b"r", (0,)))
+        await world.send(await world.build_result_submission(execution, FIRST, b"r", (0,)))
     assert refused.value.error_name == "ThresholdNotMet", "3 of 4 suffice, 7 of 16 do not"
-    assert (await world.send(await world.submission(execution, FIRST, b"r"))).succeeded
+    assert (await world.send(await world.build_result_submission(execution, FIRST, b"r"))).succeeded
 
 
 @pytest.mark.parametrize(
@@ -163,14 +165,17 @@ async def test_a_phase_may_be_worked_by_another_avs_s_operators(world: ChainUnde
 async def test_a_phase_without_operators_to_work_it_is_refused_wherever_it_stands(
     world: ChainUnderTest, changes: dict[str, Any], reason: Reason, error: str
 ) -> None:
-    for phases in ((phase("a", **changes),), (phase("a"), phase("b", 0, **changes))):
+    for phases in (
+        (build_phase_definition("a", **changes),),
+        (build_phase_definition("a"), build_phase_definition("b", 0, **changes)),
+    ):
         with pytest.raises(RevertedError) as refused:
             await world.register_workflow(WorkflowDefinition("w", phases))
         assert (refused.value.reason, refused.value.error_name) == (reason, error)
 
 
 async def test_a_set_without_stake_of_the_first_kind_works_nothing(world: ChainUnderTest) -> None:
-    definition = WorkflowDefinition("w", (phase("a", avs=FOREIGN_AVS),))
+    definition = WorkflowDefinition("w", (build_phase_definition("a", avs=FOREIGN_AVS),))
     workflow = await world.register_workflow(definition)
     await world.republish(FOREIGN_SET_ID, [(0, 4), (0, 12)], 0)
     for call in (RegisterWorkflow(definition), ExecuteWorkflow(workflow, b"")):
@@ -182,8 +187,8 @@ async def test_a_set_without_stake_of_the_first_kind_works_nothing(world: ChainU
 async def test_a_timeout_that_no_table_of_the_set_could_last_is_refused(world: ChainUnderTest) -> None:
     await world.republish(OTHER_SET_ID, [(1,)], TIMEOUT_S)
     lasting, too_long = (
-        phase("a", operator_set=OTHER_SET),
-        phase("b", 0, operator_set=OTHER_SET, timeout_s=601),
+        build_phase_definition("a", operator_set=OTHER_SET),
+        build_phase_definition("b", 0, operator_set=OTHER_SET, timeout_s=601),
     )
     await world.register_workflow(WorkflowDefinition("w", (lasting,)))
     with pytest.raises(RevertedError) as refused:

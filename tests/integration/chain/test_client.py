@@ -16,14 +16,14 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig, EigenLayerConfig
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.endpoints.http import MAX_RESPONSE_BYTES, open_rpc
-from hourglass.chain.endpoints.urls import masked
+from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.port import Block
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import ONE_PHASE, THIRD_PARTY, registrations
+from hourglass.testing.chain_under_test import ONE_PHASE, THIRD_PARTY, operator_registrations
 from hourglass.testing.deployment import deploy_local
 from hourglass.workflow.identifiers import (
     Address,
@@ -196,7 +196,7 @@ async def test_an_address_without_a_contract_is_refused() -> None:
 
 async def test_another_contract_is_no_state_machine_nor_is_the_one_behind_the_proxy() -> None:
     async with Anvil.start() as anvil:
-        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address])
+        deployed = await deploy_local(anvil, operator_registrations(), [THIRD_PARTY.address])
         behind = await anvil.request("eth_getStorageAt", str(deployed.state_machine), PROXIED, "latest")
         for address in (f"0x{behind[-40:]}", str(deployed.operator_table)):
             wrong = config(anvil.rpc_url).model_copy(update={"state_machine": address})
@@ -215,7 +215,7 @@ async def test_another_contract_is_no_state_machine_nor_is_the_one_behind_the_pr
     ],
 )
 def test_of_an_url_only_scheme_and_host_are_shown(url: str, shown: str) -> None:
-    assert masked(url) == shown
+    assert mask_url(url) == shown
 
 
 # ── Answers ───────────────────────────────────────────────────────────────────────────────────────────
@@ -393,7 +393,7 @@ async def test_a_contract_that_refuses_without_data_refuses_at_every_client(answ
 
     async with connected(always) as chain:
         with pytest.raises(RevertedError):
-            await chain.call_at(ADDRESS, b"", Block(BlockNumber(5), bytes(32), bytes(32), ChainTime(5)))
+            await chain.call_at_block(ADDRESS, b"", Block(BlockNumber(5), bytes(32), bytes(32), ChainTime(5)))
 
 
 @pytest.mark.parametrize(
@@ -542,7 +542,7 @@ async def test_an_answer_of_another_shape_means_another_contract() -> None:
 async def test_what_other_contracts_log_in_our_transaction_keeps_nobody_from_its_receipt() -> None:
     """A task's hook may log anything, also what looks like the state machine's."""
     place = {"blockNumber": "0x1", "blockHash": "0x01", "logIndex": "0x0", "transactionHash": "0x02"}
-    topic = "0x" + load_contract("WorkflowStateMachine").topic("PhaseCompleted").hex()
+    topic = "0x" + load_contract("WorkflowStateMachine").event_topic("PhaseCompleted").hex()
     alien = {"address": str(ADDRESS), "topics": [topic], "data": "0x", **place}
 
     async def answer(_request: dict[str, Any]) -> bytes:
@@ -594,7 +594,7 @@ async def test_whatever_an_endpoint_makes_up_is_never_more_than_a_chain_error(ga
             chain.block(BlockNumber(1)),
             chain.start_block(),
             chain.events(BlockNumber(1), BlockNumber(2)),
-            chain.events_of(block),
+            chain.events_in_block(block),
             chain.logs_matching(ADDRESS, (None, b"\x01" * 32), BlockNumber(1), BlockNumber(2)),
             chain.workflow(WorkflowId(b"\x01" * 32)),
             chain.latest_workflow(ADDRESS, "w"),

@@ -105,17 +105,17 @@ async def test_node_starts_while_all_endpoints_are_down_and_fails_over(chains: T
         endpoint.errs = True
     # The first one rejects the WebSocket handshake.
     entry = chains.entry(**chains.fallbacks(), rpc_url=chains.endpoints[0].url.replace("http", "ws"))
-    async with open_remote_deliveries(OtherChainConfig(**entry).settings()) as remote:
+    async with open_remote_deliveries(OtherChainConfig(**entry).to_chain_config()) as remote:
         chains.endpoints[2].errs = False
-        assert (await remote.terms()).threshold == THRESHOLD
+        assert (await remote.read_config()).threshold == THRESHOLD
 
 
 async def test_byzantine_endpoint_is_outvoted(chains: TwoChains) -> None:
     chains.endpoints[0].lies = {f"{THRESHOLD:064x}": f"{1:064x}"}
     for quorum, threshold in ((1, 1), (2, THRESHOLD)):
         config = OtherChainConfig(**chains.entry(**chains.fallbacks(), quorum=quorum))
-        async with open_remote_deliveries(config.settings()) as remote:
-            assert (await remote.terms()).threshold == threshold
+        async with open_remote_deliveries(config.to_chain_config()) as remote:
+            assert (await remote.read_config()).threshold == threshold
 
 
 async def test_command_reads_its_own_transaction_despite_lag_and_rate_limit(chains: TwoChains) -> None:
@@ -181,7 +181,7 @@ async def test_doctor_judges_each_feed_on_its_own_chain(chains: TwoChains) -> No
         ("Deliveries", (str(near), 500_000)),
         ("Reports", (DESTINATION, str(far), 500_000, 0)),
     ):
-        data = load_contract(name).call("setConsumer", workflow, 0, *named)
+        data = load_contract(name).encode_call("setConsumer", workflow, 0, *named)
         await sender.send(CallContract(Address.parse(chains.home_settings[name.lower()]), data))
     await chains.destination.disable(await chains.source.newest(home))
     assert {result.about: result.reason async for result in check_stream_feeds(chains.resources())} == {

@@ -18,7 +18,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig, EndpointConfig, HeadersConfig
 from hourglass.chain.endpoints.opening import open_endpoint
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.endpoints.web3_provider import new_heads
+from hourglass.chain.endpoints.web3_provider import subscribe_new_heads
 from hourglass.devtools.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
@@ -189,7 +189,7 @@ async def test_events_are_the_same_over_each_kind_of_several_contracts_too(
             first, head = await chain.start_block(), await chain.head()
             truth = await world.chain.events(first, head.number)
             assert await chain.events(first, head.number) == truth
-            assert await chain.events_of(head) == await world.chain.events_of(head)
+            assert await chain.events_in_block(head) == await world.chain.events_in_block(head)
             addresses = [str(world.chain.state_machine), str(world.avs)]
             query = {"address": addresses, "fromBlock": hex(first), "toBlock": hex(head.number)}
             assert await chain.logs(query, tuple) == await world.chain.logs(query, tuple) != ()
@@ -233,7 +233,7 @@ async def test_new_blocks_with_long_extra_data_are_announced() -> None:
 
     async with (
         listening(web.get("/", announce)) as url,
-        aclosing(new_heads(url.replace("http", "ws", 1), TIMEOUT_S)) as heads,
+        aclosing(subscribe_new_heads(url.replace("http", "ws", 1), TIMEOUT_S)) as heads,
     ):
         assert await anext(heads) == 7
 

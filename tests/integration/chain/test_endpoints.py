@@ -17,7 +17,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.endpoints.pool import EndpointPool
-from hourglass.chain.endpoints.urls import masked
+from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.watcher import HeadAdvanced, watch
 from hourglass.errors import ChainError
@@ -177,7 +177,7 @@ async def test_two_disagreeing_endpoints_raise_an_error_that_names_both(several)
             with pytest.raises(ChainError) as split:
                 await net.chain.phase(execution, FIRST)
             assert split.value.reason is Reason.ENDPOINTS_DISAGREE
-            assert all(masked(one.url) in split.value.detail for one in net.endpoints)
+            assert all(mask_url(one.url) in split.value.detail for one in net.endpoints)
             assert KEY not in str(split.value)
 
 
@@ -194,7 +194,7 @@ async def test_an_operator_table_is_what_a_quorum_holds(several) -> None:
 
 async def test_events_that_decide_a_condition_are_what_a_quorum_saw(several) -> None:
     async with several(3, quorum=2) as net:
-        emitter = await net.world.log((b"\x01" * 32,), b"\x02" * 32)
+        emitter = await net.world.emit_log((b"\x01" * 32,), b"\x02" * 32)
         head = (await net.chain.head()).number
         truth = await net.world.chain.logs_matching(emitter, (b"\x01" * 32,), head, head)
         assert len(truth) == 1
@@ -204,7 +204,7 @@ async def test_events_that_decide_a_condition_are_what_a_quorum_saw(several) -> 
 
 async def test_events_of_many_blocks_are_read_in_parts_where_a_quorum_is_given_few_at_once(several) -> None:
     async with several(3, quorum=2) as net:
-        emitter = await net.world.log((b"\x01" * 32,), b"\x02" * 32)
+        emitter = await net.world.emit_log((b"\x01" * 32,), b"\x02" * 32)
         head = (await net.chain.head()).number
         net.endpoints[0].most_blocks = net.endpoints[1].most_blocks = 2
         read = partial(net.chain.logs_matching, emitter, (b"\x01" * 32,))
@@ -291,10 +291,10 @@ async def test_an_endpoint_that_does_not_know_a_block_yet_is_not_believed_that_n
         net.endpoints[1].lag, net.endpoints[1].guesses = 1, True
         net.endpoints[0].errs = True
         with pytest.raises(ChainError) as lagging:
-            await net.chain.events_of(head)
+            await net.chain.events_in_block(head)
         assert lagging.value.reason is Reason.CHAIN_UNREACHABLE
         net.endpoints[1].lag = 0
-        assert await net.chain.events_of(head)
+        assert await net.chain.events_in_block(head)
 
 
 async def test_an_endpoint_that_stands_still_is_set_aside(several) -> None:

@@ -58,14 +58,14 @@ async def executed(world: ChainUnderTest, value_wei: int = FEE) -> ExecutionId:
 async def test_without_a_vault_there_is_none_and_whoever_needs_one_is_told(world: ChainUnderTest) -> None:
     assert await FeeVault.find(evm(world)) is None
     with pytest.raises(ConfigError) as caught:
-        await FeeVault.require(evm(world))
+        await FeeVault.find_or_raise(evm(world))
     assert caught.value.reason is Reason.NO_FEE_VAULT
     assert "has no fee vault" in str(caught.value)
 
 
 async def test_prices_are_read_as_they_were_set(world: ChainUnderTest, vault: FeeVault) -> None:
-    assert await FeeVault.require(evm(world)) == vault
-    assert await vault.schedule() == PRICES
+    assert await FeeVault.find_or_raise(evm(world)) == vault
+    assert await vault.fee_schedule() == PRICES
     quoted = await vault.quote(await registered(world), world.admin.address, b"payload", 2)
     assert quoted == Price(None, FEE)
     assert await vault.tokens() == (None,)
@@ -101,10 +101,12 @@ async def test_who_signed_shares_the_pool_by_stake_and_proves_it_with_the_pinned
     world: ChainUnderTest, vault: FeeVault
 ) -> None:
     execution = await executed(world)
-    assert await vault.pool(execution, FIRST) is None
-    await world.send(await world.submission(execution, FIRST, b"\x01" * 32, signers=[1, 2, 3, 4]))
+    assert await vault.reward_pool(execution, FIRST) is None
+    await world.send(
+        await world.build_result_submission(execution, FIRST, b"\x01" * 32, signers=[1, 2, 3, 4])
+    )
 
-    pool = await vault.pool(execution, FIRST)
+    pool = await vault.reward_pool(execution, FIRST)
     assert pool is not None
     signed = sum(WEIGHTS[1:])
     assert (pool.operator_set, pool.amount, pool.signed_weight, pool.paid) == (MAIN_SET_ID, POOL, signed, 0)
@@ -113,22 +115,22 @@ async def test_who_signed_shares_the_pool_by_stake_and_proves_it_with_the_pinned
     for index in (1, 2, 3, 4):
         assert await vault.has_signed(execution, FIRST, index)
         assert not await vault.has_claimed(execution, FIRST, index)
-        await world.send(vault.claim(execution, FIRST, table, index), THIRD_PARTY)
+        await world.send(vault.build_claim_call(execution, FIRST, table, index), THIRD_PARTY)
         assert await vault.has_claimed(execution, FIRST, index)
         credit = await vault.credit(None, OPERATORS[index])
         assert credit == pool.share_of(WEIGHTS[index]) == POOL * WEIGHTS[index] // signed
 
-    settled = await vault.pool(execution, FIRST)
+    settled = await vault.reward_pool(execution, FIRST)
     assert settled is not None
     assert settled.paid == sum(pool.share_of(weight) for weight in WEIGHTS[1:])
     with pytest.raises(RevertedError) as twice:
-        await world.send(vault.claim(execution, FIRST, table, 1))
+        await world.send(vault.build_claim_call(execution, FIRST, table, 1))
     assert twice.value.error_name == "AlreadyClaimed"
     with pytest.raises(RevertedError) as absent:
-        await world.send(vault.claim(execution, FIRST, table, 0))
+        await world.send(vault.build_claim_call(execution, FIRST, table, 0))
     assert absent.value.error_name == "NotASigner"
     with pytest.raises(RevertedError) as early:
-        await world.send(vault.claim(execution, SECOND, table, 1))
+        await world.send(vault.build_claim_call(execution, SECOND, table, 1))
     assert early.value.error_name == "NotSettled"
 
 
@@ -140,13 +142,13 @@ async def test_credit_is_withdrawn_by_its_owner_to_whom_it_likes(
     await world.send(CancelExecution(execution))
     receiver = str(to or world.admin.address)
     before = await evm(world).rpc.request("eth_getBalance", receiver, "latest")
-    receipt = await world.send(vault.withdraw(None, to))
+    receipt = await world.send(vault.build_withdraw_call(None, to))
     after = await evm(world).rpc.request("eth_getBalance", receiver, "latest")
     gas = receipt.gas_used * receipt.effective_gas_price_wei if to is None else 0
     assert int(after, 16) - int(before, 16) == FEE - gas
     assert await vault.credit(None, world.admin.address) == 0
     with pytest.raises(RevertedError) as caught:
-        await world.send(vault.withdraw(None, to))
+        await world.send(vault.build_withdraw_call(None, to))
     assert caught.value.error_name == "NothingToWithdraw"
 
 
@@ -156,7 +158,9 @@ async def test_a_submitter_gets_back_what_its_gas_cost(world: ChainUnderTest, va
     credits, spent = [0], 0
     for _ in range(2):  # Whoever is paid for the first time needs a slot, which is not paid back.
         execution = await executed(world)
-        receipt = await world.send(await world.submission(execution, FIRST, b"\x01" * 32), THIRD_PARTY)
+        receipt = await world.send(
+            await world.build_result_submission(execution, FIRST, b"\x01" * 32), THIRD_PARTY
+        )
         spent = receipt.gas_used * receipt.effective_gas_price_wei
         credits.append(await vault.credit(None, THIRD_PARTY.address))
     assert 0.95 * spent < credits[2] - credits[1] <= spent
@@ -170,7 +174,9 @@ async def test_each_result_of_a_batch_gets_its_own_calldata_back(
     sender, credits, receipts = TransactionSender(world.chain, THIRD_PARTY), [0], list[Receipt]()
     for count in (1, 8):  # The first payment needs a slot, which is not paid back.
         executions = [await executed(world) for _ in range(count)]
-        calls = [await world.submission(execution, FIRST, b"\x01" * 32) for execution in executions]
+        calls = [
+            await world.build_result_submission(execution, FIRST, b"\x01" * 32) for execution in executions
+        ]
         receipts = await asyncio.gather(*map(sender.send, calls))
         credits.append(await vault.credit(None, THIRD_PARTY.address))
     assert len({receipt.tx_hash for receipt in receipts}) == 1

@@ -14,7 +14,7 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import RevertedError
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import FIRST, SET, THIRD_PARTY, phase
+from hourglass.testing.chain_under_test import FIRST, SET, THIRD_PARTY, build_phase_definition
 from hourglass.testing.deployment import OperatorRegistration, deploy_local
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -26,7 +26,7 @@ OPERATORS = tuple(Address(bytes([index + 1]) * 20) for index in range(3))
 WEIGHTS = (40, 35, 25)
 POOL = 9 * MILLI_ETHER
 RESULT = b"\x01" * 32
-WORKFLOW = WorkflowDefinition("keyed", (phase("only"),))
+WORKFLOW = WorkflowDefinition("keyed", (build_phase_definition("only"),))
 
 
 def registrations() -> list[OperatorRegistration]:
@@ -79,15 +79,15 @@ async def test_who_signed_shares_the_pool_by_stake_and_takes_it_out() -> None:
             signers = await vault.signers(started.execution_id, FIRST)
             assert signers == tuple(sorted(KEYS[:2]))
             for index in (0, 1):
-                await sender.send(vault.claim_as_signer(started.execution_id, FIRST, index, signers))
+                await sender.send(vault.build_ecdsa_claim_call(started.execution_id, FIRST, index, signers))
                 assert await vault.has_claimed(started.execution_id, FIRST, index)
                 credit = await vault.credit(None, OPERATORS[index])
                 assert credit == POOL * WEIGHTS[index] // sum(WEIGHTS[:2])
             with pytest.raises(RevertedError) as absent:
-                await sender.send(vault.claim_as_signer(started.execution_id, FIRST, 2, signers))
+                await sender.send(vault.build_ecdsa_claim_call(started.execution_id, FIRST, 2, signers))
             assert absent.value.error_name == "NotASigner"
             with pytest.raises(RevertedError) as others:
-                await sender.send(vault.claim_as_signer(started.execution_id, FIRST, 1, KEYS))
+                await sender.send(vault.build_ecdsa_claim_call(started.execution_id, FIRST, 1, KEYS))
             assert others.value.error_name == "OtherSigners"
 
 
@@ -99,7 +99,7 @@ async def test_the_verifier_that_is_named_stays() -> None:
         )
         async with EvmChain.connect(config) as chain:
             sender = TransactionSender(chain, deployed.admin, timeout_s=10)
-            again = chain.machine.call("setEcdsaVerifier", str(deployed.ecdsa_table))
+            again = chain.machine.encode_call("setEcdsaVerifier", str(deployed.ecdsa_table))
             with pytest.raises(RevertedError) as refused:
                 await sender.send(CallContract(deployed.state_machine, again))
             assert refused.value.error_name == "EcdsaVerifierAlreadySet"

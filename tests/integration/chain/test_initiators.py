@@ -15,7 +15,7 @@ from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.calls import encode_start
-from hourglass.extensions.schedules.contracts.client import Limits, open_schedules
+from hourglass.extensions.schedules.contracts.client import SpendingLimits, open_schedules
 from hourglass.extensions.schedules.contracts.port import Occurrence
 from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -52,20 +52,22 @@ async def test_contracts_tell_who_owns_a_schedule_who_started_it_and_who_is_trus
             workflow = (await register(admin, ECHO.compile())).event.workflow_id
 
             awaited = chain_event(creator, "Paid(uint256)")
-            limits = Limits(ETHER, 100 * 10**9)
-            await admin.send(schedules.create_for_events(creator, "echo", awaited, limits, ETHER))
-            schedule = await schedules.newest_of(creator, for_events=True)
+            limits = SpendingLimits(ETHER, 100 * 10**9)
+            await admin.send(
+                schedules.build_create_event_schedule_call(creator, "echo", awaited, limits, ETHER)
+            )
+            schedule = await schedules.latest_schedule_of_owner(creator, for_events=True)
             assert await initiators.owner_of(schedule) == creator
             assert await initiators.owner_of(THIRD_PARTY.address) == THIRD_PARTY.address
             event = StartingEvent(creator, b"\x01" * 32, 0, tuple(filter(None, awaited.topics)), b"")
             call = CallContract(schedule, encode_start(Occurrence(schedule, 0, event)))
             await TransactionSender(chain, THIRD_PARTY).send(call)
-            assert await initiators.starter_of(schedule, event) == THIRD_PARTY.address
+            assert await initiators.event_starter(schedule, event) == THIRD_PARTY.address
 
             false = hash_if_oversized(replace(event, data=bytes(16_000)))
-            assert await initiators.starter_of(schedule, false) == ZERO_ADDRESS
+            assert await initiators.event_starter(schedule, false) == ZERO_ADDRESS
             for other in (THIRD_PARTY.address, chain.state_machine):
-                assert await initiators.starter_of(other, event) is None
+                assert await initiators.event_starter(other, event) is None
 
             assert not await initiators.is_trusted(creator, THIRD_PARTY.address)
             await admin.send(deliveries.build_set_starter_call(THIRD_PARTY.address))
@@ -80,6 +82,6 @@ async def test_contracts_tell_who_owns_a_schedule_who_started_it_and_who_is_trus
                 assert await initiators.has_paid(begun.execution_id) is bool(price_wei)
             assert vault is not None
             assert not await initiators.pays_for_deliveries(creator)
-            await admin.send(vault.deposit(ETHER, creator))
-            await admin.send(vault.allow(deliveries.address, ETHER))
+            await admin.send(vault.build_deposit_call(ETHER, creator))
+            await admin.send(vault.build_allow_call(deliveries.address, ETHER))
             assert await initiators.pays_for_deliveries(creator)

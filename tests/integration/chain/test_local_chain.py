@@ -12,13 +12,13 @@ from effort import PATIENCE
 from hourglass.bls.signatures import SecretKey
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.transactions.encoding import create_address
+from hourglass.chain.transactions.encoding import compute_create_address
 from hourglass.chain.transactions.storage_costs import StoragePrices
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.testing import deployment
 from hourglass.testing.anvil import Anvil, find_anvil
-from hourglass.testing.chain_under_test import THIRD_PARTY, registrations
+from hourglass.testing.chain_under_test import THIRD_PARTY, operator_registrations
 from hourglass.testing.deployment import DeploymentScript, OperatorRegistration, deploy_local
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp
 
@@ -119,7 +119,7 @@ async def test_contracts_stand_where_they_were_computed_to_be_with_a_table_for_e
     async with Anvil.start() as anvil:
         deployed = await deploy_local(anvil, registrations, [AGGREGATOR], max_staleness_s=900)
         assert deployed.admin == anvil.accounts[0]
-        assert deployed.operator_table == create_address(deployed.admin.address, 0)
+        assert deployed.operator_table == compute_create_address(deployed.admin.address, 0)
         balance = await anvil.request("eth_getBalance", str(AGGREGATOR), "latest")
         assert int(balance, 16) > 0
         config = ChainConfig(
@@ -161,7 +161,7 @@ async def test_a_deployment_that_the_contracts_refuse_names_the_step() -> None:
 )
 def test_a_created_contracts_address_follows_from_creator_and_nonce(nonce: int, address: str) -> None:
     creator = Address.parse("0x6ac7ea33f8831ea9dcc53393aaa88b25a785dbf0")
-    assert create_address(creator, nonce) == Address.parse(address)
+    assert compute_create_address(creator, nonce) == Address.parse(address)
 
 
 async def test_blocks_that_are_replaced_while_transactions_rush_in_leave_a_whole_chain() -> None:
@@ -217,7 +217,7 @@ async def test_the_contracts_come_up_where_storage_is_dear(monkeypatch: pytest.M
 
     monkeypatch.setattr(deployment, "read_storage_prices", dear)
     async with Anvil.start() as anvil:
-        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address], with_fees=True)
+        deployed = await deploy_local(anvil, operator_registrations(), [THIRD_PARTY.address], with_fees=True)
         assert await anvil.request("eth_getCode", str(deployed.implementation), "latest") != "0x"
         newest = await anvil.request("eth_getBlockByNumber", "latest", False)
     assert int(newest["gasLimit"], 16) > 40_000_000

@@ -73,7 +73,7 @@ async def test_tasks_are_read_as_they_were_created_and_expire_by_the_clock(anvil
         book = TaskIndex()
         for one in logged:
             book.add(one.block, one.event)
-            (same,) = [e for e in await mailbox.events_of(await block(mailbox, one.block)) if e == one]
+            (same,) = [e for e in await mailbox.events_in_block(await block(mailbox, one.block)) if e == one]
             assert same.block_hash == one.block_hash
         assert [task.task_hash for task in book.open_tasks(head.timestamp)] == [first, second]
         await anvil.increase_time(61)
@@ -123,7 +123,7 @@ async def test_what_the_mailbox_refuses_is_told_by_its_reason(anvil: Anvil) -> N
     async with EvmChain.connect(config) as chain:
         mailbox = await open_mailbox(chain, config)
         assert mailbox is not None
-        data = load_contract("TaskMailbox").call("submitResult", b"\x01" * 32, b"", b"")
+        data = load_contract("TaskMailbox").encode_call("submitResult", b"\x01" * 32, b"", b"")
         with pytest.raises(RevertedError) as refused:
             await TransactionSender(chain, anvil.accounts[0]).send(CallContract(mailbox.address, data))
         assert (refused.value.error_name, refused.value.reason) == ("InvalidTaskStatus", Reason.TASK_UNKNOWN)

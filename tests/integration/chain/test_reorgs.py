@@ -18,7 +18,13 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, build_submission, phase
+from hourglass.testing.chain_under_test import (
+    FIRST,
+    ONE_PHASE,
+    THIRD_PARTY,
+    build_phase_definition,
+    build_submission,
+)
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted, WorkflowRegistered
@@ -181,8 +187,11 @@ async def test_a_workflow_that_is_registered_anew_with_other_phases_after_a_reor
     shared_chain: SharedChain,
 ) -> None:
     """Its name and version are the same, and so its id."""
-    before = WorkflowDefinition("changed", (phase("only", timeout_s=100),))
-    now = WorkflowDefinition("changed", (phase("first", timeout_s=200), phase("second", timeout_s=300)))
+    before = WorkflowDefinition("changed", (build_phase_definition("only", timeout_s=100),))
+    now = WorkflowDefinition(
+        "changed",
+        (build_phase_definition("first", timeout_s=200), build_phase_definition("second", timeout_s=300)),
+    )
     async with chain(shared_chain) as net:
         source = PhaseSource(net.client, LeaderRotation(THIRD_PARTY.address), net.follower.history)
         workflow = await _registered(net, before)
@@ -191,7 +200,7 @@ async def test_a_workflow_that_is_registered_anew_with_other_phases_after_a_reor
         assert await _registered(net, now) == workflow
         started = await _anew(net).send(ExecuteWorkflow(workflow, b""))
         await net.caught_up()
-        for work in tuple(source.open_work(ChainTime(0))):
+        for work in tuple(source.list_open_work(ChainTime(0))):
             terms = await retry_forever(partial(source.read_context, work))
             assert terms.phase == now.phases[work.started.phase_index]
         assert len(started.events) == 1 + len(now.phases)

@@ -10,10 +10,16 @@ from hourglass.chain.calls import CheckPhaseTimeout, ExecuteWorkflow, Receipt
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import Spending
+from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, ChainUnderTest, chain_in_memory
+from hourglass.testing.chain_under_test import (
+    FIRST,
+    ONE_PHASE,
+    THIRD_PARTY,
+    ChainUnderTest,
+    open_memory_chain,
+)
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -60,7 +66,7 @@ async def test_what_the_contract_would_refuse_is_never_sent(world: ChainUnderTes
 
 async def test_of_two_who_submit_at_once_the_second_learns_that_it_is_decided(world: ChainUnderTest) -> None:
     execution = await world.register_and_execute(ONE_PHASE)
-    submission = await world.submission(execution, FIRST, b"r")
+    submission = await world.build_result_submission(execution, FIRST, b"r")
     await world.disable_automine()
     accounts = (world.admin, THIRD_PARTY)
     waiting = [await world.chain.next_nonce(account.address) + 1 for account in accounts]
@@ -85,7 +91,7 @@ async def test_of_two_who_submit_at_once_the_second_learns_that_it_is_decided(wo
 
 async def test_what_another_account_has_in_the_pool_is_not_paid_for_twice(world: ChainUnderTest) -> None:
     execution = await world.register_and_execute(ONE_PHASE)
-    submission = await world.submission(execution, FIRST, b"r")
+    submission = await world.build_result_submission(execution, FIRST, b"r")
     await world.disable_automine()
     nonce = await world.chain.next_nonce(world.admin.address)
     first = asyncio.create_task(TransactionSender(world.chain, world.admin, timeout_s=20).send(submission))
@@ -107,7 +113,7 @@ async def test_what_another_account_has_in_the_pool_is_not_paid_for_twice(world:
 
 
 async def test_a_transaction_that_is_never_mined_is_given_up_and_stands_in_nobody_s_way() -> None:
-    async with chain_in_memory() as world:
+    async with open_memory_chain() as world:
         workflow = await world.register_workflow(ONE_PHASE)
         ledger = ledger_of(world)
         sender = TransactionSender(
@@ -123,7 +129,7 @@ async def test_a_transaction_that_is_never_mined_is_given_up_and_stands_in_nobod
 
 
 async def test_an_endpoint_that_fails_while_a_transaction_is_under_way_loses_nothing() -> None:
-    async with chain_in_memory() as world:
+    async with open_memory_chain() as world:
         workflow = await world.register_workflow(ONE_PHASE)
         failures = 3
 
@@ -142,7 +148,7 @@ async def test_an_endpoint_that_fails_while_a_transaction_is_under_way_loses_not
 
 
 async def test_a_transaction_that_could_not_be_handed_over_leaves_no_gap() -> None:
-    async with chain_in_memory() as world:
+    async with open_memory_chain() as world:
         workflow = await world.register_workflow(ONE_PHASE)
         refuse = True
 
@@ -159,9 +165,9 @@ async def test_a_transaction_that_could_not_be_handed_over_leaves_no_gap() -> No
 
 
 async def test_fees_above_the_cap_are_not_offered() -> None:
-    async with chain_in_memory() as world:
+    async with open_memory_chain() as world:
         workflow = await world.register_workflow(ONE_PHASE)
-        sender = TransactionSender(world.chain, world.admin, spending=Spending(max_fee_gwei=0.1))
+        sender = TransactionSender(world.chain, world.admin, spending=SpendingLimits(max_fee_gwei=0.1))
         with pytest.raises(ChainError) as refused:
             await sender.send(ExecuteWorkflow(workflow, b""))
         assert refused.value.reason is Reason.FEE_TOO_LOW

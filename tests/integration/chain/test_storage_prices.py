@@ -9,8 +9,8 @@ from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
 from hourglass.chain.transactions.storage_costs import (
     STANDARD_PRICES,
     StoragePrices,
-    guess_storage_prices,
     read_storage_prices,
+    read_storage_prices_or_default,
 )
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -29,9 +29,11 @@ def test_a_transaction_may_take_more_only_where_storage_is_charged_apart() -> No
 
 
 def test_a_gas_limit_follows_the_price_of_storage() -> None:
-    assert StoragePrices(slot=22_100, code_byte=200).limit(1_000_000, code_bytes=10) == 1_002_000
-    assert StoragePrices(slot=110_500, code_byte=1_530).limit(1_000_000, code_bytes=10) == 5_015_300
-    assert StoragePrices(slot=22_100, code_byte=200).limit(20_000_000) == GAS_CAP
+    assert StoragePrices(slot=22_100, code_byte=200).adjust_gas_limit(1_000_000, code_bytes=10) == 1_002_000
+    assert (
+        StoragePrices(slot=110_500, code_byte=1_530).adjust_gas_limit(1_000_000, code_bytes=10) == 5_015_300
+    )
+    assert StoragePrices(slot=22_100, code_byte=200).adjust_gas_limit(20_000_000) == GAS_CAP
 
 
 @pytest.mark.parametrize(
@@ -55,4 +57,4 @@ async def test_an_endpoint_that_does_not_tell_is_named(answer: object, reason: R
     with pytest.raises(ChainError, match="http://node ") as error:
         await read_storage_prices(Endpoint())
     assert error.value.reason is reason
-    assert await guess_storage_prices(Endpoint()) == STANDARD_PRICES
+    assert await read_storage_prices_or_default(Endpoint()) == STANDARD_PRICES

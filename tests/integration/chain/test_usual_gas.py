@@ -40,7 +40,7 @@ async def world(shared_chain: SharedChain) -> AsyncIterator[ChainUnderTest]:
 async def results(world: ChainUnderTest, count: int) -> list[SubmitPhaseResult]:
     workflow = await world.register_workflow(ONE_PHASE)
     executions = [await world.execute(workflow, bytes([number])) for number in range(count)]
-    calls = [await world.submission(execution, FIRST, b"result") for execution in executions]
+    calls = [await world.build_result_submission(execution, FIRST, b"result") for execution in executions]
     return [replace(call, is_contested=False, gas_profile_key=workflow) for call in calls]
 
 
@@ -83,10 +83,10 @@ async def test_whoever_comes_first_in_the_next_transaction_has_gas_enough(world:
     workflow = await world.register_workflow(ONE_PHASE)
     executions = [await world.execute(workflow, bytes([number])) for number in range(3)]
     signers = (1, 2, 3, 4)
-    calls = [await world.submission(one, FIRST, b"result", signers) for one in executions]
+    calls = [await world.build_result_submission(one, FIRST, b"result", signers) for one in executions]
     calls = [replace(call, is_contested=False, gas_profile_key=workflow) for call in calls]
-    simulated = await evm(world).batch(calls, world.admin.address)
-    remembered = await evm(world).batch(calls[::-1], world.admin.address)
+    simulated = await evm(world).build_batch(calls, world.admin.address)
+    remembered = await evm(world).build_batch(calls[::-1], world.admin.address)
     assert simulated is not None
     assert remembered is not None
     assert set(remembered.gas_limits) == {max(simulated.gas_limits)}

@@ -5,7 +5,7 @@ from contextlib import aclosing
 
 from effort import PATIENCE
 
-from hourglass.chain.calldata import calldata
+from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.chain.log_bloom import may_have_events
@@ -41,7 +41,7 @@ async def test_a_restarted_watcher_goes_on_where_it_stopped(world: ChainUnderTes
     before = await until_caught_up(world, await world.chain.start_block())
     stopped = before[-1]
     assert isinstance(stopped, HeadAdvanced)
-    await world.send(await world.submission(execution, FIRST, b"r"))
+    await world.send(await world.build_result_submission(execution, FIRST, b"r"))
     after = await until_caught_up(world, BlockNumber(stopped.block.number + 1))
 
     whole = await world.chain.events(await world.chain.start_block(), (await world.chain.head()).number)
@@ -112,7 +112,7 @@ async def test_what_is_mined_while_it_watches_is_delivered_once_and_in_order(wor
 async def test_a_workflow_whose_name_is_no_text_stops_nobody_who_follows(shared_chain) -> None:
     """The contract takes any bytes for a name, and what it has once said it says for ever."""
     async with shared_chain.world() as world:
-        named = calldata(load_contract("WorkflowStateMachine"), RegisterWorkflow(ONE_PHASE))
+        named = encode_calldata(load_contract("WorkflowStateMachine"), RegisterWorkflow(ONE_PHASE))
         name = ONE_PHASE.name.encode()
         assert named.count(name) == 1
         await world.send(CallContract(world.chain.state_machine, named.replace(name, b"\xff" * len(name))))

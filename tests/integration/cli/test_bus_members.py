@@ -10,7 +10,7 @@ from hourglass.cli.bus.members import NamedMembers, find_members
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FOREIGN_SET_ID, MAIN_SET_ID, NO_SET, ChainUnderTest
-from messages.subjects import agent_consumer, aggregator_consumer, set_token
+from messages.subjects import agent_consumer_name, aggregator_consumer_name, set_token
 
 Connect = Callable[[], Awaitable[EvmChain]]
 
@@ -35,12 +35,12 @@ async def test_operators_come_from_the_newest_tables_and_aggregators_from_the_co
     table = (await operator_set_state(world.chain, MAIN_SET_ID)).table
     assert table is not None
     members = {one.name: one.access for one in await find_members(wanted(str(MAIN_SET_ID.number)), connect)}
-    agents = {agent_consumer(one.address) for one in table.operators}
-    aggregators = {aggregator_consumer(one) for one in await world.chain.aggregators()}
+    agents = {agent_consumer_name(one.address) for one in table.operators}
+    aggregators = {aggregator_consumer_name(one) for one in await world.chain.aggregators()}
     assert agents
     assert aggregators
     assert members.keys() == agents | aggregators
-    spoken = members[agent_consumer(table.operators[0].address)].publishes
+    spoken = members[agent_consumer_name(table.operators[0].address)].publishes
     assert spoken
     assert all(subject.split(".")[1] == set_token(MAIN_SET_ID) for subject in spoken)
 

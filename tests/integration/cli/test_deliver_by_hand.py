@@ -17,7 +17,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, ChainUnderTest, chain_with_contracts
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, ChainUnderTest, open_anvil_chain
 from hourglass.workflow.identifiers import Address, WorkflowId
 
 PRICE = (5_008).to_bytes(32, "big")
@@ -64,7 +64,7 @@ class Scene:
 
     async def completed(self, result: bytes) -> str:
         execution = await self.world.execute(self.workflow)
-        await self.world.send(await self.world.submission(execution, FIRST, result))
+        await self.world.send(await self.world.build_result_submission(execution, FIRST, result))
         return "0x" + execution.hex()
 
 
@@ -72,7 +72,7 @@ class Scene:
 async def scene(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Scene]:
     async with (
         shared_chain.as_deployed() as (anvil, deployed),
-        chain_with_contracts(anvil, deployed) as world,
+        open_anvil_chain(anvil, deployed) as world,
     ):
         key, network = tmp_path / "owner.key", tmp_path / "network.yaml"
         key.write_text(deployed.admin.secret.hex())

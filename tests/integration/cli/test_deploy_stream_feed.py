@@ -33,19 +33,19 @@ from hourglass.testing.chain_under_test import (
     MEMBERS,
     WEIGHTS,
     ChainUnderTest,
-    chain_with_contracts,
-    phase,
+    build_phase_definition,
+    open_anvil_chain,
 )
 from hourglass.testing.deployment import Deployment
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous
+from hourglass.workflow.series import encode_continuous_metadata
 from hourglass.workflow.streams import StreamValue
 
-LATEST = encode_continuous(1, 0, "stake_weighted_median", keeps_latest=True)
-STREAM = phase("price", kind=PhaseType.CONTINUOUS, metadata=LATEST)
+LATEST = encode_continuous_metadata(1, 0, "stake_weighted_median", keeps_latest=True)
+STREAM = build_phase_definition("price", kind=PhaseType.CONTINUOUS, metadata=LATEST)
 
 
 @dataclass(frozen=True)
@@ -85,7 +85,7 @@ class Ticker:
 async def ticker(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Ticker]:
     async with (
         shared_chain.as_deployed() as (anvil, deployed),
-        chain_with_contracts(anvil, deployed) as world,
+        open_anvil_chain(anvil, deployed) as world,
     ):
         await world.register_workflow(WorkflowDefinition("ticker", (STREAM,)))
         key, network_file = tmp_path / "key", tmp_path / "network.yaml"

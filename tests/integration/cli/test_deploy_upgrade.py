@@ -26,7 +26,7 @@ from hourglass.testing.chain_under_test import (
     THIRD_PARTY,
     TWO_PHASES,
     ChainUnderTest,
-    chain_with_contracts,
+    open_anvil_chain,
 )
 from hourglass.testing.deployment import DeploymentScript
 from hourglass.testing.development_chain import DevelopmentChain
@@ -70,7 +70,7 @@ class Released:
 async def released(shared: SharedChain, folder: Path, version: str) -> AsyncIterator[Released]:
     async with shared.as_deployed() as (anvil, deployed):
         code = await released_machines.put_behind_proxy(anvil, deployed, version)
-        async with chain_with_contracts(anvil, deployed) as world:
+        async with open_anvil_chain(anvil, deployed) as world:
             yield Released(anvil, world, folder, code)
 
 
@@ -80,7 +80,7 @@ async def test_a_running_execution_goes_on_with_the_new_code_and_the_way_back_is
 ) -> None:
     async with released(shared_chain, tmp_path, version) as it:
         running = await it.world.register_and_execute(TWO_PHASES)
-        await it.world.send(await it.world.submission(running, FIRST, b"agreed"))
+        await it.world.send(await it.world.build_result_submission(running, FIRST, b"agreed"))
 
         assert await it.run() == Exit.USAGE
         assert await it.version() == version
@@ -90,7 +90,7 @@ async def test_a_running_execution_goes_on_with_the_new_code_and_the_way_back_is
         assert told["may upgrade"] == str(it.world.admin.address)
         assert told["way back"].endswith(f"/network.yaml --to {it.code}")
         assert await it.version() == VERSIONS[-1]
-        await it.world.send(await it.world.submission(running, SECOND, b"updated"))
+        await it.world.send(await it.world.build_result_submission(running, SECOND, b"updated"))
         execution = await it.world.chain.execution(running)
         assert execution is not None
         assert execution.status is ExecutionStatus.COMPLETED
@@ -114,7 +114,7 @@ async def test_the_way_back_to_an_older_version_is_open_until_something_is_store
         await it.run("--yes")
         await it.run("--to", str(it.code), "--yes")
         assert await it.version() == "0.3.0"
-        await it.world.send(await it.world.submission(running, FIRST, b"agreed"))
+        await it.world.send(await it.world.build_result_submission(running, FIRST, b"agreed"))
 
 
 async def test_for_a_multi_signature_account_the_call_is_printed(
@@ -133,13 +133,13 @@ async def test_for_a_multi_signature_account_the_call_is_printed(
             ("grantRole", role, str(owner)),
             ("revokeRole", role, str(admin.address)),
         ):
-            await it.world.send(CallContract(machine, MACHINE.call(function, *arguments)))
+            await it.world.send(CallContract(machine, MACHINE.encode_call(function, *arguments)))
 
         told = await it.run("--yes", account=THIRD_PARTY)
         assert told["may upgrade"] == str(owner)
         assert await it.version() == "0.3.0"
         assert str(owner) in told["to do"]
-        assert MACHINE.call("setFeeVault", str(vault)).hex() in told["data"], "it gets its number"
+        assert MACHINE.encode_call("setFeeVault", str(vault)).hex() in told["data"], "it gets its number"
 
         await it.anvil.fund(owner, 10**18)
         await it.anvil.request("anvil_impersonateAccount", str(owner))

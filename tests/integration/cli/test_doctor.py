@@ -20,11 +20,11 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.config.models import NodeType, load_settings_model
 from hourglass.cli.doctor.checks import run_checks
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, grade
+from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, compute_grade
 from hourglass.devtools.bench.endpoint_proxy import endpoint_proxy
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
 
@@ -43,7 +43,7 @@ Change = Callable[[dict[str, Any], Path], None]
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def network() -> AsyncIterator[LocalNetwork]:
     operators = tuple(OperatorPlan(f"operator-{number}", 10, (ORACLE,)) for number in (1, 2))
-    async with start_local(NetworkPlan(operators, secured=True)) as running:
+    async with start_local_network(NetworkPlan(operators, secured=True)) as running:
         async with EvmChain.connect(load_network(running.network_file).chain) as chain:
             sender = TransactionSender(chain, running.deployment.admin)
             await sender.send(RegisterWorkflow(load_workflow(ORACLE).compile()))
@@ -111,7 +111,7 @@ async def test_what_could_not_be_checked_is_no_pass(network: LocalNetwork, node:
             settings["chain"]["rpc_url"] = endpoint.url
 
         findings = await examined(network, node, limited)
-    assert not grade(findings).is_ready
+    assert not compute_grade(findings).is_ready
     assert any("429" in one.seen and one.reason is Reason.RATE_LIMITED for one in ills(findings)), findings
 
 
@@ -123,18 +123,18 @@ async def test_each_request_that_an_endpoint_does_not_answer_costs_a_node_its_gr
         def limited(settings: dict[str, Any], _: Path) -> None:
             settings["chain"]["rpc_url"] = endpoint.url
 
-        assert grade(await examined(network, NodeType.aggregator, limited)) is Grade.A
+        assert compute_grade(await examined(network, NodeType.aggregator, limited)) is Grade.A
         for method in sorted(endpoint.asked):
             endpoint.too_many = frozenset({method})
             findings = await examined(network, NodeType.aggregator, limited)
-            assert not grade(findings).is_ready, method
+            assert not compute_grade(findings).is_ready, method
             assert {one.reason for one in ills(findings)} == {Reason.RATE_LIMITED}, findings
 
 
 async def test_a_running_aggregator_that_is_well_is_an_a(network: LocalNetwork) -> None:
     findings = await examined(network, NodeType.aggregator)
     assert ills(findings) == []
-    assert grade(findings) is Grade.A
+    assert compute_grade(findings) is Grade.A
     assert {one.check for one in findings} >= {"account", "history", "listed", "bus permissions"}
 
 
@@ -165,7 +165,7 @@ async def test_a_signer_that_is_well_is_an_a(network: LocalNetwork) -> None:
     }
     findings = await run_checks(NodeType.signer, checked(NodeType.signer, settings))
     assert [one.check for one in findings] == ["keys", "secrets", "journal", "journal"]
-    assert grade(findings) is Grade.A
+    assert compute_grade(findings) is Grade.A
 
 
 # ── Ill ───────────────────────────────────────────────────────────────────────────────────────────────
@@ -303,14 +303,14 @@ async def test_what_ails_an_agent_is_named_once_with_its_remedy(
     ill = ills(findings)
     assert {(one.check, one.reason) for one in ill} == {(check, reason)}, ill
     assert remedy in ill[0].remedy
-    assert grade(findings) is expected
+    assert compute_grade(findings) is expected
 
 
 async def test_an_operator_that_is_in_no_table_has_no_permissions_either(network: LocalNetwork) -> None:
     findings = await examined(network, NodeType.agent, stranger)
     told = {one.check: one.reason for one in ills(findings)}
     assert told == {"operator set": Reason.NOT_A_MEMBER, "bus permissions": Reason.BUS_DENIED}
-    assert grade(findings) is Grade.F
+    assert compute_grade(findings) is Grade.F
 
 
 async def test_an_account_that_nobody_has_funded_or_listed_is_told(
@@ -328,7 +328,7 @@ async def test_an_account_that_nobody_has_funded_or_listed_is_told(
     assert told["account"].reason is Reason.INSUFFICIENT_FUNDS
     assert "Send ether" in told["account"].remedy
     assert "allowlist the account" in told["listed"].remedy
-    assert grade(findings) is Grade.F
+    assert compute_grade(findings) is Grade.F
 
 
 async def test_a_secret_that_everybody_may_read_is_a_warning(network: LocalNetwork) -> None:
@@ -340,7 +340,7 @@ async def test_a_secret_that_everybody_may_read_is_a_warning(network: LocalNetwo
         secret.chmod(0o600)
     (warning,) = ills(findings)
     assert (warning.check, warning.remedy) == ("secrets", f"chmod o-rwx {secret}")
-    assert grade(findings) is Grade.B
+    assert compute_grade(findings) is Grade.B
 
 
 async def test_another_project_s_agent_package_is_told_before_it_is_imported(tmp_path: Path) -> None:

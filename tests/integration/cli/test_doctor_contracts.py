@@ -32,7 +32,7 @@ from hourglass.testing.chain_under_test import (
     SECOND,
     TWO_PHASES,
     ChainUnderTest,
-    chain_with_contracts,
+    open_anvil_chain,
 )
 from hourglass.testing.deployment import Deployment
 from hourglass.testing.development_chain import DevelopmentChain
@@ -102,7 +102,7 @@ async def network(
     monkeypatch.chdir(tmp_path)
     async with (
         shared_chain.as_deployed() as (anvil, deployed),
-        chain_with_contracts(anvil, deployed) as world,
+        open_anvil_chain(anvil, deployed) as world,
     ):
         yield Network(anvil, deployed, world, tmp_path)
 
@@ -168,7 +168,9 @@ async def test_a_destination_chain_is_checked_or_reported_as_unknown(network: Ne
         remote = await network.released("RemoteDeliveries", destination)
         feed = await network.released("PriceFeed", destination)
         workflow = await world.register_workflow(TWO_PHASES)
-        data = load_contract("Reports").call("setConsumer", workflow, 0, DESTINATION, str(feed), 500_000, 0)
+        data = load_contract("Reports").encode_call(
+            "setConsumer", workflow, 0, DESTINATION, str(feed), 500_000, 0
+        )
         await world.send(CallContract(reports, data))
         chains = [{"chain_id": DESTINATION, "rpc_url": destination.rpc_url, "deliveries": str(remote)}]
         assert warnings(await network.doctor(chain=chain, chains=chains)) == {

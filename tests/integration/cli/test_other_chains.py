@@ -45,8 +45,8 @@ async def ask(network: Path, *arguments: str) -> Any:
 
 async def limits_of(anvil: Anvil, deliveries: str) -> RemoteLimits | None:
     config = WatchedChainConfig(chain_id=anvil.chain_id, rpc_url=anvil.rpc_url, deliveries=deliveries)
-    async with open_remote_deliveries(config.settings()) as remote:
-        return (await remote.terms()).limits
+    async with open_remote_deliveries(config.to_chain_config()) as remote:
+        return (await remote.read_config()).limits
 
 
 def settings_of(home: Any, deployed: Deployment, key: Path) -> dict[str, Any]:

@@ -19,7 +19,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.sending import Payer, describe_call, quiet_payer
+from hourglass.cli.common.sending import Payer, describe_call, open_silent_payer
 from hourglass.cli.release.handover import StreamMover
 from hourglass.cli.release.publishing import publish_project
 from hourglass.cli.release.rollback import roll_back
@@ -102,13 +102,13 @@ class Author:
         streams = StreamMover(self.payer, ticker)._running_streams()
         return {
             "versions": [(each.version, release_of(each.definition)) for each in (shop, ticker)],
-            "consumers": [await deliveries.consumer_of(shop.workflow_id, PhaseIndex(n)) for n in (0, 1)],
-            "remote": await reports.consumer_of(shop.workflow_id, PhaseIndex(0), ChainId(31338)),
+            "consumers": [await deliveries.get_consumer(shop.workflow_id, PhaseIndex(n)) for n in (0, 1)],
+            "remote": await reports.get_consumer(shop.workflow_id, PhaseIndex(0), ChainId(31338)),
             "hash only": await chain.hash_only_phases(shop.workflow_id),
             "sources": shop.authorized_triggers,
             "schedules": [
                 await deliveries.is_sponsored_starter(creator, each.schedule)
-                for each in await schedules.overview()
+                for each in await schedules.list_timed_overviews()
             ],
             "streams": [(each.starter, each.version.version) async for each in streams],
         }
@@ -122,14 +122,16 @@ async def author_on(shared_chain: SharedChain, folder: Path) -> AsyncIterator[Au
         file, source = folder / "network.yaml", deployed.settings(chain.rpc_url, chain.chain_id)
         settings: dict[str, Any] = {"chain": source, "key": {"file": str(folder / "owner.key")}}
         file.write_text(json.dumps(settings))
-        async with quiet_payer(load_network(file)) as payer:
-            code = load_contract("Reports").creation(str(deployed.state_machine), str(deployed.deliveries))
+        async with open_silent_payer(load_network(file)) as payer:
+            code = load_contract("Reports").encode_creation_code(
+                str(deployed.state_machine), str(deployed.deliveries)
+            )
             source["reports"] = str((await payer.deploy("Reports", code))[0])
         # These commands need the two settings, but connect to neither.
         other = {"rpc_url": chain.rpc_url, "chain_id": 31338, "deliveries": source["deliveries"]}
         settings |= {"chains": [other], "aggregators": [chain.rpc_url]}
         file.write_text(json.dumps(settings))
-        async with quiet_payer(load_network(file)) as payer:
+        async with open_silent_payer(load_network(file)) as payer:
             yield Author(payer, folder)
 
 

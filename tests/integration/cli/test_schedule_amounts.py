@@ -55,7 +55,7 @@ async def test_the_schedule_knows_the_least_amount(shared_chain: SharedChain, tm
         assert registered.exit_code == 0, registered.output
         (row,) = json.loads(made.stdout)
         contract = load_contract("EventSchedule")
-        call = {"to": row["schedule"], "data": "0x" + contract.call("atLeast").hex()}
+        call = {"to": row["schedule"], "data": "0x" + contract.encode_call("atLeast").hex()}
         assert int(await chain.request("eth_call", call, "latest"), 16) == 10**6
 
 

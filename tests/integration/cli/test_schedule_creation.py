@@ -118,6 +118,6 @@ async def test_consumers_refuse_another_account_s_schedule_until_the_creator_tru
 
 async def trusted(chain: DevelopmentChain, deployed: Deployment, creator: Address, schedule: str) -> bool:
     """Do consumers take what this schedule starts for the creator's own?"""
-    data = load_contract("Deliveries").call("startsFor", str(creator), schedule)
+    data = load_contract("Deliveries").encode_call("startsFor", str(creator), schedule)
     call = {"to": str(deployed.deliveries), "data": "0x" + data.hex()}
     return bool(int(await chain.request("eth_call", call, "latest"), 16))

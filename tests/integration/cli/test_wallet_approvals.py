@@ -20,7 +20,7 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.cli.app import app
 from hourglass.cli.workflow.approver_checks import check_approvers
 from hourglass.errors import ConfigError, RevertedError
-from hourglass.testing.chain_under_test import FIRST, ChainUnderTest, chain_with_contracts, phase
+from hourglass.testing.chain_under_test import FIRST, ChainUnderTest, build_phase_definition, open_anvil_chain
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Severity
@@ -50,7 +50,9 @@ CODE = {
 
 def gate(*approvers: Address, required: int | None = None) -> WorkflowDefinition:
     condition = encode(approved_by(*approvers, required=required))
-    gated = phase("release", kind=PhaseType.CONDITIONAL, condition=condition, trigger_mode=TriggerMode.SOURCE)
+    gated = build_phase_definition(
+        "release", kind=PhaseType.CONDITIONAL, condition=condition, trigger_mode=TriggerMode.SOURCE
+    )
     return WorkflowDefinition("gate", (gated,))
 
 
@@ -106,7 +108,7 @@ async def opened(shared: SharedChain, folder: Path, release: str | None = None) 
         (folder / "network.yaml").write_text(yaml.safe_dump({"chain": chain}))
         (folder / "key").write_text(deployed.admin.secret.hex())
         (folder / "key").chmod(0o600)
-        async with chain_with_contracts(anvil, deployed) as world:
+        async with open_anvil_chain(anvil, deployed) as world:
             yield Network(anvil, world, folder)
 
 
@@ -144,8 +146,8 @@ async def test_contract_accounts_approve_despite_one_that_burns_its_gas(
         chain = network.world.chain
         before = await chain.head()
         digest = await network.approve_on_chain(execution)
-        assert not await chain.accepts_approval(digest, TEAM, b"", before)
-        assert await chain.accepts_approval(digest, TEAM, b"", await chain.head())
+        assert not await chain.is_contract_approval_valid(digest, TEAM, b"", before)
+        assert await chain.is_contract_approval_valid(digest, TEAM, b"", await chain.head())
         team = await network.run("approve", execution, "--signer", str(TEAM))
         await network.trigger(execution, team["approval"], *others)
 
@@ -194,14 +196,14 @@ async def test_the_delegate_of_a_key_cannot_approve_for_it(shared_chain, tmp_pat
         await network.anvil.rpc.request("anvil_setCode", str(KEYS[1]), "0xef0100" + CARELESS.hex())
         await network.anvil.mine()
         chain = evm(network.world)
-        assert await chain.accepts_approval(bytes(32), CARELESS, b"")
-        assert not await chain.accepts_approval(bytes(32), KEYS[1], b"")
+        assert await chain.is_contract_approval_valid(bytes(32), CARELESS, b"")
+        assert not await chain.is_contract_approval_valid(bytes(32), KEYS[1], b"")
 
 
 async def test_an_approval_that_forbids_the_trigger_is_never_left_out(shared_chain, tmp_path):
     async with opened(shared_chain, tmp_path) as network:
         condition = encode(AllOf((approved_by(KEYS[0]), Not(approved_by(BOARD)))))
-        gated = phase(
+        gated = build_phase_definition(
             "release", kind=PhaseType.CONDITIONAL, condition=condition, trigger_mode=TriggerMode.SOURCE
         )
         execution = await network.world.register_and_execute(WorkflowDefinition("gate", (gated,)))

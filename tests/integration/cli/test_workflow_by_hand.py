@@ -120,8 +120,11 @@ async def test_an_older_state_machine_is_named_before_anything_is_sent(
 async def _made_older(chain: DevelopmentChain, deployed: Deployment) -> None:
     """Have the state machine's registry lack two functions: its address gets code that passes on all other calls."""
     machine = load_contract("WorkflowStateMachine")
-    lacking = machine.call("hashOnlyPhases", bytes(32))[:4], machine.call("storeHashesOnly", bytes(32), 0)[:4]
-    call = {"to": str(deployed.state_machine), "data": "0x" + machine.call("registry").hex()}
+    lacking = (
+        machine.encode_call("hashOnlyPhases", bytes(32))[:4],
+        machine.encode_call("storeHashesOnly", bytes(32), 0)[:4],
+    )
+    call = {"to": str(deployed.state_machine), "data": "0x" + machine.encode_call("registry").hex()}
     registry = "0x" + (await chain.request("eth_call", call, "latest"))[-40:]
     moved = "ab" * 20
     code = (

@@ -28,8 +28,8 @@ from hourglass.testing.chain_under_test import (
     TWO_PHASES,
     WEIGHTS,
     ChainUnderTest,
-    chain_with_contracts,
-    phase,
+    build_phase_definition,
+    open_anvil_chain,
 )
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Severity
@@ -96,7 +96,12 @@ async def test_a_verifier_that_keeps_only_the_root_is_asked_for_the_rest(
 
 async def test_each_phase_s_set_is_its_avs_s(world: ChainUnderTest) -> None:
     definition = WorkflowDefinition(
-        "w", (phase("home"), phase("other", operator_set=OTHER_SET), phase("foreign", avs=FOREIGN_AVS))
+        "w",
+        (
+            build_phase_definition("home"),
+            build_phase_definition("other", operator_set=OTHER_SET),
+            build_phase_definition("foreign", avs=FOREIGN_AVS),
+        ),
     )
     answers = await asked(world, definition)
     assert answers.operator_sets == (MAIN_SET_ID, OperatorSetId(world.avs, OTHER_SET), FOREIGN_SET_ID)
@@ -171,13 +176,14 @@ async def test_naming_consumers_and_storing_hashes_is_counted_apart(
 ) -> None:
     async with (
         shared_chain.as_deployed() as (anvil, deployed),
-        chain_with_contracts(anvil, deployed) as world,
+        open_anvil_chain(anvil, deployed) as world,
     ):
         phases = [
-            replace(phase(name), consumer=Consumer(THIRD_PARTY.address), hash_only=True) for name in "ab"
+            replace(build_phase_definition(name), consumer=Consumer(THIRD_PARTY.address), hash_only=True)
+            for name in "ab"
         ]
         definition = WorkflowDefinition("w", tuple(phases))
-        plain = (await asked(world, definition.with_hash_only(frozenset()))).costs
+        plain = (await asked(world, definition.with_hash_only_phases(frozenset()))).costs
         assert (plain.consumers_gas, plain.hashes_gas) == (0, 0)
         answers = await asked(world, definition, deliveries=deployed.deliveries)
         assert errors(answers) == []
@@ -194,7 +200,9 @@ async def test_naming_consumers_and_storing_hashes_is_counted_apart(
 async def test_a_workflow_is_too_large_if_registering_it_takes_more_than_a_transaction_may(
     world: ChainUnderTest,
 ) -> None:
-    large = tuple(replace(phase(f"phase {number}"), metadata=b"\x01" * 1_024) for number in range(24))
+    large = tuple(
+        replace(build_phase_definition(f"phase {number}"), metadata=b"\x01" * 1_024) for number in range(24)
+    )
     (error,) = [
         one
         for one in (await asked(world, WorkflowDefinition("w", large))).findings
@@ -214,7 +222,9 @@ async def test_an_endpoint_that_can_t_rehearse_is_asked_for_what_it_can(
     assert errors(answers) == []
     assert answers.costs.register_gas == pytest.approx(rehearsed.costs.register_gas, rel=0.05)
     assert answers.costs.execute_gas == execution_gas(STANDARD_PRICES, 1)
-    two_roots = await asked(world, WorkflowDefinition("w", (phase("one"), phase("two"))))
+    two_roots = await asked(
+        world, WorkflowDefinition("w", (build_phase_definition("one"), build_phase_definition("two")))
+    )
     assert two_roots.costs.execute_gas == execution_gas(STANDARD_PRICES, 2)
     refused = await asked(world, triggers=tuple(THIRD_PARTY.address for _ in range(33)))
     assert errors(refused) == [(None, "TooManyTriggers")]

@@ -20,8 +20,8 @@ from hourglass.testing.chain_under_test import (
     SET,
     THIRD_PARTY,
     ChainUnderTest,
-    chain_with_contracts,
-    registrations,
+    open_anvil_chain,
+    operator_registrations,
 )
 from hourglass.testing.deployment import deploy_local
 
@@ -36,7 +36,7 @@ async def works(client: Client, world: ChainUnderTest) -> None:
         price = tasks.create_task(execution.result(agree))
         text = tasks.create_task(execution.result(update))
         await certify(world, execution)
-        await world.send(await world.submission(execution.id, update.index, b"fine"))
+        await world.send(await world.build_result_submission(execution.id, update.index, b"fine"))
     assert (price.result(), text.result()) == (4_998, "fine")
     assert (await execution.ended()).name == "COMPLETED"
     again = client.execution(oracle, str(execution))
@@ -52,8 +52,8 @@ async def test_a_program_registers_starts_and_reads_by_url(world: ChainUnderTest
 async def test_it_works_through_an_ipc_socket(tmp_path: Path) -> None:
     socket = tmp_path / "anvil.ipc"
     async with Anvil.start(ipc=socket) as anvil:
-        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address])
-        async with chain_with_contracts(anvil, deployed) as world, client_of(world, str(socket)) as client:
+        deployed = await deploy_local(anvil, operator_registrations(), [THIRD_PARTY.address])
+        async with open_anvil_chain(anvil, deployed) as world, client_of(world, str(socket)) as client:
             await works(client, world)
 
 
@@ -64,7 +64,7 @@ async def test_a_result_is_told_with_its_block_over_a_websocket(world: ChainUnde
         results = client.results(oracle, agree, after=await client.cursor(oracle, agree))
         async with aclosing(results), asyncio.timeout(20 * PATIENCE):
             following = asyncio.ensure_future(anext(results))
-            while not client._connection.chain.heads.count:
+            while not client._connection.chain.head_notifier.count:
                 await world.mine()
                 await asyncio.sleep(0.05)
             await certify(world, await starting.execute(oracle), 7)

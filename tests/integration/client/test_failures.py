@@ -79,7 +79,7 @@ async def test_a_fallback_s_result_counts_and_a_phase_may_end_without(
     await world.advance(TIMEOUT_S + 1)
     await world.send(CheckPhaseTimeout(execution.id, first.index))
     await world.send(CheckPhaseTimeout(execution.id, optional.index))
-    await world.send(await world.submission(execution.id, second.index, INT.encode(2)))
+    await world.send(await world.build_result_submission(execution.id, second.index, INT.encode(2)))
     assert await execution.result(first) == 2
     with pytest.raises(NoResultError, match="'optional'"):
         await execution.result(optional)

@@ -10,7 +10,7 @@ from client_programs import agree, certify, client_of, oracle
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import THIRD_PARTY, chain_with_contracts, registrations
+from hourglass.testing.chain_under_test import THIRD_PARTY, open_anvil_chain, operator_registrations
 from hourglass.testing.deployment import deploy_local
 
 
@@ -18,10 +18,10 @@ from hourglass.testing.deployment import deploy_local
 async def test_a_client_outlasts_an_endpoint_that_is_down(tmp_path: Path, kind: str) -> None:
     state, socket = tmp_path / "state.json", tmp_path / "anvil.ipc"
     async with Anvil.start(ipc=socket) as anvil:
-        deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address])
+        deployed = await deploy_local(anvil, operator_registrations(), [THIRD_PARTY.address])
         rpc = str(socket) if kind == "ipc" else anvil.rpc_url.replace("http", kind)
         async with (
-            chain_with_contracts(anvil, deployed) as world,
+            open_anvil_chain(anvil, deployed) as world,
             client_of(world, rpc, request_timeout_s=2.0) as client,
         ):
             await client.register(oracle)
@@ -31,10 +31,10 @@ async def test_a_client_outlasts_an_endpoint_that_is_down(tmp_path: Path, kind: 
                 waits = tasks.create_task(execution.result(agree))
                 follows = tasks.create_task(anext(results))
                 await asyncio.sleep(0.3)
-                await anvil.down(state)
+                await anvil.save_and_stop(state)
                 with pytest.raises(ChainError) as down:
                     await client.execute(oracle)
                 assert down.value.reason is Reason.CHAIN_UNREACHABLE
-                await anvil.up(state)
+                await anvil.restart_from_state(state)
                 await certify(world, execution, 7)
             assert (waits.result(), follows.result().value) == (7, 7)

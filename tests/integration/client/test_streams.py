@@ -61,7 +61,7 @@ def proof_at(after_s: int, value: int = 5, signers: Any = range(4)) -> StreamPro
     return replace(made, certificate=certify(samples.TABLE, about, by, samples.BACKEND).encode())
 
 
-EXECUTION = proof_at(1).execution(SOURCE)
+EXECUTION = proof_at(1).compute_execution_id(SOURCE)
 
 
 @dataclass

@@ -19,13 +19,13 @@ from hourglass.monitoring.alerts import watch, webhook
 from hourglass.monitoring.alerts.watch import send_alerts
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.monitoring.config import AlertsConfig
-from hourglass.monitoring.metrics import Exposition
+from hourglass.monitoring.metrics import MetricsExporter
 from hourglass.monitoring.readiness import NodeDependencies, Readiness
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.bus import Faults, MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.testing.fakes.chain.rules import MachineSettings
+from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.workflow.identifiers import Address, ChainId
 
 NOBODY = Address(b"\x11" * 20)
@@ -74,9 +74,9 @@ def token(tmp_path: Path) -> Path:
 
 
 def watched(node: Node, config: AlertsConfig) -> AbstractAsyncContextManager[None]:
-    home = MachineSettings(ChainId(31_337), NOBODY, NOBODY, NOBODY)
+    home = StateMachineSettings(ChainId(31_337), NOBODY, NOBODY, NOBODY)
     surroundings = NodeDependencies(MemoryChain(Ledger(home, ())), MemoryBus(MemoryHub(Random(0), Faults())))
-    exposition = Exposition(COMMON, config, surroundings, Readiness(lambda: None, ()), node.families)
+    exposition = MetricsExporter(COMMON, config, surroundings, Readiness(lambda: None, ()), node.families)
     return send_alerts(config, exposition, {"instance": "0xaa"})
 
 

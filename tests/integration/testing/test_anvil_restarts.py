@@ -14,8 +14,8 @@ async def test_a_chain_that_was_ended_goes_on_with_the_same_blocks(tmp_path: Pat
         await anvil.mine(3)
         before = await anvil.request("eth_getBlockByNumber", "latest", False)
         first_process = anvil.pid
-        await anvil.down(tmp_path / "chain.json")
-        await anvil.up(tmp_path / "chain.json")
+        await anvil.save_and_stop(tmp_path / "chain.json")
+        await anvil.restart_from_state(tmp_path / "chain.json")
         assert anvil.pid != first_process
         assert await anvil.request("eth_getBlockByNumber", before["number"], False) == before
         await anvil.mine()
@@ -38,8 +38,8 @@ async def test_a_chain_that_ends_among_transactions_knows_each_whole_or_not_at_a
                 for sender in senders:
                     spending.create_task(spend(sender))
                 await asyncio.sleep(0.05)
-                await anvil.down(tmp_path / "chain.json")
-            await anvil.up(tmp_path / "chain.json")
+                await anvil.save_and_stop(tmp_path / "chain.json")
+            await anvil.restart_from_state(tmp_path / "chain.json")
             nonces = [
                 int(await anvil.request("eth_getTransactionCount", one, "latest"), 16) for one in senders
             ]

@@ -26,7 +26,7 @@ async def test_a_node_is_killed_if_nobody_can_wait_for_it(tmp_path: Path) -> Non
     await asyncio.sleep(0)
     stopping.cancel()
     await asyncio.wait([stopping])
-    assert not node.running
+    assert not node.is_running
     assert not is_there(node.pid)
 
 
@@ -36,16 +36,16 @@ async def test_whoever_gives_up_on_a_node_that_starts_can_still_end_it(tmp_path:
     await asyncio.sleep(0)
     starting.cancel()
     await asyncio.wait([starting])
-    assert node.running
+    assert node.is_running
     await node.kill()
-    assert not node.running
+    assert not node.is_running
 
 
 async def test_a_node_that_dies_at_its_start_has_the_last_word(tmp_path: Path) -> None:
     node = NodeProcess("hopeless", ("agent", "run", "--config", "nowhere.yaml"), tmp_path / "log")
     with pytest.raises(ConfigError, match=r"nowhere\.yaml"):
         await node.start()
-    assert not node.running
+    assert not node.is_running
 
 
 async def test_files_of_the_folder_that_it_is_started_in_take_no_module_s_place(

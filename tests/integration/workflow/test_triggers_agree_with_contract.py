@@ -17,7 +17,7 @@ from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.testing.anvil import Anvil
 from hourglass.workflow.trigger_conditions import Always, TriggerConditionType, TriggerError
 from hourglass.workflow.trigger_encoding import decode, encode
-from hourglass.workflow.trigger_rules import Facts, TriggerDataError, holds
+from hourglass.workflow.trigger_rules import ConditionFacts, TriggerDataError, condition_holds
 
 CASES = 2_000
 SIDE_BY_SIDE = 32
@@ -45,18 +45,18 @@ class Contract:
     async def check(self, condition: bytes) -> bool | str:
         return await self.ask("check", condition, DEPENDENCIES)
 
-    async def holds(self, condition: bytes, facts: Facts, data: bytes) -> bool | str:
+    async def holds(self, condition: bytes, facts: ConditionFacts, data: bytes) -> bool | str:
         return await self.ask("holds", condition, astuple(facts), data)
 
     async def ask(self, function: str, *arguments: object) -> bool | str:
-        data = self.codec.call(function, *arguments)
+        data = self.codec.encode_call(function, *arguments)
         async with self.room:
             try:
                 answer = await self.anvil.rpc.request(
                     "eth_call", {"to": self.address, "data": "0x" + data.hex()}, "latest"
                 )
             except RpcRefusedError as refusal:
-                name, _ = self.codec.error(refusal.data)
+                name, _ = self.codec.decode_error(refusal.data)
                 assert name, f"no error of the contract's: {refusal.data.hex()}"
                 return name
         values = self.codec.decode_result(function, bytes.fromhex(answer[2:]))
@@ -66,7 +66,7 @@ class Contract:
 @pytest.fixture
 async def contract() -> AsyncIterator[Contract]:
     async with Anvil.start() as anvil:
-        creation = "0x" + load_contract("TriggerConditions").creation().hex()
+        creation = "0x" + load_contract("TriggerConditions").encode_creation_code().hex()
         sender = str(anvil.accounts[0].address)
         sent = await anvil.request("eth_sendTransaction", {"from": sender, "data": creation})
         await anvil.mine()
@@ -84,10 +84,10 @@ def checked(condition: bytes) -> bool | str:
     return True
 
 
-def judged(condition: bytes, facts: Facts, data: bytes) -> bool | str:
+def judged(condition: bytes, facts: ConditionFacts, data: bytes) -> bool | str:
     """Python's answer to `holds`."""
     try:
-        return holds(decode(condition, DEPENDENCIES), facts, data, recover_signer)
+        return condition_holds(decode(condition, DEPENDENCIES), facts, data, recover_signer)
     except TriggerError as error:
         return error.rule
     except TriggerDataError:

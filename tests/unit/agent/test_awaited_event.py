@@ -18,7 +18,7 @@ from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.testing.fakes.chain.rules import MachineSettings
+from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.workflow.identifiers import Address, BlockNumber
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.trigger_conditions import Condition
@@ -39,14 +39,14 @@ class NoWatch:
 
 def new_ledger() -> Ledger:
     """A chain on which a phase has started in the newest block."""
-    ledger = Ledger(MachineSettings(samples.CHAIN_ID, samples.MACHINE, Address(b"\xaa" * 20), TOKEN), ())
+    ledger = Ledger(StateMachineSettings(samples.CHAIN_ID, samples.MACHINE, Address(b"\xaa" * 20), TOKEN), ())
     ledger.advance(BLOCK_S)
     return ledger
 
 
 def moved(ledger: Ledger, value: int) -> int:
     """An event in a new block; when."""
-    ledger.log(TOKEN, [MOVED_TOPIC], value.to_bytes(32, "big"))
+    ledger.emit_log(TOKEN, [MOVED_TOPIC], value.to_bytes(32, "big"))
     return ledger.head.timestamp
 
 
@@ -101,9 +101,9 @@ async def test_operators_select_the_same_event_whenever_they_poll(
     ledger, seen = new_ledger(), []
     ledger.advance(BLOCK_S)
     steps = [
-        lambda: ledger.log(TOKEN, [MOVED_TOPIC], (7).to_bytes(32, "big")),
-        lambda: ledger.log(BANK, [OPENED_TOPIC]),
-        lambda: ledger.log(TOKEN, [MOVED_TOPIC], (8).to_bytes(32, "big")),
+        lambda: ledger.emit_log(TOKEN, [MOVED_TOPIC], (7).to_bytes(32, "big")),
+        lambda: ledger.emit_log(BANK, [OPENED_TOPIC]),
+        lambda: ledger.emit_log(TOKEN, [MOVED_TOPIC], (8).to_bytes(32, "big")),
         *[lambda: None] * 3,
     ]
     searched = SearchCache()
@@ -140,7 +140,7 @@ async def test_a_condition_outlives_the_state_that_it_was_made_of() -> None:
 async def test_events_of_one_block_have_the_order_of_the_block() -> None:
     ledger = new_ledger()
     moved(ledger, 5)
-    block = ledger.newest
+    block = ledger.latest_block
     (log,) = block.logs
     opened = ChainLog(log.block, BANK, (OPENED_TOPIC,), (6).to_bytes(32, "big"), log.tx_hash, log_index=0)
     ledger._blocks[-1] = replace(block, logs=(opened, replace(log, log_index=1)))

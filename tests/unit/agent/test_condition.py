@@ -183,7 +183,9 @@ async def test_contract_approvals_are_checked_at_the_latest_confirmed_block() ->
     class Accounts(Logs):
         """Each account has approved since the block whose number is its first byte."""
 
-        async def accepts_approval(self, digest: bytes, account: Address, _: bytes, block: Block) -> bool:
+        async def is_contract_approval_valid(
+            self, digest: bytes, account: Address, _: bytes, block: Block
+        ) -> bool:
             return digest == approval_digest(samples.OBSERVATION_SLOT) and block.number >= account[0]
 
     early, late = Address(bytes([15]) * 20), Address(bytes([18]) * 20)
@@ -247,7 +249,7 @@ async def test_a_delivery_is_looked_for_since_its_phase_began(number: int) -> No
     logs = Logs([arrived], {index: replace(GIVEN, started_block=began)})
     view = {"started_block": BlockNumber(10), "block": BlockNumber(12)}
     assert await verdict(delivered(index), logs=logs, **view) is None
-    topics = load_contract("Deliveries").topic("Delivered"), samples.SLOT.execution_id, word(number)
+    topics = load_contract("Deliveries").event_topic("Delivered"), samples.SLOT.execution_id, word(number)
     assert logs.asked == [(DELIVERIES, topics, 4, 12)]
     assert await verdict(not_(delivered(index)), logs=logs, **view) is Reason.CONDITION_UNMET
     logs.found = ()
@@ -292,7 +294,7 @@ class Elsewhere:
     delivered: bool
     asked: list[Any] = field(default_factory=list)
 
-    async def terms(self) -> None: ...
+    async def read_config(self) -> None: ...
 
     async def is_delivered(self, *asked: Any) -> bool:
         self.asked.append(asked)
@@ -301,7 +303,7 @@ class Elsewhere:
 
 async def test_a_delivery_on_another_chain_is_looked_for_there() -> None:
     condition, logs = delivered(FIRST, chain=8_453), Logs((), {FIRST: GIVEN})
-    home = cast("Any", SimpleNamespace(number_of=AsyncMock(return_value=7)))
+    home = cast("Any", SimpleNamespace(get_execution_number=AsyncMock(return_value=7)))
     for arrived, meant in ((False, Reason.CONDITION_UNMET), (True, None)):
         there = Elsewhere(arrived)
         searched = SearchCache(WatchedChains(home, {ChainId(8_453): cast("Any", there)}))

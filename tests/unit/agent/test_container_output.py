@@ -42,7 +42,7 @@ async def test_a_line_without_end_is_told_in_parts_and_never_kept_whole() -> Non
 
 async def test_a_long_line_is_never_split_inside_a_secret() -> None:
     key = "7be04d1a93c6f258"
-    KNOWN.remember("key", [Secret(key)])
+    KNOWN.register("key", [Secret(key)])
     printed = f"{key} " * 20_000 + "\n"
     lines = await lines_of(*(printed[start : start + 1_000] for start in range(0, len(printed), 1_000)))
     assert len(lines) > 2

@@ -9,7 +9,7 @@ from duty_driver import ME, WAITS, Operator
 
 from agent.checks import ChainSnapshot, Rejection
 from agent.condition import ConditionMet
-from agent.signer.port import SignedBefore
+from agent.signer.port import SigningHistory
 from agent.signer.signer import Signer
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.certificate.digests import SignedObservation, observation_digest
@@ -17,7 +17,7 @@ from hourglass.certificate.ecdsa import address_of, sign_digest
 from hourglass.certificate.operator_table import CurveType
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
-from hourglass.workflow.aggregator_order import proposer, round_timeout_s
+from hourglass.workflow.aggregator_order import round_leader, round_timeout_s
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
     Address,
@@ -47,7 +47,7 @@ def evidence(
 
 def turn_of(round: int) -> Any:
     addresses = [one.address for one in samples.AGGREGATORS]
-    whose = proposer(addresses, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(round))
+    whose = round_leader(addresses, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(round))
     return next(one for one in samples.AGGREGATORS if one.address == whose)
 
 
@@ -62,12 +62,12 @@ def test_an_immediate_phase_is_checked_worked_signed_and_answered_in_that_order(
     operator = Operator(found)
     operator.hears(REQUEST)
     assert operator.steps == [
-        ("recall", samples.OBSERVATION_SLOT),
+        ("read_signed_history", samples.OBSERVATION_SLOT),
         ("read_snapshot", samples.OBSERVATION_SLOT, REQUEST),
         ("run_handler", REQUEST, found, ConditionMet()),
         ("attest", TO_SIGN),
     ]
-    assert operator.published == [TO_SIGN.signed(ME.operator, b"signature")]
+    assert operator.published == [TO_SIGN.with_signature(ME.operator, b"signature")]
 
 
 def test_a_coordination_phase_observes_first_and_attests_to_what_a_proposal_reduces_to() -> None:
@@ -103,7 +103,7 @@ def test_a_condition_is_looked_at_when_its_author_says_however_often_somebody_as
     operator.hears(REQUEST)
     assert operator.reported == [unmet]
     assert operator.refusals == [Reason.CONDITION_UNMET.code] * 2, "who asks meanwhile is told the same"
-    assert operator.names == ["recall", "read_snapshot", "evaluate_condition"]
+    assert operator.names == ["read_signed_history", "read_snapshot", "evaluate_condition"]
     operator.outcomes["read_snapshot"] = evidence(PhaseType.CONDITIONAL, status=PhaseStatus.COMPLETED)
     operator.looks(REQUEST)
     assert operator.reason is Reason.PHASE_NOT_OPEN
@@ -126,7 +126,7 @@ def test_after_a_restart_the_journal_answers_attestations_before_the_observation
     first = samples.attestation(0, b"a")
     second = samples.attestation(0, b"b", samples.OBSERVATION_SLOT.in_round(Round(1)))
     mine = samples.observation_message(0, 7)
-    operator = Operator(recall=SignedBefore(mine, (first, second)))
+    operator = Operator(read_signed_history=SigningHistory(mine, (first, second)))
     operator.hears(REQUEST)
     assert operator.published == [first, second, mine]
 
@@ -169,19 +169,19 @@ def test_a_request_that_wants_others_only_is_left_to_them() -> None:
 
 
 def test_a_journal_that_is_slow_is_read_once() -> None:
-    operator = Operator(evidence(), recall=WAITS)
+    operator = Operator(evidence(), read_signed_history=WAITS)
     first = operator.hears(REQUEST)
     assert operator.hears(REQUEST).step is None
-    first.ends(SignedBefore(None, ()))
-    assert operator.names == ["recall", "read_snapshot", "run_handler", "attest"]
+    first.ends(SigningHistory(None, ()))
+    assert operator.names == ["read_signed_history", "read_snapshot", "run_handler", "attest"]
 
 
 def test_a_journal_that_fails_is_read_again_when_asked_again() -> None:
-    operator = Operator(evidence(), recall=Rejection(Reason.JOURNAL_UNAVAILABLE))
+    operator = Operator(evidence(), read_signed_history=Rejection(Reason.JOURNAL_UNAVAILABLE))
     operator.hears(REQUEST)
     assert operator.refusals == [Reason.JOURNAL_UNAVAILABLE.code]
     operator.hears(REQUEST)
-    assert operator.names == ["recall"] * 2, "nothing is worked that may be signed already"
+    assert operator.names == ["read_signed_history"] * 2, "nothing is worked that may be signed already"
 
 
 def test_while_the_chain_is_read_the_same_question_does_not_have_it_read_again() -> None:
@@ -254,7 +254,7 @@ def test_what_the_chain_does_not_confirm_is_refused(changed: dict[str, Any], rea
     operator = Operator(evidence(**changed))
     operator.hears(REQUEST)
     assert operator.reason is reason
-    assert operator.names == ["recall", "read_snapshot"]
+    assert operator.names == ["read_signed_history", "read_snapshot"]
 
 
 def test_whoever_hears_of_a_phase_when_it_is_over_says_so_once() -> None:

@@ -10,7 +10,7 @@ from duty_driver import ME, Operator
 from agent.checks import ChainSnapshot, Rejection
 from agent.condition import ConditionMet
 from agent.releases.port import ReleaseId
-from agent.signer.port import SignedBefore
+from agent.signer.port import SigningHistory
 from agent.signer.signer import Signer
 from agent.signer.unsigned import UnsignedAttestation
 from hourglass.certificate.digests import inputs_hash, proposal_digest
@@ -21,7 +21,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
-from hourglass.workflow.aggregator_order import proposer
+from hourglass.workflow.aggregator_order import round_leader
 from hourglass.workflow.definition import PhaseOptions, TriggerMode
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, PhaseIndex, ReferenceTimestamp, Round
@@ -68,13 +68,13 @@ def test_it_is_signed_in_a_round_of_its_own_and_after_the_start_again_without_wo
     assert operator.did("run_handler") == [("run_handler", AHEAD, foretold(), ConditionMet())]
     assert operator.did("attest") == [("attest", SIGNED_AHEAD), ("attest", SIGNED_LATER)]
     first, again, last = operator.published
-    assert first == again == SIGNED_AHEAD.signed(ME.operator, b"signature")
-    assert last == SIGNED_LATER.signed(ME.operator, b"signature")
+    assert first == again == SIGNED_AHEAD.with_signature(ME.operator, b"signature")
+    assert last == SIGNED_LATER.with_signature(ME.operator, b"signature")
 
 
 def test_after_a_restart_the_journal_tells_what_was_worked_ahead() -> None:
-    before = SIGNED_AHEAD.signed(ME.operator, b"signature")
-    operator = Operator(started(), recall=SignedBefore(None, (before,)))
+    before = SIGNED_AHEAD.with_signature(ME.operator, b"signature")
+    operator = Operator(started(), read_signed_history=SigningHistory(None, (before,)))
     operator.hears(LATER)
     assert operator.did("run_handler") == []
     assert operator.did("attest") == [("attest", SIGNED_LATER)]
@@ -100,8 +100,10 @@ def test_discarded_speculative_result_is_recomputed_from_chain_state(
 
 @pytest.mark.parametrize("history", ["none", "in memory", "in the journal"])
 def test_request_names_the_speculative_round_whatever_was_signed_before(history: str) -> None:
-    journaled = (SIGNED_AHEAD.signed(ME.operator, b"signature"),) if history == "in the journal" else ()
-    operator = Operator(foretold(), recall=SignedBefore(None, journaled))
+    journaled = (
+        (SIGNED_AHEAD.with_signature(ME.operator, b"signature"),) if history == "in the journal" else ()
+    )
+    operator = Operator(foretold(), read_signed_history=SigningHistory(None, journaled))
     if history == "in memory":
         operator.hears(AHEAD)
     table, second = ReferenceTimestamp(samples.TIMESTAMP + 1), Round(FIRST_SPECULATIVE_ROUND + 1)
@@ -114,7 +116,7 @@ def test_request_names_the_speculative_round_whatever_was_signed_before(history:
         operator.hears(replace(AHEAD, reference_timestamp=table, round=second))
     slot = samples.OBSERVATION_SLOT.in_round(second)
     expected = replace(SIGNED_AHEAD, slot=slot, reference_timestamp=table, result=b"other")
-    assert operator.published == [expected.signed(ME.operator, b"signature")] * 2
+    assert operator.published == [expected.with_signature(ME.operator, b"signature")] * 2
 
 
 def test_speculative_rounds_are_bounded_and_share_one_handler_run() -> None:
@@ -204,7 +206,9 @@ def _own_round() -> Any:
     rounds = [Round(FIRST_SPECULATIVE_ROUND + number) for number in range(len(addresses))]
     slot = samples.OBSERVATION_SLOT
     mine = next(
-        one for one in rounds if proposer(addresses, slot.execution_id, slot.phase_index, one) == addresses[0]
+        one
+        for one in rounds
+        if round_leader(addresses, slot.execution_id, slot.phase_index, one) == addresses[0]
     )
     return slot.in_round(mine)
 
@@ -233,7 +237,7 @@ def _proposed_ahead(**changes: Any) -> Proposal:
 
 def test_agent_that_speculated_on_a_result_signs_no_conflicting_result() -> None:
     addresses = [one.address for one in samples.AGGREGATORS]
-    first = proposer(addresses, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(0))
+    first = round_leader(addresses, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(0))
     by = next(one for one in samples.AGGREGATORS if one.address == first)
 
     def signs(result: bytes, **changes: Any) -> bool:
@@ -271,7 +275,7 @@ def test_speculative_result_that_the_duty_missed_is_repeated_in_round_0() -> Non
     signer.attest(SIGNED_AHEAD)
     operator.hears(LATER)
     assert operator.refusals == [Reason.RESULT_SIGNED.code]
-    operator.outcomes["recall"] = signer.recall
+    operator.outcomes["read_signed_history"] = signer.read_signed_history
     operator.hears(LATER)
     assert operator.published[-1] == samples.attestation(0, SIGNED_AHEAD.result)
 

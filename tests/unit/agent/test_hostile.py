@@ -29,7 +29,7 @@ from hourglass.chain.calls import Account
 from hourglass.chain.port import PhaseView
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import proposer
+from hourglass.workflow.aggregator_order import round_leader
 from hourglass.workflow.identifiers import Attempt, BasisPoints, ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import TickValue
@@ -40,7 +40,7 @@ OVER = samples.STARTED_AT + 11 * samples.INTERVAL_S + 25
 
 def whose(round: int) -> Account:
     addresses = [account.address for account in samples.AGGREGATORS]
-    turn = proposer(addresses, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(round))
+    turn = round_leader(addresses, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(round))
     return next(one for one in samples.AGGREGATORS if one.address == turn)
 
 
@@ -57,7 +57,10 @@ def evidence(time: int = OVER, threshold: int = samples.THRESHOLD, **changes: An
 
 @pytest.mark.parametrize(
     "outcomes",
-    [{"recall": Rejection(Reason.JOURNAL_UNAVAILABLE)}, {"found": Rejection(Reason.UNKNOWN_EXECUTION)}],
+    [
+        {"read_signed_history": Rejection(Reason.JOURNAL_UNAVAILABLE)},
+        {"found": Rejection(Reason.UNKNOWN_EXECUTION)},
+    ],
 )
 def test_nothing_is_kept_of_a_request_that_is_answered(outcomes: dict[str, Any]) -> None:
     """Anybody may ask for what does not exist, at a mebibyte each."""
@@ -97,7 +100,7 @@ async def test_a_full_node_evicts_duties_with_certified_ticks_last(monkeypatch: 
 
 
 def confirmed(made: agent_node.AgentNode, slot: Any) -> Duty:
-    duty = made.duty(slot)
+    duty = made.get_or_create_duty(slot)
     duty.on_confirmed(duty)
     return duty
 
@@ -150,7 +153,7 @@ async def test_a_condition_has_one_next_look_however_often_its_duty_was_made_ane
         with node(group) as made:
             confirmed(made, samples.OBSERVATION_SLOT)
             for _ in range(3):
-                made._schedule(samples.request(), 0)
+                made._schedule_duty_timer(samples.request(), 0)
             await asyncio.sleep(0.01)
     assert looks == [samples.request()]
 
@@ -170,7 +173,7 @@ async def test_ticks_are_begun_unasked_until_the_series_was_ended(
         with node(group) as made:
             series = confirmed(made, samples.OBSERVATION_SLOT)
             series._ticks[Tick(4)] = samples.certified_tick(4, 4, stop=stopped)
-            made._schedule(request, 0)
+            made._schedule_duty_timer(request, 0)
             await asyncio.sleep(0.01)
     assert begun == ([] if stopped else [request])
 
@@ -203,7 +206,14 @@ class Bench:
 
     def operator(self, tick: int) -> Operator:
         if tick not in self.operators:
-            steps = ("recall", "run_handler", "reduce", "verify_tick_signatures", "observe", "attest")
+            steps = (
+                "read_signed_history",
+                "run_handler",
+                "reduce",
+                "verify_tick_signatures",
+                "observe",
+                "attest",
+            )
             slot = samples.OBSERVATION_SLOT.at_tick(Tick(tick))
             self.operators[tick] = Operator(slot=slot, **dict.fromkeys(steps, WAITS))
         return self.operators[tick]
@@ -221,7 +231,7 @@ class Bench:
         name, *arguments = step
         try:
             match name:
-                case "recall" | "observe" | "attest":
+                case "read_signed_history" | "observe" | "attest":
                     return getattr(self.signer, name)(*arguments)
                 case "verify_tick_signatures":
                     return good
@@ -359,7 +369,7 @@ class AnyOrder(RuleBasedStateMachine):
     @invariant()
     def what_was_signed_is_what_the_journal_says(self) -> None:
         for slot, signature in self.bench.signed.items():
-            _, attestations = self.bench.signer.recall(slot.observation_slot)
+            _, attestations = self.bench.signer.read_signed_history(slot.observation_slot)
             assert [one.signature for one in attestations if one.slot == slot] == [signature]
 
 

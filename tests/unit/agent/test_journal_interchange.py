@@ -62,7 +62,7 @@ def test_after_a_move_every_question_has_the_answer_that_it_had(
     old, new = MemoryJournal(), MemoryJournal()
     for slot, result, observing in before:
         ask(old, slot, result, observing)
-    old.record_time(ChainTime(1_000), ChainTime(500))
+    old.record_heartbeat_time(ChainTime(1_000), ChainTime(500))
     merge(decode_journal(written(page(old))), new)
     assert page(new) == page(old)
     for slot, result, observing in [*before, *after]:
@@ -75,7 +75,7 @@ def test_the_file_is_the_same_from_a_real_journal_and_comes_back_whole(tmp_path:
             ask(old, samples.OBSERVATION_SLOT.in_round(Round(number)), b"%d" % number)
         ask(old, TASK_SLOT, b"task")
         ask(old, samples.SLOT, b"seen", observing=True)
-        old.record_time(ChainTime(9), ChainTime(5))
+        old.record_heartbeat_time(ChainTime(9), ChainTime(5))
         file = written(journal_contents(ME, old, *old.iter_contents()))
     with Journal.open(tmp_path / "new") as new:
         before = new._generation
@@ -99,8 +99,8 @@ def test_two_journals_that_contradict_each_other_are_not_merged_at_all() -> None
 
 def test_a_merge_raises_the_watermark_and_never_lowers_it() -> None:
     mine, other = MemoryJournal(), MemoryJournal()
-    mine.record_time(ChainTime(20), ChainTime(10))
-    other.record_time(ChainTime(15), ChainTime(12))
+    mine.record_heartbeat_time(ChainTime(20), ChainTime(10))
+    other.record_heartbeat_time(ChainTime(15), ChainTime(12))
     merge(page(other), mine)
     assert (mine.watermark, mine.last_heartbeat) == (12, 20)
 

@@ -8,7 +8,7 @@ import pytest
 import samples
 
 from agent.journal import sqlite as journal
-from agent.journal.sqlite import Journal, sqlite_version_hint, strict_if_supported
+from agent.journal.sqlite import Journal, sqlite_version_hint, strip_strict_if_unsupported
 from agent.signer.signer import Signer
 
 
@@ -22,7 +22,9 @@ def test_a_journal_without_strict_tables_remembers_what_was_signed(
             return Signer(opened, samples.operator_keys(0)).attest(samples.unsigned()).signature
 
     with monkeypatch.context() as patched:
-        patched.setattr(journal, "strict_if_supported", partial(strict_if_supported, release=(3, 34, 0)))
+        patched.setattr(
+            journal, "strip_strict_if_unsupported", partial(strip_strict_if_unsupported, release=(3, 34, 0))
+        )
         first = signed()
     with sqlite3.connect(path) as reader:
         tables = [sql for (sql,) in reader.execute("SELECT sql FROM sqlite_master WHERE type = 'table'")]

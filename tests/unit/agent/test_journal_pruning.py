@@ -44,11 +44,11 @@ def sign(journal: Journal | MemoryJournal, number: int) -> None:
 
 def days_pass(journal: Journal, since: int, days: int) -> None:
     for day in range(1, days + 1):
-        journal.record_time(ChainTime(since + day * DAY_S), ChainTime(0))
+        journal.record_heartbeat_time(ChainTime(since + day * DAY_S), ChainTime(0))
 
 
 def test_what_was_signed_more_than_a_month_ago_is_gone_and_refused(journal: Journal) -> None:
-    journal.record_time(NOW, ChainTime(0))
+    journal.record_heartbeat_time(NOW, ChainTime(0))
     for number in range(5):
         sign(journal, number)
     days_pass(journal, NOW, 30)
@@ -68,8 +68,8 @@ def test_what_was_signed_before_its_attempt_began_is_not_signed_again_once_it_be
     """A false endpoint may have shown the attempt, or another's agent have asked, long before."""
     for number in range(2):
         sign(journal, number)
-    journal.record_time(NOW, ChainTime(0))
-    journal.record_time(ChainTime(NOW + RETENTION_S), ChainTime(0))
+    journal.record_heartbeat_time(NOW, ChainTime(0))
+    journal.record_heartbeat_time(ChainTime(NOW + RETENTION_S), ChainTime(0))
     assert journal.size() == (1, 1)
     file = b"".join(encode_journal(journal_contents(SIGNED.operator, journal, *journal.iter_contents())))
     with Journal.open(tmp_path / "moved") as moved:
@@ -91,10 +91,10 @@ def test_a_day_s_signatures_go_little_by_little(journal: Journal) -> None:
         for number in range(2 * PRUNE_BATCH_SIZE)
     ]
     journal.record_all(many, (), NOW, ChainTime(0))
-    journal.record_time(NOW, ChainTime(0))
+    journal.record_heartbeat_time(NOW, ChainTime(0))
     left = []
     for _ in range(3):
-        journal.record_time(ChainTime(NOW + RETENTION_S), ChainTime(0))
+        journal.record_heartbeat_time(ChainTime(NOW + RETENTION_S), ChainTime(0))
         left.append(journal.size()[0])
     assert left == [PRUNE_BATCH_SIZE, 1, 1]
 
@@ -115,7 +115,7 @@ def test_whatever_is_forgotten_began_before_the_watermark_and_nothing_that_is_op
         for number, (hours, is_noted, ago) in enumerate(steps):
             now += hours * 3_600
             if is_noted:
-                journal.record_time(ChainTime(now), ChainTime(0))
+                journal.record_heartbeat_time(ChainTime(now), ChainTime(0))
             if ago is not None:
                 sign(journal, number)
                 signed[number] = now - ago

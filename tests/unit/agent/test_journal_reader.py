@@ -42,7 +42,7 @@ def path(tmp_path: Path) -> Path:
 
 def write(path: Path, time: int) -> None:
     with Journal.open(path) as journal:
-        journal.record_time(ChainTime(time), ChainTime(0))
+        journal.record_heartbeat_time(ChainTime(time), ChainTime(0))
 
 
 def test_where_there_is_none_none_is_made(path: Path) -> None:
@@ -53,7 +53,7 @@ def test_where_there_is_none_none_is_made(path: Path) -> None:
 def test_one_that_is_open_is_in_use(path: Path) -> None:
     with Journal.open(path) as journal:
         assert inspect_journal(path) == JournalState(in_use=True)
-        journal.record_time(ChainTime(7), ChainTime(0))
+        journal.record_heartbeat_time(ChainTime(7), ChainTime(0))
     assert inspect_journal(path) == JournalState(commits=2, alive=ChainTime(7))
 
 

@@ -150,7 +150,7 @@ async def test_twenty_questions_to_a_slow_key_hold_up_no_other() -> None:
         await asyncio.sleep(0.1)
         try:
             async with asyncio.timeout(10 * PATIENCE):
-                await asyncio.to_thread(node.connections.signer.recall, samples.OBSERVATION_SLOT)
+                await asyncio.to_thread(node.connections.signer.read_signed_history, samples.OBSERVATION_SLOT)
             recalled = True
         finally:
             answered.set()

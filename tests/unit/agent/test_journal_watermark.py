@@ -61,11 +61,11 @@ def test_a_journal_that_may_have_forgotten_ticks_signs_none_that_a_clock_ahead_m
     vouch(journal, NOW)
     schedule = TickSchedule(NOW - 500, 1, 0, NOW + 1_000)
     first = next(
-        tick for tick in range(1, 1_000) if not refused(journal, schedule.signable_since(tick), tick)
+        tick for tick in range(1, 1_000) if not refused(journal, schedule.earliest_signing_time(tick), tick)
     )
-    assert schedule.due(first) == NOW + 62
+    assert schedule.due_time(first) == NOW + 62
     begins_later = TickSchedule(NOW + 1, 1, 0, NOW + 1_000)
-    assert not refused(journal, begins_later.signable_since(1), 1_000)
+    assert not refused(journal, begins_later.earliest_signing_time(1), 1_000)
 
 
 def test_a_restart_within_what_is_trusted_changes_nothing(journal: SlotJournal) -> None:

@@ -19,7 +19,7 @@ async def test_a_second_agent_waits_until_the_first_has_gone(monkeypatch: pytest
         return others[0]
 
     with capture_logs() as logs:
-        waiting = asyncio.ensure_future(second.wait_until_alone(count))
+        waiting = asyncio.ensure_future(second.wait_until_sole_subscriber(count))
         await asyncio.sleep(0.02)
         assert not waiting.done()
         with pytest.raises(HourglassError) as caught:
@@ -29,7 +29,7 @@ async def test_a_second_agent_waits_until_the_first_has_gone(monkeypatch: pytest
     assert caught.value.reason is Reason.BUS_KEY_SHARED
     assert [one["reason"] for one in logs] == ["bus_key_shared"]
     await second.check_ready()
-    assert not await second.wait_until_alone(count)
+    assert not await second.wait_until_sole_subscriber(count)
 
 
 async def test_a_server_that_counts_a_lost_connection_for_a_moment_alarms_nobody() -> None:
@@ -50,4 +50,4 @@ async def test_an_agent_that_the_bus_shuts_out_does_not_wait_here() -> None:
     async def count() -> int:
         raise BusError(Reason.BUS_DENIED)
 
-    assert not await DuplicateAgentDetector().wait_until_alone(count)
+    assert not await DuplicateAgentDetector().wait_until_sole_subscriber(count)

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from performer_work import word
 
-from agent.performers.reducing import BUILTIN_REDUCERS, reduce_as_defined
+from agent.performers.reducing import BUILTIN_REDUCERS, apply_builtin_reducer
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow import abi
@@ -14,7 +14,7 @@ from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import StakeWeight
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.reducers import Weighed
-from hourglass.workflow.series import TickValue, encode_continuous
+from hourglass.workflow.series import TickValue, encode_continuous_metadata
 from hourglass.workflow.value_codecs import INT, TEXT, TEXTS
 
 
@@ -28,7 +28,7 @@ def seen(*pairs: tuple[bytes, int]) -> list[tuple[bytes, StakeWeight]]:
 
 def reason_of(phase: PhaseDefinition, observations: list[tuple[bytes, StakeWeight]]) -> Reason:
     with pytest.raises(HandlerError) as caught:
-        reduce_as_defined(phase, observations)
+        apply_builtin_reducer(phase, observations)
     return caught.value.reason
 
 
@@ -40,29 +40,29 @@ def test_rules_of_integers_give_what_python_operators_get(name: str, given_: lis
     rule, _ = BUILTIN_REDUCERS[name]
     expected = rule.reduce([Weighed(value, StakeWeight(weight)) for value, weight in given_])
     observations = seen(*((word(value), weight) for value, weight in given_))
-    assert reduce_as_defined(naming(name), observations) == word(expected)
+    assert apply_builtin_reducer(naming(name), observations) == word(expected)
 
 
 @pytest.mark.parametrize("name", ["identical", "majority"])
 def test_rules_that_compare_need_no_type(name: str) -> None:
     for value in (b"", word(-5), TEXT.encode("ä"), TEXTS.encode(["a", "b"])):
-        assert reduce_as_defined(naming(name), seen((value, 2), (value, 1))) == value
+        assert apply_builtin_reducer(naming(name), seen((value, 2), (value, 1))) == value
 
 
 def test_votes_are_texts() -> None:
     observations = seen((b"yes", 5), (b"no", 4), (b"\xff", 90))
-    assert reduce_as_defined(naming("weighted_vote"), observations) == b"yes"
+    assert apply_builtin_reducer(naming("weighted_vote"), observations) == b"yes"
 
 
 def test_ticks_are_reduced_without_their_first_byte() -> None:
-    phase = samples.phase(PhaseType.CONTINUOUS, metadata=encode_continuous(5, 3, "mean"))
+    phase = samples.phase(PhaseType.CONTINUOUS, metadata=encode_continuous_metadata(5, 3, "mean"))
     observations = seen((TickValue(True, word(1)).encode(), 1), (TickValue(False, word(3)).encode(), 1))
-    assert reduce_as_defined(phase, observations) == word(2)
+    assert apply_builtin_reducer(phase, observations) == word(2)
 
 
 def test_an_observation_of_another_shape_is_left_out() -> None:
     observations = seen((b"short", 99), (word(4), 1))
-    assert reduce_as_defined(naming("stake_weighted_median"), observations) == word(4)
+    assert apply_builtin_reducer(naming("stake_weighted_median"), observations) == word(4)
     assert reason_of(naming("stake_weighted_median"), seen((b"short", 99))) is Reason.REDUCER_FAILED
 
 

@@ -11,15 +11,15 @@ import task_samples
 from duty_driver import ME, Operator
 
 from agent.checks import ChainSnapshot, Rejection, ReportSnapshot
-from agent.verification.pipeline import Verified, verify
+from agent.verification.pipeline import SigningPermit, verify
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import proposer
+from hourglass.workflow.aggregator_order import round_leader
 from hourglass.workflow.phases import PhaseType
 
 ROOT = Path(__file__).parents[3]
 IDENTITY = replace(ME, reports=report_samples.REPORTS, mailbox=task_samples.MAILBOX)
 ADDRESSES = [account.address for account in samples.AGGREGATORS]
-FIRST = proposer(ADDRESSES, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, 0)
+FIRST = round_leader(ADDRESSES, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, 0)
 PROPOSER = samples.AGGREGATORS[ADDRESSES.index(FIRST)]
 
 
@@ -53,7 +53,7 @@ CASES = {
 async def test_message_fails_verification_if_its_starting_event_is_rejected(kind):
     message, evidence = CASES[kind]
     io = Operator(evidence)
-    assert isinstance(await verify(message, IDENTITY, io), Verified)
+    assert isinstance(await verify(message, IDENTITY, io), SigningPermit)
     io.cause = Rejection(Reason.EVENT_UNSEEN)
     assert await verify(message, IDENTITY, io) is io.cause
 

@@ -20,8 +20,10 @@ PROPOSAL: Any = SimpleNamespace(slot=CODE.request.slot, observations=())
 CALLS = {
     "perform": lambda handlers, code: handlers.run(code),
     "watch": lambda handlers, code: handlers.watch(code),
-    "condition": lambda handlers, code: handlers.condition(code),
-    "first_accepted": lambda handlers, code: handlers.first_accepted(code, SimpleNamespace(place=0), [None]),
+    "condition": lambda handlers, code: handlers.compute_condition(code),
+    "find_first_accepted_event": lambda handlers, code: handlers.find_first_accepted_event(
+        code, SimpleNamespace(place=0), [None]
+    ),
     "reduce": lambda handlers, code: handlers.reduce(PROPOSAL, code.snapshot),
 }
 

@@ -11,11 +11,11 @@ import samples
 from agent.checks import Identity, Rejection
 from agent.report_reader import ReportReader
 from agent.reports import ReportSigner
-from agent.signer.port import SignedBefore
+from agent.signer.port import SigningHistory
 from agent.signer.signer import Signer
 from agent.signer.unsigned import UnsignedAttestation
 from agent.signer.wire import LATEST_TIME
-from agent.verification.pipeline import Origin
+from agent.verification.pipeline import ExecutionOrigin
 from hourglass.certificate.report_expiry import (
     MAX_LIFETIME_S,
     MAX_RESULT_AGE_S,
@@ -35,8 +35,8 @@ from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
 from messages.types import Attestation, Refusal, ReportRequest
 
 REQUEST = report_samples.request()
-NOTHING = SignedBefore(None, ())
-QUESTION = load_contract("Reports").call(
+NOTHING = SigningHistory(None, ())
+QUESTION = load_contract("Reports").encode_call(
     "reportOf",
     report_samples.ELSEWHERE,
     samples.EXECUTION,
@@ -61,7 +61,7 @@ class Scene:
     """The result in the phase's event."""
     now: int = samples.STARTED_AT + 1
     final: int = 0
-    before: SignedBefore | Rejection = NOTHING
+    before: SigningHistory | Rejection = NOTHING
     asked: list[tuple[Address, bytes]] = field(default_factory=list)
     signed: list[UnsignedAttestation] = field(default_factory=list)
     published: list[Attestation | Refusal] = field(default_factory=list)
@@ -79,17 +79,17 @@ class Scene:
         except ChainError as error:
             return Rejection(error.reason, error.detail)
 
-    async def check_cause(self, origin: Origin) -> Rejection | None:
+    async def check_cause(self, origin: ExecutionOrigin) -> Rejection | None:
         assert (origin.execution_id, origin.payload) == (samples.EXECUTION, samples.PAYLOAD)
         return self.cause
 
     async def phase(self, *_: object) -> PhaseView:
         return samples.view(as_of=self.now, block=HEAD, started_block=STARTED)
 
-    async def finalized(self) -> int:
+    async def finalized_block_number(self) -> int:
         return self.final
 
-    async def events_about(self, execution: ExecutionId, first: int, last: int) -> list[LoggedEvent]:
+    async def execution_events(self, execution: ExecutionId, first: int, last: int) -> list[LoggedEvent]:
         if last - first >= 10_000:
             raise ChainError(Reason.ENDPOINT_REFUSED, "The range is too large.")
         results = {STARTED: (0, report_samples.RESULT), COMPLETED: (report_samples.PHASE, self.logged)}
@@ -113,12 +113,12 @@ class Scene:
             raise self.says
         return self.says
 
-    async def recall(self, _: object) -> SignedBefore | Rejection:
+    async def read_signed_history(self, _: object) -> SigningHistory | Rejection:
         return self.before
 
     async def attest(self, unsigned: UnsignedAttestation) -> Attestation:
         self.signed.append(unsigned)
-        return unsigned.signed(samples.OPERATORS[0], b"signature")
+        return unsigned.with_signature(samples.OPERATORS[0], b"signature")
 
     async def publish(self, answer: Attestation | Refusal) -> None:
         self.published.append(answer)
@@ -143,7 +143,7 @@ async def test_the_contracts_word_is_signed_as_it_stands() -> None:
     (unsigned,) = scene.signed
     assert unsigned.result == scene.says
     assert unsigned.slot.observation_slot == REQUEST.slot
-    assert scene.published == [unsigned.signed(samples.OPERATORS[0], b"signature")]
+    assert scene.published == [unsigned.with_signature(samples.OPERATORS[0], b"signature")]
 
 
 @pytest.mark.parametrize(
@@ -234,7 +234,7 @@ async def test_a_report_is_signed_after_an_outage() -> None:
 
 async def test_what_was_signed_before_is_said_again() -> None:
     earlier = samples.attestation(0, b"report", REQUEST.slot.in_round(samples.SLOT.round))
-    scene = Scene(before=SignedBefore(None, (earlier,)))
+    scene = Scene(before=SigningHistory(None, (earlier,)))
     await scene.hears(REQUEST)
     assert scene.published == [earlier]
     assert not scene.asked

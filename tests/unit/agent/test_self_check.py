@@ -55,7 +55,7 @@ async def test_who_counts_in_no_set_is_not_ready_and_who_counts_in_one_is() -> N
     partly = SetMembership({samples.SET: None, OTHER_SET: NOBODY})
     assert await why_not(partly) is None
     assert partly.status() == {str(samples.SET): "counts", str(OTHER_SET): "not_a_member"}
-    cause = partly.cause_of("operator_set", str(OTHER_SET))
+    cause = partly.alert_cause("operator_set", str(OTHER_SET))
     assert cause is not None
     assert cause.reason is Reason.NOT_A_MEMBER
 

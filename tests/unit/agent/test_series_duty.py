@@ -14,7 +14,7 @@ from hourglass.certificate.digests import SignedObservation, observation_digest,
 from hourglass.certificate.ecdsa import sign_digest
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import proposer
+from hourglass.workflow.aggregator_order import round_leader
 from hourglass.workflow.definition import MAX_OBSERVATION_BYTES
 from hourglass.workflow.identifiers import BasisPoints, ChainTime, ReferenceTimestamp, Round, Tick
 from hourglass.workflow.phases import PhaseType
@@ -28,7 +28,7 @@ OVER_S = 11 * samples.INTERVAL_S + 25
 def whose(round: int, tick: int = 0) -> Any:
     addresses = [account.address for account in samples.AGGREGATORS]
     phase = samples.OBSERVATION_SLOT.phase_index
-    turn = proposer(addresses, samples.EXECUTION, phase, Round(round), Tick(tick))
+    turn = round_leader(addresses, samples.EXECUTION, phase, Round(round), Tick(tick))
     return next(one for one in samples.AGGREGATORS if one.address == turn)
 
 
@@ -90,7 +90,7 @@ def signed(operator: Operator) -> Series:
 
 def test_a_due_tick_is_observed_in_its_own_slot() -> None:
     operator = asked(3, 2 * samples.INTERVAL_S)
-    assert operator.names == ["recall", "read_snapshot", "run_handler", "observe"]
+    assert operator.names == ["read_signed_history", "read_snapshot", "run_handler", "observe"]
     assert operator.steps[-1][1].slot.tick == 3
 
 
@@ -176,7 +176,7 @@ def test_other_phases_have_no_ticks() -> None:
 
 def test_the_series_needs_no_handler() -> None:
     operator = asked(0, 1)
-    assert operator.names == ["recall", "read_snapshot"]
+    assert operator.names == ["read_signed_history", "read_snapshot"]
     assert operator.published == operator.reported == []
 
 

@@ -189,7 +189,7 @@ def test_an_observation_asked_for_again_is_the_first_one_whatever_is_seen_now(tm
         first = signer.observe(samples.unsigned_observation(b"\x01"))
         assert signer.observe(samples.unsigned_observation(b"\x02")) == first
     with Journal.open(tmp_path / "j") as journal:
-        observation, attestations = signer_on(journal).recall(samples.OBSERVATION_SLOT)
+        observation, attestations = signer_on(journal).read_signed_history(samples.OBSERVATION_SLOT)
         assert observation == first
         assert attestations == ()
 
@@ -199,7 +199,7 @@ def test_recall_gives_every_round_in_order(tmp_path: Path) -> None:
         signer = signer_on(journal)
         for round in (2, 0, 1):
             attest(signer, b"%d" % round, round=round)
-        _, attestations = signer.recall(samples.OBSERVATION_SLOT)
+        _, attestations = signer.read_signed_history(samples.OBSERVATION_SLOT)
         assert [one.slot.round for one in attestations] == [0, 1, 2]
         assert attestations[2] == samples.attestation(0, b"2", samples.OBSERVATION_SLOT.in_round(Round(2)))
 
@@ -345,7 +345,7 @@ def test_a_mark_that_could_not_be_raised_is_before_the_signature_is_said(
     with Journal.open(path) as journal:
         signer, before = signer_on(journal), mark.read_text()
         with monkeypatch.context() as disk:
-            disk.setattr("agent.journal.sqlite._write_mark", no_room)
+            disk.setattr("agent.journal.sqlite._write_high_water_mark", no_room)
             for _ in range(2):
                 with pytest.raises(SignerError, match="no space"):
                     attest(signer, b"result")

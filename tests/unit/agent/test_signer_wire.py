@@ -9,7 +9,7 @@ import task_samples
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from agent.signer.port import SignedBefore
+from agent.signer.port import SigningHistory
 from agent.signer.wire import (
     LENGTH_BYTES,
     MAX_FRAME_BYTES,
@@ -20,8 +20,8 @@ from agent.signer.wire import (
     HeartbeatResponse,
     IdentityRequest,
     IdentityResponse,
+    OperatorSetKey,
     RecallRequest,
-    SetKey,
     SignerRequest,
     SignerResponse,
     build_recall_response,
@@ -49,10 +49,11 @@ QUESTIONS: tuple[SignerRequest, ...] = (
 ANSWERS: tuple[SignerResponse, ...] = (
     IdentityResponse(samples.OPERATORS[0]),
     IdentityResponse(
-        samples.OPERATORS[0], (SetKey(samples.SET, b"\x01" * 64), SetKey(samples.SET, b"\x02" * 20))
+        samples.OPERATORS[0],
+        (OperatorSetKey(samples.SET, b"\x01" * 64), OperatorSetKey(samples.SET, b"\x02" * 20)),
     ),
-    SignedBefore(None, ()),
-    SignedBefore(samples.observation_message(0, 7), (samples.attestation(0, b"a"),)),
+    SigningHistory(None, ()),
+    SigningHistory(samples.observation_message(0, 7), (samples.attestation(0, b"a"),)),
     HeartbeatResponse(True),
     samples.observation_message(0, 7),
     samples.attestation(0, b"a"),
@@ -93,7 +94,7 @@ def test_a_newer_version_is_refused_as_such() -> None:
 
 
 def test_of_many_rounds_the_latest_that_fit_are_recalled() -> None:
-    def of_rounds(count: int, size: int) -> SignedBefore:
+    def of_rounds(count: int, size: int) -> SigningHistory:
         rounds = (samples.OBSERVATION_SLOT.in_round(Round(number)) for number in range(count))
         some = samples.attestation(0, b"x")
         return build_recall_response(

@@ -54,7 +54,7 @@ def test_it_waits_a_moment_for_phases_that_are_at_work_and_for_nothing_else(jour
     signer, queue = Signer(journal, samples.operator_keys(0)), SigningQueue()
 
     async def attest_later(index: int) -> float:
-        with queue.expecting():
+        with queue.expect_signing_call():
             await asyncio.sleep(index * BATCH_WINDOW_S / PHASES / 2)
         began = asyncio.get_running_loop().time()
         await attest(queue, signer, index)
@@ -112,7 +112,7 @@ async def test_a_key_in_another_process_holds_up_only_its_own_question(journal: 
     signer = Signer(journal, OperatorKeys(samples.operator_keys(0).account, {samples.SET: key}))
     queue = SigningQueue()
     signing = asyncio.create_task(attest(queue, signer, 0))
-    assert await queue.submit(signer, signer.recall, samples.OBSERVATION_SLOT) == (None, ())
+    assert await queue.submit(signer, signer.read_signed_history, samples.OBSERVATION_SLOT) == (None, ())
     assert not signing.done()
     key.let_go.set()
     assert (await signing).slot.phase_index == 0

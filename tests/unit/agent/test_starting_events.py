@@ -62,12 +62,12 @@ class Chain:
     async def block(self, number: BlockNumber) -> Block:
         return Block(number, self.fork, self.fork, ChainTime(number // self.blocks_per_tick * BLOCK_S))
 
-    async def events_about(self, _: ExecutionId, first: int, last: int) -> tuple[Any, ...]:
+    async def execution_events(self, _: ExecutionId, first: int, last: int) -> tuple[Any, ...]:
         self.asked["events"] += 1
         started = SimpleNamespace(event=WorkflowExecutionStarted(EXECUTION, WORKFLOW, SCHEDULE, b""))
         return (started,) if first <= self.started <= last else ()
 
-    async def schedule_since(self, account: Address, block: Block) -> int | None:
+    async def schedule_start_block(self, account: Address, block: Block) -> int | None:
         assert account == SCHEDULE
         if self.resumed is None or block.number >= self.resumed:
             return self.resumed or self.since
@@ -75,9 +75,9 @@ class Chain:
             raise ChainError(Reason.ENDPOINT_REFUSED, "missing trie node")
         return self.since
 
-    async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
+    async def call_at_block(self, to: Address, data: bytes, block: Block) -> bytes:
         assert to == SCHEDULE
-        if data != CONTRACT.call("terms"):
+        if data != CONTRACT.encode_call("terms"):
             return b""
         return abi.encode(["(address,string,address,bytes32[])"], [(SCHEDULE, "desk", SCHEDULE, self.awaits)])
 

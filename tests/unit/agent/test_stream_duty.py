@@ -8,11 +8,11 @@ import samples
 from duty_driver import Operator
 
 from agent.checks import ChainSnapshot
-from agent.stream_values import count_after, decode_stream_observations, encode_stream_observation
+from agent.stream_values import decode_stream_observations, encode_stream_observation, value_count_after_tick
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import proposer
+from hourglass.workflow.aggregator_order import round_leader
 from hourglass.workflow.identifiers import ChainTime, Round, StakeWeight, Tick
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.streams import (
@@ -20,7 +20,7 @@ from hourglass.workflow.streams import (
     MAX_STREAM_VALUE_BYTES,
     Latest,
     StreamValue,
-    decode_latest,
+    decode_stream_result,
 )
 
 LENGTH_S = samples.DEADLINE - samples.STARTED_AT
@@ -39,7 +39,7 @@ def sees(one: Operator, *certified: CertifiedTick) -> None:
 
 def proposer_of_the_end() -> Any:
     addresses = [account.address for account in samples.AGGREGATORS]
-    turn = proposer(addresses, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(0), Tick(0))
+    turn = round_leader(addresses, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(0), Tick(0))
     return next(one for one in samples.AGGREGATORS if one.address == turn)
 
 
@@ -67,7 +67,7 @@ def test_it_signs_the_latest_value_at_the_end() -> None:
     proposed(one, [last])
     ((_, unsigned),) = one.did("attest")
     at = ChainTime(samples.STARTED_AT + TICKS - 4)
-    assert decode_latest(unsigned.result) == Latest(TICKS, 400, at, (7).to_bytes(32, "big"))
+    assert decode_stream_result(unsigned.result) == Latest(TICKS, 400, at, (7).to_bytes(32, "big"))
 
 
 @pytest.mark.parametrize("claimed", [[], [3]])
@@ -108,17 +108,20 @@ def seen(*counts: tuple[int, int]) -> Any:
 
 
 def test_stake_counts_the_values_and_not_whoever_says_most() -> None:
-    assert count_after(decode_stream_observations(seen((7, 40), (7, 30), (4_000, 30))), Tick(100)) == 8
-    assert count_after(decode_stream_observations(seen((7, 40), (7, 30), (0, 30))), Tick(100)) == 8
+    assert (
+        value_count_after_tick(decode_stream_observations(seen((7, 40), (7, 30), (4_000, 30))), Tick(100))
+        == 8
+    )
+    assert value_count_after_tick(decode_stream_observations(seen((7, 40), (7, 30), (0, 30))), Tick(100)) == 8
 
 
 def test_there_are_never_more_values_than_ticks() -> None:
-    assert count_after(decode_stream_observations(seen((2**31, 1))), Tick(3)) == 3
+    assert value_count_after_tick(decode_stream_observations(seen((2**31, 1))), Tick(3)) == 3
 
 
 def test_an_observation_that_is_none_does_not_count() -> None:
     others = [(b"", StakeWeight(99)), (b"\0" + bytes(32), StakeWeight(99))]
-    assert count_after(decode_stream_observations([*others, *seen((7, 1))]), Tick(100)) == 8
+    assert value_count_after_tick(decode_stream_observations([*others, *seen((7, 1))]), Tick(100)) == 8
     with pytest.raises(HandlerError) as failed:
         decode_stream_observations(others)
     assert failed.value.reason is Reason.REDUCER_FAILED

@@ -40,10 +40,10 @@ def duty(me: Identity = task_samples.ME, **changes: Any) -> Operator:
 def test_a_task_is_checked_worked_signed_and_answered_in_that_order() -> None:
     operator = duty()
     operator.hears(REQUEST)
-    assert operator.names == ["recall", "read_snapshot", "run_handler", "attest"]
+    assert operator.names == ["read_signed_history", "read_snapshot", "run_handler", "attest"]
     assert operator.steps[-1] == ("attest", TO_SIGN)
     operator.hears(REQUEST)
-    assert operator.published == [TO_SIGN.signed(task_samples.ME.operator, b"signature")] * 2
+    assert operator.published == [TO_SIGN.with_signature(task_samples.ME.operator, b"signature")] * 2
     assert len(operator.did("attest")) == 1, "again, and not signed anew"
 
 
@@ -109,5 +109,5 @@ def test_the_signature_is_over_the_mailbox_s_message_hash_and_stands_in_the_jour
         assert caught.value.reason is Reason.WOULD_EQUIVOCATE
     with Journal.open(tmp_path / "journal") as journal:
         signer = Signer(journal, samples.operator_keys(0))
-        assert signer.recall(task_samples.OBSERVATION_SLOT) == (None, (answer,))
-        assert signer.recall(task_samples.OBSERVATION_SLOT)[1][0].slot.kind is ContractKind.TASK
+        assert signer.read_signed_history(task_samples.OBSERVATION_SLOT) == (None, (answer,))
+        assert signer.read_signed_history(task_samples.OBSERVATION_SLOT)[1][0].slot.kind is ContractKind.TASK

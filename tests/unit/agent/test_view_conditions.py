@@ -26,8 +26,13 @@ from hourglass import (
 from hourglass.errors import ChainError, DefinitionError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.trigger_conditions import DecidedByCode
-from hourglass.workflow.trigger_encoding import decode, decode_filtered, encode, encode_filtered
+from hourglass.workflow.trigger_conditions import DynamicCondition
+from hourglass.workflow.trigger_encoding import (
+    decode,
+    decode_filtered_condition,
+    encode,
+    encode_filtered_condition,
+)
 
 MARKET = Address(b"\x3a" * 20)
 RULED, OPEN = call_returns_true(MARKET, "ruled(uint256)", 7), call_returns_true(MARKET, "open()(bool)")
@@ -49,7 +54,7 @@ class Market:
     async def head(self) -> Any:
         return await self.block(self.latest)
 
-    async def call_at(self, to: Address, data: bytes, block: Any) -> bytes:
+    async def call_at_block(self, to: Address, data: bytes, block: Any) -> bytes:
         self.calls.append(block.number)
         if block.number < self.oldest_state:
             raise ChainError(Reason.ENDPOINT_REFUSED, "missing trie node")
@@ -63,15 +68,15 @@ async def read_block(condition: Condition, chain: Any, confirmations: int = 0) -
     """Return the block at which the handler reads, or None if the condition does not hold."""
 
     async def from_code(_: Invocation) -> Condition:
-        return decode_filtered(*encode_filtered(condition), [0])
+        return decode_filtered_condition(*encode_filtered_condition(condition), [0])
 
     async def no_watch(_: Invocation) -> None: ...
 
-    phase = samples.phase(PhaseType.CONDITIONAL, trigger_condition=encode(DecidedByCode()))
+    phase = samples.phase(PhaseType.CONDITIONAL, trigger_condition=encode(DynamicCondition()))
     view = samples.view(started_block=START, started_at=START, block=chain.latest, as_of=chain.latest)
     snapshot: Any = SimpleNamespace(view=view, phase=phase)
     code = Invocation(samples.request(dependency_results=((0, bytes(32)),)), snapshot, samples.OPERATORS[0])
-    handlers: Any = SimpleNamespace(condition=from_code, watch=no_watch)
+    handlers: Any = SimpleNamespace(compute_condition=from_code, watch=no_watch)
     identity: Any = SimpleNamespace(confirmations=confirmations, deliveries=None)
     outcome = await evaluate_condition(code, chain, handlers, identity, SearchCache())
     if isinstance(outcome, Rejection):
@@ -125,9 +130,9 @@ def test_a_definition_stores_only_the_placeholder() -> None:
     with pytest.raises(DefinitionError, match="only operators can check `call_returns_true`"):
         workflow.conditional(**terms, when=RULED, triggered_by="source")(payout)
     workflow.conditional(**terms, when=not_(OPEN))(payout)
-    assert workflow.compile().phases[0].trigger_condition == encode(DecidedByCode())
+    assert workflow.compile().phases[0].trigger_condition == encode(DynamicCondition())
     with pytest.raises(DefinitionError, match="255 is not a type of condition"):
-        decode(encode_filtered(RULED)[0], [])
+        decode(encode_filtered_condition(RULED)[0], [])
 
 
 @pytest.mark.parametrize(

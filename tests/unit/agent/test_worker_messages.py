@@ -19,7 +19,7 @@ from agent.performers.python_messages import (
     parse_message,
 )
 from hourglass.workflow.identifiers import PhaseIndex
-from hourglass.workflow.trigger_encoding import decode_filtered, encode_filtered
+from hourglass.workflow.trigger_encoding import decode_filtered_condition, encode_filtered_condition
 from hourglass.workflow.triggers import any_of, at_time, chain_event
 
 VALID: list[Message] = [
@@ -98,10 +98,10 @@ def test_fuzzed_messages_are_valid_or_rejected() -> None:
 
 def test_fuzzed_conditions_raise_only_value_errors() -> None:
     generator, decoded = random.Random(1), 0
-    encoded, _ = encode_filtered(any_of(at_time(5), chain_event("0x" + "70" * 20, "Paid(uint256)")))
+    encoded, _ = encode_filtered_condition(any_of(at_time(5), chain_event("0x" + "70" * 20, "Paid(uint256)")))
     for _ in range(3_000):
         with suppress(ValueError):
-            decode_filtered(mutate(encoded, generator), generator.randbytes(2), [PhaseIndex(0)])
+            decode_filtered_condition(mutate(encoded, generator), generator.randbytes(2), [PhaseIndex(0)])
             decoded += 1
     assert 0 < decoded < 3_000
 

@@ -10,7 +10,7 @@ from effort import PATIENCE
 
 from aggregator.attempt.events import AttestationReceived, RefusalReceived
 from aggregator.attempt.timings import ResponseTimes
-from aggregator.console.formats import OperatorNames, percent, seconds
+from aggregator.console.formats import OperatorNames, format_percent, format_seconds
 from aggregator.console.response_chart import ResponseChart, build_chart
 from hourglass.records.status_answers import tally_snapshot
 
@@ -31,7 +31,7 @@ def _phase(signed: dict[int, tuple[bytes, float]]) -> dict[str, Any]:
         "journey": {"opened": 0.0, "quorum": 2.0},
         "open_s": 2.5,
         "is_waiting": False,
-        "answers": times.as_data(0.0),
+        "answers": times.to_json(0.0),
         "digests": [{"digest": one.hex(), "result": "0x" + one.hex(), "round": 0} for one in results],
         "decided": None,
         "operators": [
@@ -73,13 +73,13 @@ def test_each_row_tells_what_its_operator_said() -> None:
     [(0.0312, "0.031 s"), (12.44, "12.4 s"), (200, "3 min 20 s"), (7_500, "2 h 5 min"), (0, "0 s")],
 )
 def test_times_are_as_exact_as_people_need_them(length_s: float, words: str) -> None:
-    assert seconds(length_s) == words
+    assert format_seconds(length_s) == words
 
 
 def test_a_share_is_never_rounded_up_to_a_threshold() -> None:
-    assert percent(0.66669999) == "66.66 %"
-    assert percent(0.6667) == "66.67 %"
-    assert percent(1.0) == "100 %"
+    assert format_percent(0.66669999) == "66.66 %"
+    assert format_percent(0.6667) == "66.67 %"
+    assert format_percent(1.0) == "100 %"
 
 
 def test_a_set_of_a_thousand_operators_keeps_the_node_from_nothing() -> None:

@@ -14,12 +14,12 @@ from hourglass import Context, Workflow
 from hourglass.chain.calls import Call, CheckPhaseTimeout
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import ExecutionView
-from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliverResult
-from hourglass.extensions.delivery.sponsorship import cause_of_delivery
-from hourglass.extensions.schedules.contracts.port import Overview, StartOccurrence
-from hourglass.extensions.schedules.sponsorship import cause_of_start
+from hourglass.extensions.delivery.sponsorship import classify_delivery_sponsor
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, StartOccurrence
+from hourglass.extensions.schedules.sponsorship import classify_start_sponsor
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -46,7 +46,7 @@ WORKFLOW, EXECUTION = WorkflowId(b"\x01" * 32), ExecutionId(b"\x02" * 32)
 EVENT = StartingEvent(STRANGER, b"\x03" * 32, 0, (), b"")
 CLOSING = CheckPhaseTimeout(EXECUTION, PhaseIndex(0))
 DELIVERY = DeliverResult(
-    STRANGER, load_contract("Deliveries").call("deliver", EXECUTION, PhaseIndex(0), 1, b"result")
+    STRANGER, load_contract("Deliveries").encode_call("deliver", EXECUTION, PhaseIndex(0), 1, b"result")
 )
 ECHO = Workflow("echo")
 
@@ -89,7 +89,7 @@ class Scene:
     async def is_trusted(self, creator: Address, account: Address) -> bool:
         return (creator, account) == (CREATOR, TRUSTED)
 
-    async def starter_of(self, schedule: Address, event: StartingEvent) -> Address:
+    async def event_starter(self, schedule: Address, event: StartingEvent) -> Address:
         assert (schedule, event) == (self.initiator, EVENT)
         return self.starter if schedule in OWNERS else None
 
@@ -107,11 +107,11 @@ class Scene:
             raise ChainError(Reason.CHAIN_UNREACHABLE)
 
 
-def cause_of(scene: Any, call: Call = CLOSING) -> Cause:
-    async def main() -> Cause:
+def cause_of(scene: Any, call: Call = CLOSING) -> TransactionCause:
+    async def main() -> TransactionCause:
         causes = SponsorshipResolver(PhaseSource(scene, LeaderRotation(AGGREGATOR)), scene)
-        causes.register(partial(cause_of_delivery, causes, scene))
-        return await causes.cause_of(call)
+        causes.register(partial(classify_delivery_sponsor, causes, scene))
+        return await causes.classify_sponsor(call)
 
     return run_simulated(main, 0)
 
@@ -119,55 +119,61 @@ def cause_of(scene: Any, call: Call = CLOSING) -> Cause:
 @pytest.mark.parametrize(
     ("scene", "cause"),
     [
-        (Scene(CREATOR), Cause.CREATOR),
-        (Scene(TRUSTED), Cause.CREATOR),
-        (Scene(CREATORS_SCHEDULE), Cause.CREATOR),
-        (Scene(TRUSTED_ONES), Cause.CREATOR),
-        (Scene(STRANGER), Cause.STRANGER),
-        (Scene(STRANGERS_SCHEDULE), Cause.STRANGER),
-        (Scene(STRANGER, has_paid_fee=True), Cause.PAYING_STRANGER),
+        (Scene(CREATOR), TransactionCause.CREATOR),
+        (Scene(TRUSTED), TransactionCause.CREATOR),
+        (Scene(CREATORS_SCHEDULE), TransactionCause.CREATOR),
+        (Scene(TRUSTED_ONES), TransactionCause.CREATOR),
+        (Scene(STRANGER), TransactionCause.STRANGER),
+        (Scene(STRANGERS_SCHEDULE), TransactionCause.STRANGER),
+        (Scene(STRANGER, has_paid_fee=True), TransactionCause.PAYING_STRANGER),
     ],
 )
-def test_a_creator_answers_for_trusted_accounts_and_their_schedules(scene: Scene, cause: Cause) -> None:
+def test_a_creator_answers_for_trusted_accounts_and_their_schedules(
+    scene: Scene, cause: TransactionCause
+) -> None:
     assert cause_of(scene) is cause
 
 
 @pytest.mark.parametrize(
     ("starter", "cause"),
     [
-        (AGGREGATOR, Cause.CREATOR),
-        (CREATOR, Cause.CREATOR),
-        (TRUSTED, Cause.CREATOR),
-        (STRANGER, Cause.STRANGER),
+        (AGGREGATOR, TransactionCause.CREATOR),
+        (CREATOR, TransactionCause.CREATOR),
+        (TRUSTED, TransactionCause.CREATOR),
+        (STRANGER, TransactionCause.STRANGER),
     ],
 )
-def test_a_stranger_who_has_a_schedule_start_for_an_event_stays_one(starter: Address, cause: Cause) -> None:
+def test_a_stranger_who_has_a_schedule_start_for_an_event_stays_one(
+    starter: Address, cause: TransactionCause
+) -> None:
     assert cause_of(Scene(CREATORS_SCHEDULE, encode_event_payload(EVENT), starter=starter)) is cause
 
 
 def test_an_execution_s_fee_pays_for_no_delivery_but_the_creator_may() -> None:
-    assert cause_of(Scene(CREATOR), DELIVERY) is Cause.CREATOR
-    assert cause_of(Scene(STRANGER, has_paid_fee=True), DELIVERY) is Cause.STRANGER
-    assert cause_of(Scene(STRANGER, pays_deliveries=True), DELIVERY) is Cause.PAYING_STRANGER
+    assert cause_of(Scene(CREATOR), DELIVERY) is TransactionCause.CREATOR
+    assert cause_of(Scene(STRANGER, has_paid_fee=True), DELIVERY) is TransactionCause.STRANGER
+    assert cause_of(Scene(STRANGER, pays_deliveries=True), DELIVERY) is TransactionCause.PAYING_STRANGER
 
 
 def test_a_start_is_its_schedule_s() -> None:
-    def known(schedule: Address) -> Overview | None:
+    def known(schedule: Address) -> ScheduleOverview | None:
         owner = OWNERS.get(schedule)
         if schedule == NAMES_ITS_OWNER:
-            return Overview(schedule, STRANGER, STRANGER, "nothing", None, False, 0, is_registered=False)
-        return None if owner is None else Overview(schedule, owner, CREATOR, "", None, False, 0)
+            return ScheduleOverview(
+                schedule, STRANGER, STRANGER, "nothing", None, False, 0, is_registered=False
+            )
+        return None if owner is None else ScheduleOverview(schedule, owner, CREATOR, "", None, False, 0)
 
-    async def main() -> list[Cause]:
+    async def main() -> list[TransactionCause]:
         scene: Any = Scene(STRANGER)
         causes = SponsorshipResolver(PhaseSource(scene, LeaderRotation(AGGREGATOR)), scene)
-        causes.register(partial(cause_of_start, causes.authorization, known))
+        causes.register(partial(classify_start_sponsor, causes.authorization, known))
         starts = [StartOccurrence(schedule, b"") for schedule in (*OWNERS, NAMES_ITS_OWNER, STRANGER)]
         unpaid = StartOccurrence(STRANGERS_SCHEDULE, b"", is_paid=False)
-        return [await causes.cause_of(start) for start in (*starts, unpaid)]
+        return [await causes.classify_sponsor(start) for start in (*starts, unpaid)]
 
-    strangers = [Cause.PAYING_STRANGER] * 3 + [Cause.STRANGER]
-    assert run_simulated(main, 0) == [Cause.CREATOR, Cause.CREATOR, *strangers]
+    strangers = [TransactionCause.PAYING_STRANGER] * 3 + [TransactionCause.STRANGER]
+    assert run_simulated(main, 0) == [TransactionCause.CREATOR, TransactionCause.CREATOR, *strangers]
 
 
 def test_a_creator_s_own_executions_take_no_request_and_a_stranger_s_one_look_for_all_phases() -> None:
@@ -180,7 +186,7 @@ def test_a_creator_s_own_executions_take_no_request_and_a_stranger_s_one_look_fo
             causes = SponsorshipResolver(source, scene)
             causes.prefetch(EXECUTION)
             for phase in range(5):
-                await causes.cause_of(CheckPhaseTimeout(EXECUTION, PhaseIndex(phase)))
+                await causes.classify_sponsor(CheckPhaseTimeout(EXECUTION, PhaseIndex(phase)))
             assert scene.asked == ["workflow"] + ["execution"] * (initiator == STRANGER)
 
     run_simulated(main, 0)
@@ -192,10 +198,10 @@ def test_a_chain_that_does_not_say_holds_nothing_up_and_is_asked_again(trouble: 
         scene: Any = Scene(CREATOR, **trouble)
         causes = SponsorshipResolver(PhaseSource(scene, LeaderRotation(AGGREGATOR)), scene)
         async with asyncio.timeout(2.0):
-            assert await causes.cause_of(CLOSING) is Cause.STRANGER
+            assert await causes.classify_sponsor(CLOSING) is TransactionCause.STRANGER
         scene.is_down = False
         await asyncio.sleep(120.0)
-        assert await causes.cause_of(CLOSING) is Cause.CREATOR
+        assert await causes.classify_sponsor(CLOSING) is TransactionCause.CREATOR
 
     run_simulated(main, 0)
 

@@ -16,4 +16,4 @@ async def test_watchers_of_one_execution_hear_of_it_and_of_the_chain_alone() -> 
         one.clear()
         changes.notify()
         assert one.is_set()
-    assert changes.watchers == 0
+    assert changes.watcher_count == 0

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from multidict import CIMultiDict
 
-from aggregator.console.access import MIN_TOKEN_LENGTH, Admission, ConsoleAccess
+from aggregator.console.access import MIN_TOKEN_LENGTH, AccessDecision, ConsoleAccess
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 
@@ -16,22 +16,22 @@ NO_TEXT = b"\xff".decode("utf-8", "surrogateescape")
 
 def test_a_session_ends_by_itself_and_with_its_token(monkeypatch: pytest.MonkeyPatch) -> None:
     access = ConsoleAccess(TOKEN)
-    cookie = access.session()
-    assert access.authorize({}, cookie, None) is Admission.ALLOWED
-    assert ConsoleAccess(b"another token than that").authorize({}, cookie, None) is Admission.NEEDS_TOKEN
+    cookie = access.new_session_cookie()
+    assert access.authorize({}, cookie, None) is AccessDecision.ALLOWED
+    assert ConsoleAccess(b"another token than that").authorize({}, cookie, None) is AccessDecision.NEEDS_TOKEN
     monkeypatch.setattr("time.time", lambda: 10.0**10)
-    assert access.authorize({}, cookie, None) is Admission.NEEDS_TOKEN
+    assert access.authorize({}, cookie, None) is AccessDecision.NEEDS_TOKEN
 
 
 @pytest.mark.parametrize("cookie", ["", ".", "x.y", "99999999999", "99999999999.", "²."])
 def test_a_made_up_session_is_none(cookie: str) -> None:
-    assert ConsoleAccess(TOKEN).authorize({}, cookie, None) is Admission.NEEDS_TOKEN
+    assert ConsoleAccess(TOKEN).authorize({}, cookie, None) is AccessDecision.NEEDS_TOKEN
 
 
 @pytest.mark.parametrize("headers", [{}, {"Authorization": f"Bearer {NO_TEXT}"}])
 @pytest.mark.parametrize("cookie", ["", NO_TEXT, f"9999999999.{NO_TEXT}", f"{NO_TEXT}.00"])
 def test_what_is_no_text_is_no_token_and_no_failure_of_ours(headers: dict[str, str], cookie: str) -> None:
-    assert ConsoleAccess(TOKEN).authorize(headers, cookie, None) is Admission.NEEDS_TOKEN
+    assert ConsoleAccess(TOKEN).authorize(headers, cookie, None) is AccessDecision.NEEDS_TOKEN
 
 
 def test_a_token_that_could_be_guessed_is_refused(tmp_path: Path) -> None:
@@ -48,6 +48,6 @@ def test_a_token_that_could_be_guessed_is_refused(tmp_path: Path) -> None:
 def test_who_comes_through_a_proxy_on_this_machine_is_not_this_machine(said_by_a_proxy: str) -> None:
     """It asks under this machine's own name, whoever asks it."""
     own = CIMultiDict({"Host": "127.0.0.1:9000"})
-    assert ConsoleAccess().authorize(own, "", "127.0.0.1") is Admission.ALLOWED
+    assert ConsoleAccess().authorize(own, "", "127.0.0.1") is AccessDecision.ALLOWED
     own[said_by_a_proxy] = "192.0.2.1"
-    assert ConsoleAccess().authorize(own, "", "127.0.0.1") is Admission.LOCAL_ONLY
+    assert ConsoleAccess().authorize(own, "", "127.0.0.1") is AccessDecision.LOCAL_ONLY

@@ -3,7 +3,7 @@
 import pytest
 import samples
 
-from aggregator.console.execution_list import PAGE_SIZE, Search, find
+from aggregator.console.execution_list import PAGE_SIZE, Search, search_executions
 from hourglass.workflow.events import WorkflowCompleted, WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, WorkflowId
@@ -33,7 +33,7 @@ def history() -> History:
 
 
 def _found(history: History, **asked: str) -> list[ExecutionId]:
-    return [one.execution_id for one in find(history, Search.parse(asked)).executions]
+    return [one.execution_id for one in search_executions(history, Search.parse(asked)).executions]
 
 
 def test_the_newest_come_first_a_page_at_a_time(history: History) -> None:
@@ -52,17 +52,17 @@ def test_ids_are_found_by_their_beginning_and_payloads_by_any_part(
 
 
 def test_workflows_are_found_in_any_letter_case(history: History) -> None:
-    found = find(history, Search.parse({"q": "bridge"}))
+    found = search_executions(history, Search.parse({"q": "bridge"}))
     assert found.count == COUNT / 3
     assert {one.workflow_id for one in found.executions} == {BRIDGE}
 
 
 def test_states_are_counted_within_what_was_found(history: History) -> None:
-    found = find(history, Search.parse({"q": "bridge", "state": "running"}))
+    found = search_executions(history, Search.parse({"q": "bridge", "state": "running"}))
     assert found.by_state == {"running": 20, "completed": 20, "failed": 0, "cancelled": 0}
     assert found.count == 20
 
 
 @pytest.mark.parametrize("page", ["", "0", "-1", "x", "²", "99999999999999999999", "7"])
 def test_a_page_that_is_not_there_is_the_first_or_the_last(history: History, page: str) -> None:
-    assert find(history, Search.parse({"page": page})).search.page in (1, 3)
+    assert search_executions(history, Search.parse({"page": page})).search.page in (1, 3)

@@ -33,7 +33,7 @@ from aggregator.attempt.events import (
     TimerFired,
 )
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.snapshot import snapshot
+from aggregator.attempt.snapshot import build_attempt_status
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
 from aggregator.leader_rotation import TimingConfig
@@ -320,7 +320,7 @@ async def test_a_session_that_is_over_and_fails_does_not_end_the_hearing_of_othe
 
     nothing: Any = None
     work = PhaseWork(turns=nothing, source=nothing, edges=nothing)
-    work._remember(samples.OBSERVATION_SLOT, driver(session()))
+    work._retain_closed_session(samples.OBSERVATION_SLOT, driver(session()))
     monkeypatch.setattr(PhaseSession, "receive", fail)
     assert work.route(RefusalReceived(samples.refusal(0, "anything")), samples.OBSERVATION_SLOT) is None
     assert not work.closed_sessions
@@ -421,7 +421,7 @@ class AnyOrder(RuleBasedStateMachine):
 
     @invariant()
     def it_can_be_shown(self) -> None:
-        snapshot(self.session)
+        build_attempt_status(self.session)
 
     @invariant()
     def it_decides_once(self) -> None:
@@ -434,7 +434,7 @@ class AnyOrder(RuleBasedStateMachine):
         ticking = self.session.tick_tracker
         for wish in self.series_proposed:
             assert ticking is not None
-            assert wish.ticks <= ticking.schedule.ticks
+            assert wish.ticks <= ticking.schedule.tick_count
             ticks = [one.tick for one in wish.certified]
             assert ticks == sorted(set(ticks))
             assert all(1 <= tick <= wish.ticks for tick in ticks)

@@ -64,13 +64,13 @@ class ReceiptWork(Work[Receipt]):
             which = logged.event.execution_id
             self.receipts[which] = Receipt(which, RetryState(self.now, SCHEDULE_RETRY_POLICY))
 
-    def due(self) -> Iterable[Receipt]:
+    def pending_items(self) -> Iterable[Receipt]:
         return self.receipts.values()
 
-    def ready_at(self, one: Receipt) -> float:
+    def earliest_start_time(self, one: Receipt) -> float:
         return self.turns.turn_starts_at(one.progress, one.execution)
 
-    async def do(self, one: Receipt) -> None:
+    async def process_item(self, one: Receipt) -> None:
         self.filed.append(one.execution)
         del self.receipts[one.execution]
 
@@ -113,21 +113,21 @@ class ErrandWork(Work[Errand]):
     error: Exception | None = None
     begun: list[tuple[float, str]] = field(default_factory=list)
 
-    def due(self) -> Iterable[Errand]:
+    def pending_items(self) -> Iterable[Errand]:
         return [one for one in self.errands if one.progress.state is not WorkState.GIVEN_UP]
 
-    def group_of(self, one: Errand) -> str:
+    def fairness_group(self, one: Errand) -> str:
         return one.whose
 
     def is_unsponsored(self, one: Errand) -> bool:
         return one.whose.startswith("stranger")
 
-    async def do(self, one: Errand) -> None:
+    async def process_item(self, one: Errand) -> None:
         self.begun.append((self.now, one.whose))
         if self.error is not None:
             raise self.error
         await asyncio.sleep(60)
-        one.progress.end(WorkState.GIVEN_UP, "")
+        one.progress.mark_terminal(WorkState.GIVEN_UP, "")
 
 
 def worked(errands: list[Errand], for_s: float, error: Exception | None = None) -> ErrandWork:

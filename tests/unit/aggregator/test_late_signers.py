@@ -302,20 +302,20 @@ def test_who_was_missing_in_a_certificate_is_proven_under_its_table_alone() -> N
     known, today = NonSignerProofs(), terms()
     timestamp = ReferenceTimestamp(today.started.reference_timestamp + 1)
     tomorrow = replace(today, started=replace(today.started, reference_timestamp=timestamp))
-    known.record_proven(today, decided_by(0, 1, 2, 4))
-    known.record_proven(today, decided_by(0, 1, 2, 3))
-    assert known.proven(today) == {samples.OPERATORS[3], samples.OPERATORS[4]}
-    assert known.proven(tomorrow) == frozenset()
+    known.record_proven_non_signers(today, decided_by(0, 1, 2, 4))
+    known.record_proven_non_signers(today, decided_by(0, 1, 2, 3))
+    assert known.proven_non_signers(today) == {samples.OPERATORS[3], samples.OPERATORS[4]}
+    assert known.proven_non_signers(tomorrow) == frozenset()
 
 
 def test_what_is_known_of_old_tables_is_forgotten() -> None:
     known, first = NonSignerProofs(), terms()
     for later in range(MAX_TABLES + 1):
         timestamp = ReferenceTimestamp(first.started.reference_timestamp + later)
-        known.record_proven(
+        known.record_proven_non_signers(
             replace(first, started=replace(first.started, reference_timestamp=timestamp)), decided_by(0, 1, 2)
         )
-    assert known.proven(first) == frozenset()
+    assert known.proven_non_signers(first) == frozenset()
     assert len(known._proven) == MAX_TABLES
 
 
@@ -330,7 +330,7 @@ def asking(fees: Callable[[], Awaitable[FeeQuote]], slot_gas: int = 22_100) -> S
 
     nothing: Any = None
     known = NonSignerProofs(CachedRead(costs, 10.0))
-    known.record_proven(terms(), decided_by(0, 1, 2, 3))
+    known.record_proven_non_signers(terms(), decided_by(0, 1, 2, 3))
     edges = SessionDependencies(nothing, nothing, nothing, samples.BACKEND, proofs=known)
     return SessionDriver(PhaseSession(terms()), edges, StepTimes())
 
@@ -342,10 +342,10 @@ async def test_the_price_of_gas_is_both_fees_together_and_storage_costs_what_the
     proven = frozenset({samples.OPERATORS[4]})
     for slot_gas, operator_gas in ((22_100, 104_738), (110_020, 456_418)):
         driver = asking(fees, slot_gas)
-        reading = driver._perform(ReadProofCost())
+        reading = driver._perform_effect(ReadProofCost())
         assert reading is not None
         await reading
-        assert driver._perform(ReadProofCost()) is None, "it was read a moment ago"
+        assert driver._perform_effect(ReadProofCost()) is None, "it was read a moment ago"
         assert driver._inbox == [ProofCostRead(4 * GWEI, operator_gas, proven)] * 2
 
 
@@ -354,7 +354,7 @@ async def test_a_chain_that_does_not_tell_its_fees_holds_up_nothing() -> None:
         raise ChainError(Reason.CHAIN_UNREACHABLE)
 
     driver = asking(fees)
-    reading = driver._perform(ReadProofCost())
+    reading = driver._perform_effect(ReadProofCost())
     assert reading is not None
     await reading
     assert driver._inbox == []

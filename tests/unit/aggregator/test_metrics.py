@@ -38,8 +38,8 @@ class Worked:
     session: PhaseSession
     answers: ResponseTimes = field(init=False)
     steps: StepTimes = field(default_factory=StepTimes)
-    open_s: float = 0.0
-    closed_for_s: float = 0.0
+    open_duration_s: float = 0.0
+    seconds_since_close: float = 0.0
     inbox_size: int = 0
 
     def __post_init__(self) -> None:
@@ -167,8 +167,8 @@ def sessions_after(over: Iterable[tuple[OperatorSetId, float]]) -> list[int]:
     sessions = PhaseWork(turns=nothing, source=nothing, edges=nothing)
     for number, (its, over_s) in enumerate(over):
         session = SimpleNamespace(terms=SimpleNamespace(operator_set=its))
-        sessions._remember(
-            cast(Any, number), cast(Any, SimpleNamespace(session=session, closed_for_s=over_s))
+        sessions._retain_closed_session(
+            cast(Any, number), cast(Any, SimpleNamespace(session=session, seconds_since_close=over_s))
         )
     return [cast(int, number) for number in sessions.closed_sessions]
 
@@ -185,11 +185,11 @@ def test_a_set_that_is_asked_no_more_is_forgotten() -> None:
 
 def test_a_table_that_no_phase_needs_any_more_may_go_stale() -> None:
     retired, used = worked(replace(table(SELDOM), max_staleness_s=60), EVERYBODY), worked(table(), EVERYBODY)
-    retired.closed_for_s = 2 * IDLE_AFTER_S
+    retired.seconds_since_close = 2 * IDLE_AFTER_S
     newest, stale = operator_table_metrics([retired, used])
     assert len(newest.samples) == 2
     assert stale.samples == []
-    retired.closed_for_s = IDLE_AFTER_S / 2
+    retired.seconds_since_close = IDLE_AFTER_S / 2
     assert len(list(operator_table_metrics([retired, used]))[1].samples) == 1
 
 

@@ -19,7 +19,7 @@ from aggregator.work.timeouts import TimeoutWork
 from hourglass.chain.calls import CheckPhaseTimeout
 from hourglass.chain.port import Block
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import Spending
+from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.virtual_time import run_simulated
@@ -39,7 +39,7 @@ def concluded_at(happens: Callable[[AccountModel], None], until_s: int) -> list[
         model: Any = AccountModel(cap_wei=CAP_GWEI * GWEI)
         happens(model)
         nothing: Any = None
-        sender = TransactionSender(model, THIRD_PARTY, spending=Spending(max_fee_gwei=CAP_GWEI))
+        sender = TransactionSender(model, THIRD_PARTY, spending=SpendingLimits(max_fee_gwei=CAP_GWEI))
         edges = SessionDependencies(nothing, sender.send, nothing, samples.BACKEND)
         terms = AttemptContext(
             me=samples.AGGREGATORS[0].address,

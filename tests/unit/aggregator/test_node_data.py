@@ -49,10 +49,10 @@ def test_what_comes_too_late_for_one_page_is_there_for_the_next() -> None:
         chain = SlowChain()
         data = data_of(chain)
         for _ in range(2):
-            assert await data.times([FIRST]) == {}
+            assert await data.block_timestamps([FIRST]) == {}
             assert await data.definitions([WORKFLOW]) == {}
         await asyncio.sleep(LATENCY_S)
-        assert await data.times([FIRST]) == {FIRST: MADE_AT}
+        assert await data.block_timestamps([FIRST]) == {FIRST: MADE_AT}
         assert await data.definitions([WORKFLOW]) == {WORKFLOW: DEFINED}
         assert chain.asked == [FIRST, WORKFLOW], "each once, however many pages want it"
 
@@ -63,9 +63,9 @@ def test_a_time_that_is_told_after_a_reorg_is_not_taken_for_the_new_block_s() ->
     async def main() -> None:
         chain = SlowChain()
         data = data_of(chain)
-        assert await data.times([FIRST, SECOND]) == {}
+        assert await data.block_timestamps([FIRST, SECOND]) == {}
         data.source.rewind(SECOND)
         await asyncio.sleep(LATENCY_S)
-        assert await data.times([FIRST, SECOND]) == {FIRST: MADE_AT}
+        assert await data.block_timestamps([FIRST, SECOND]) == {FIRST: MADE_AT}
 
     run_simulated(main, 0)

@@ -12,7 +12,7 @@ from aggregator.attempt.timings import StepTimes
 from aggregator.leader_rotation import TimingConfig
 from aggregator.non_signer_proofs import NonSignerProofs
 from aggregator.session_driver import SessionDependencies, SessionDriver
-from hourglass.certificate.certification import verify_any
+from hourglass.certificate.certification import verify_certificate_for_curve
 from hourglass.chain.calls import Call, Receipt, SubmitPhaseResult
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -77,7 +77,7 @@ async def unproven_after(known: NonSignerProofs, refusal: ChainError | None = No
     certificate: Any = sent[0].certificate
     unproven = {one.operator_index for one in certificate.non_signer_witnesses if not one.operator_info_proof}
     assert certificate.non_signer_indices == ABSENT
-    assert verify_any(certificate, samples.TABLE, samples.BACKEND, stored=unproven)
+    assert verify_certificate_for_curve(certificate, samples.TABLE, samples.BACKEND, stored=unproven)
     return unproven
 
 

@@ -21,16 +21,16 @@ def heard(*senders: str, times: int = MANY, size: int = 1) -> OperatorIntake:
     intake = OperatorIntake()
     for sender in senders:
         for _ in range(times):
-            intake.count(f"attest.0-1.00.0.{sender}", size, 0.0)
+            intake.count_message(f"attest.0-1.00.0.{sender}", size, 0.0)
     return intake
 
 
 def test_one_that_holds_up_the_others_is_ignored_for_a_while() -> None:
     intake = heard(LOUD)
-    assert intake.ignored(MEMBERS, BACKLOG_THRESHOLD + 1, 1.0) == {LOUD}
-    assert intake.ignored(MEMBERS, 0, INITIAL_BAN_S) == {LOUD}
+    assert intake.throttled_operators(MEMBERS, BACKLOG_THRESHOLD + 1, 1.0) == {LOUD}
+    assert intake.throttled_operators(MEMBERS, 0, INITIAL_BAN_S) == {LOUD}
     assert not intake.is_uncongested(0, INITIAL_BAN_S)
-    assert intake.ignored(MEMBERS, 0, INITIAL_BAN_S + 1.0) == frozenset()
+    assert intake.throttled_operators(MEMBERS, 0, INITIAL_BAN_S + 1.0) == frozenset()
     assert intake.is_uncongested(0, INITIAL_BAN_S + 1.0)
     assert (intake.traffic[LOUD].messages, intake.traffic[LOUD].bytes, intake.traffic[LOUD].ignored) == (
         MANY,
@@ -43,10 +43,10 @@ def test_one_that_goes_on_is_ignored_longer_each_time() -> None:
     intake, now, lengths = OperatorIntake(), 0.0, []
     for _ in range(4):
         for _ in range(MANY):
-            intake.count(f"attest.0-1.00.0.{LOUD}", 1, now)
-        assert intake.ignored(MEMBERS, BACKLOG_THRESHOLD + 1, now) == {LOUD}
+            intake.count_message(f"attest.0-1.00.0.{LOUD}", 1, now)
+        assert intake.throttled_operators(MEMBERS, BACKLOG_THRESHOLD + 1, now) == {LOUD}
         begun = now
-        while intake.ignored(MEMBERS, 0, now):
+        while intake.throttled_operators(MEMBERS, 0, now):
             now += 10.0
         lengths.append(now - begun)
     assert lengths == [60.0, 240.0, 960.0, 960.0]
@@ -54,11 +54,11 @@ def test_one_that_goes_on_is_ignored_longer_each_time() -> None:
 
 def test_few_large_messages_are_as_bad_as_many_small_ones() -> None:
     intake = heard(LOUD, times=2, size=FREE_BYTES // 2)
-    assert intake.ignored(MEMBERS, BACKLOG_THRESHOLD + 1, 1.0) == {LOUD}
+    assert intake.throttled_operators(MEMBERS, BACKLOG_THRESHOLD + 1, 1.0) == {LOUD}
 
 
 def test_two_that_send_too_much_do_not_cover_for_each_other() -> None:
-    assert heard(LOUD, QUIET).ignored(MEMBERS, BACKLOG_THRESHOLD + 1, 1.0) == {LOUD, QUIET}
+    assert heard(LOUD, QUIET).throttled_operators(MEMBERS, BACKLOG_THRESHOLD + 1, 1.0) == {LOUD, QUIET}
 
 
 @pytest.mark.parametrize(
@@ -72,13 +72,13 @@ def test_two_that_send_too_much_do_not_cover_for_each_other() -> None:
     ids=["nobody waits", "all have much to say", "two have much to say", "there is no other"],
 )
 def test_nobody_else_is_ignored(senders: list[str], members: list[str], waiting: int) -> None:
-    assert heard(*senders).ignored(members, waiting, 1.0) == frozenset()
+    assert heard(*senders).throttled_operators(members, waiting, 1.0) == frozenset()
 
 
 def test_what_is_sent_is_forgotten_after_a_while() -> None:
     intake = heard(LOUD, times=MANY - 2)
-    intake.count(f"attest.0-1.00.0.{LOUD}", 1, 11.0)
-    assert intake.ignored(MEMBERS, BACKLOG_THRESHOLD + 1, 11.0) == frozenset()
+    intake.count_message(f"attest.0-1.00.0.{LOUD}", 1, 11.0)
+    assert intake.throttled_operators(MEMBERS, BACKLOG_THRESHOLD + 1, 11.0) == frozenset()
 
 
 def test_invented_names_take_no_memory() -> None:

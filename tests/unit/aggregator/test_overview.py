@@ -15,7 +15,7 @@ from hourglass.workflow.events import (
     WorkflowExecutionStarted,
     WorkflowFailed,
 )
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus, apply
+from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus, apply_event
 from hourglass.workflow.identifiers import Attempt, BlockNumber, ChainTime, PhaseIndex, Round, WorkflowId
 
 BEGUN = WorkflowExecutionStarted(samples.EXECUTION, WorkflowId(b"\x01" * 32), samples.OPERATORS[0], b"")
@@ -85,7 +85,7 @@ def test_nothing_is_drawn_of_blocks_whose_time_is_not_known() -> None:
 def test_a_phase_that_was_open_when_its_execution_failed_is_neither_running_nor_late() -> None:
     execution: ExecutionState | None = None
     for event in (BEGUN, _started(0), _started(1), WorkflowFailed(samples.EXECUTION, PhaseIndex(0))):
-        execution = apply(execution, event)
+        execution = apply_event(execution, event)
     assert execution is not None
     assert phase_display_state(execution, PhaseIndex(1), ChainTime(1_010)) is INTERRUPTED
 

@@ -21,7 +21,7 @@ class OnePhase:
     is_open = True
     attempt_starts = 0
 
-    def open_work(self, _: ChainTime) -> list[OpenWork]:
+    def list_open_work(self, _: ChainTime) -> list[OpenWork]:
         return [OpenWork(samples.OBSERVATION_SLOT, samples.STARTED)] if self.is_open else []
 
     async def read_context(self, _: OpenWork) -> AttemptContext:

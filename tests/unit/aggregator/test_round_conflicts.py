@@ -17,7 +17,7 @@ from aggregator.attempt.events import (
     SignProposal,
 )
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.snapshot import snapshot
+from aggregator.attempt.snapshot import build_attempt_status
 from aggregator.attempt.terms import AttemptContext
 from aggregator.equivocations import EvidenceStore
 from aggregator.leader_rotation import TimingConfig
@@ -65,7 +65,7 @@ class Watch:
         self.conflicts.add(samples.attestation(operator, result, slot, **changes), TERMS)
 
     async def evidence(self) -> list[Equivocation]:
-        await self.conflicts.verify_suspects()
+        await self.conflicts.verify_pending_conflicts()
         assert self.announced == self.kept
         return self.kept
 
@@ -145,7 +145,9 @@ def test_status_keeps_naming_a_proven_double_signer() -> None:
     session = opened()
     session.receive(ConflictProven(samples.OPERATORS[1], Tick(0)), 0.0)
     session.receive(AttestationReceived(samples.attestation(1, b"one")), 0.0)
-    reasons = {row["operator"]: row["reason"] for row in snapshot(session)["operators"] if row["reason"]}
+    reasons = {
+        row["operator"]: row["reason"] for row in build_attempt_status(session)["operators"] if row["reason"]
+    }
     assert reasons == {str(samples.OPERATORS[1]): Reason.CONFLICTING.code}
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from aggregator.sending_order import MAX_UNSPONSORED_IN_FLIGHT, MAX_YIELD_S, SendingOrder
 from hourglass.chain.calls import Call, CallContract, Receipt
-from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
@@ -21,7 +21,7 @@ def test_certificates_go_first_but_not_for_ever() -> None:
         done: list[tuple[str, float]] = []
         clock = asyncio.get_running_loop().time
 
-        async def send(call: Call, _cause: Cause) -> Receipt:
+        async def send(call: Call, _cause: TransactionCause) -> Receipt:
             assert isinstance(call, CallContract)
             if call.value_wei:
                 await asyncio.sleep(call.value_wei)
@@ -54,19 +54,21 @@ def test_a_flood_of_strangers_waits_for_all_others_and_comes_a_few_at_a_time() -
         done: list[bytes] = []
         under_way = most = 0
 
-        async def send(call: Call, cause: Cause) -> Receipt:
+        async def send(call: Call, cause: TransactionCause) -> Receipt:
             nonlocal under_way, most
             assert isinstance(call, CallContract)
-            if cause is Cause.STRANGER:
+            if cause is TransactionCause.STRANGER:
                 under_way += 1
                 most = max(most, under_way)
             await asyncio.sleep(1)
-            under_way -= cause is Cause.STRANGER
+            under_way -= cause is TransactionCause.STRANGER
             done.append(call.data)
             return Receipt(TX, BlockNumber(0), True, 1, 1, ())
 
-        async def cause_of(call: Call) -> Cause:
-            return Cause.STRANGER if call == CallContract(FEED, b"free") else Cause.CREATOR
+        async def cause_of(call: Call) -> TransactionCause:
+            return (
+                TransactionCause.STRANGER if call == CallContract(FEED, b"free") else TransactionCause.CREATOR
+            )
 
         order = SendingOrder(send, cause_of)
         async with asyncio.TaskGroup() as group:
@@ -90,7 +92,7 @@ def test_those_that_wait_go_in_the_order_in_which_they_came() -> None:
     async def main() -> list[bytes]:
         done: list[bytes] = []
 
-        async def send(call: Call, _cause: Cause) -> Receipt:
+        async def send(call: Call, _cause: TransactionCause) -> Receipt:
             assert isinstance(call, CallContract)
             await asyncio.sleep(call.value_wei)
             done.append(call.data)

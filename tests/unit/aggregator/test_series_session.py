@@ -28,13 +28,13 @@ from aggregator.attempt.events import (
     WakeAfter,
 )
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.snapshot import snapshot
+from aggregator.attempt.snapshot import build_attempt_status
 from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import SignedObservation, observation_digest
 from hourglass.certificate.ecdsa import sign_digest
-from hourglass.certificate.ticks import are_signed
+from hourglass.certificate.ticks import verify_tick_signatures
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BasisPoints, ChainTime, Round, Tick
 from hourglass.workflow.series import TickValue
@@ -216,7 +216,7 @@ def test_a_tick_is_agreed_on_certified_and_told_to_all() -> None:
     (certificate,) = sent(TickCertificate, answer(made, 1, value_of(1)))
     assert certificate.slot == samples.OBSERVATION_SLOT
     assert certificate.certified.tick == 1
-    assert are_signed([certificate.certified], samples.SCOPE, samples.BACKEND, bytes(16))
+    assert verify_tick_signatures([certificate.certified], samples.SCOPE, samples.BACKEND, bytes(16))
     assert not of(Submit, made.receive(TimerFired(), 100.0))
 
 
@@ -369,7 +369,7 @@ def test_what_was_heard_about_a_tick_is_kept_when_its_time_is_over() -> None:
     made.receive(RefusalReceived(refused), 0.0)
     made.receive(RefusalReceived(replace(refused, reason_code=Reason.TICK_MISSED.code)), 0.0)
     clock(made, samples.INTERVAL_S, now=PACE.recall_s)
-    (known,) = snapshot(made)["ticks"]["known"]  # type: ignore[index]
+    (known,) = build_attempt_status(made)["ticks"]["known"]  # type: ignore[index]
     assert known["answers"] == {
         "observers": [str(samples.OPERATORS[0])],
         "signed": [],
@@ -382,7 +382,7 @@ def test_of_ticks_that_were_over_before_a_node_asked_it_says_nothing_about_anybo
     clock(made, 2 * samples.INTERVAL_S, now=50.0)
     answer(made, 1, value_of(1), now=50.5)
     made.receive(TimerFired(), 50.0 + PACE.recall_s)
-    known = snapshot(made)["ticks"]["known"]  # type: ignore[index]
+    known = build_attempt_status(made)["ticks"]["known"]  # type: ignore[index]
     assert [(one["tick"], one["missed"], one["answers"]) for one in known] == [
         (1, False, None),
         (2, True, None),

@@ -36,7 +36,7 @@ from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.ecdsa_table import certify_ecdsa
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import proposer, round_timeout_s, submission_order
+from hourglass.workflow.aggregator_order import round_leader, round_timeout_s, submission_order
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -503,7 +503,7 @@ def test_the_deadline_itself_still_counts() -> None:
 
 
 def proposing_session(**changes: Any) -> PhaseSession:
-    whose = proposer(ADDRESSES, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(0))
+    whose = round_leader(ADDRESSES, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(0))
     return session(PhaseType.COORDINATION, me=whose, **changes)
 
 
@@ -527,7 +527,7 @@ def test_when_all_have_observed_nobody_is_waited_for() -> None:
 
 
 def test_another_aggregator_does_not_propose_before_its_round() -> None:
-    whose = proposer(ADDRESSES, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(0))
+    whose = round_leader(ADDRESSES, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(0))
     other = next(one for one in ADDRESSES if one != whose)
     made = session(PhaseType.COORDINATION, me=other)
     for number in range(5):
@@ -535,7 +535,7 @@ def test_another_aggregator_does_not_propose_before_its_round() -> None:
     later = next(
         r
         for r in range(1, 9)
-        if proposer(ADDRESSES, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(r)) == other
+        if round_leader(ADDRESSES, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(r)) == other
     )
     (wish,) = of(SignProposal, made.receive(TimerFired(), 15.0 * later))
     assert wish.slot.round == later

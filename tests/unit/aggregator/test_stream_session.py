@@ -25,7 +25,7 @@ from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certificates import certify
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
-from hourglass.workflow.aggregator_order import proposer
+from hourglass.workflow.aggregator_order import round_leader
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
 from hourglass.workflow.streams import FINAL_MARGIN_S, RETAINED_TICKS, StreamValue
 from messages.types import PhaseRequest
@@ -157,7 +157,7 @@ def observed_in_the_other_s_turn() -> tuple[PhaseSession, int]:
     tick = next(
         Tick(one)
         for one in (1, 2)
-        if proposer(both, slot.execution_id, slot.phase_index, Round(0), Tick(one)) != FIRST
+        if round_leader(both, slot.execution_id, slot.phase_index, Round(0), Tick(one)) != FIRST
     )
     made = session(both)
     at(made, tick - 1)

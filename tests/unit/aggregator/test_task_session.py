@@ -35,9 +35,9 @@ from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import task_message_hash
 from hourglass.certificate.ecdsa_table import certify_ecdsa
 from hourglass.certificate.slots import ContractKind
-from hourglass.chain.calldata import receiver_of
+from hourglass.chain.calldata import call_target
 from hourglass.chain.calls import Call, Receipt, SubmitTaskResult
-from hourglass.chain.tasks.as_phase import definition_of
+from hourglass.chain.tasks.as_phase import task_to_phase_definition
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import submission_order
@@ -100,7 +100,9 @@ def test_a_hook_that_wants_more_signers_than_the_mailbox_gets_all_there_are_also
     """Where tasks need no consensus, the mailbox leaves it to the AVS's hook."""
     table = ecdsa_table_of(4, [(StakeWeight(1),)], b"\x01" * 32)
     opened = replace(
-        task_samples.terms(FIRST), table=table, phase=definition_of(task_samples.task(threshold=None))
+        task_samples.terms(FIRST),
+        table=table,
+        phase=task_to_phase_definition(task_samples.task(threshold=None)),
     )
     made = PhaseSession(opened, TimingConfig(gather_any_s=1.0))
 
@@ -150,12 +152,12 @@ async def test_the_submission_goes_to_the_mailbox() -> None:
     nothing: Any = None
     driver = SessionDriver(made, SessionDependencies(nothing, send, nothing, samples.BACKEND), StepTimes())
     with pytest.raises(Sent):
-        await driver._perform(submit)
+        await driver._perform_effect(submit)
     (call,) = sent
     assert call == SubmitTaskResult(
         task_samples.MAILBOX, task_samples.TASK_HASH, b"result", submit.certificate
     )
-    assert receiver_of(call, samples.MACHINE) == task_samples.MAILBOX
+    assert call_target(call, samples.MACHINE) == task_samples.MAILBOX
 
 
 def test_an_expired_task_is_reported_with_who_was_silent_and_nothing_is_sent() -> None:

@@ -45,7 +45,7 @@ def test_both_find_the_same_square_root(number: int) -> None:
 @settings(max_examples=400)
 @given(st.lists(scalars, max_size=6))
 def test_both_sum_alike_in_g1(values: list[int]) -> None:
-    points = [MCL.g1_combine([G1_GENERATOR], [value]) for value in values]
+    points = [MCL.g1_linear_combination([G1_GENERATOR], [value]) for value in values]
     assert MCL.g1_sum(points) == REFERENCE.g1_sum(points)
     assert MCL.g1_sum([*points, *(-point for point in points)]) == G1_IDENTITY
 
@@ -53,11 +53,11 @@ def test_both_sum_alike_in_g1(values: list[int]) -> None:
 @settings(max_examples=200)
 @given(st.lists(st.integers(1, 2**64), max_size=4), st.lists(st.integers(0, 2**64), min_size=4, max_size=4))
 def test_both_combine_alike(values: list[int], coefficients: list[int]) -> None:
-    g1 = [MCL.g1_combine([G1_GENERATOR], [value]) for value in values]
-    g2 = [MCL.g2_combine([G2_GENERATOR], [value]) for value in values]
+    g1 = [MCL.g1_linear_combination([G1_GENERATOR], [value]) for value in values]
+    g2 = [MCL.g2_linear_combination([G2_GENERATOR], [value]) for value in values]
     used = coefficients[: len(values)]
-    assert MCL.g1_combine(g1, used) == REFERENCE.g1_combine(g1, used)
-    assert MCL.g2_combine(g2, used) == REFERENCE.g2_combine(g2, used)
+    assert MCL.g1_linear_combination(g1, used) == REFERENCE.g1_linear_combination(g1, used)
+    assert MCL.g2_linear_combination(g2, used) == REFERENCE.g2_linear_combination(g2, used)
     assert MCL.g2_sum(g2) == REFERENCE.g2_sum(g2)
 
 

@@ -69,7 +69,8 @@ def test_neither_cancelling_errors_nor_cancelling_keys_change_who_is_named(
     signers: list[tuple[int, int]],
 ) -> None:
     entries = [
-        entry(scalar, MCL.g1_combine([G1_GENERATOR], [error % SUBGROUP_ORDER])) for scalar, error in signers
+        entry(scalar, MCL.g1_linear_combination([G1_GENERATOR], [error % SUBGROUP_ORDER]))
+        for scalar, error in signers
     ]
     expected = tuple(index for index, (_, error) in enumerate(signers) if error)
     assert find_invalid(MCL, DIGEST, entries, secrets.token_bytes) == expected

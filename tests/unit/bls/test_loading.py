@@ -57,7 +57,7 @@ def test_several_threads_compute_on_one_backend_as_one_does() -> None:
     backend = MclBackend()
 
     def work(scalar: int) -> list[object]:
-        point = backend.g1_combine([G1_GENERATOR], [scalar])
+        point = backend.g1_linear_combination([G1_GENERATOR], [scalar])
         return [backend.g1_sum([point] * count) for count in range(1, 30)]
 
     with ThreadPoolExecutor(4) as pool:

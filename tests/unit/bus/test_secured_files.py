@@ -10,8 +10,8 @@ from secured_bus import ALICE, BOB, agent, aggregator
 
 from hourglass.bus.config import BusTlsConfig
 from hourglass.bus.node_keys import new_seed, public_key
-from hourglass.bus.permissions import inbox_of, permissions_for
-from hourglass.bus.secured_bus import BusChanges, BusMember, write_bus
+from hourglass.bus.permissions import node_inbox_prefix, permissions_for
+from hourglass.bus.secured_bus import BusChanges, BusMember, write_bus_config
 from hourglass.bus.topology import Leaf, Server, Topology
 from hourglass.errors import ConfigError
 
@@ -20,7 +20,7 @@ PLACE = Topology((Server(("bus.example.org", "192.0.2.1")),), nodes_in=Path("/et
 
 
 def write(folder: Path, *members: BusMember, place: Topology = PLACE, now: datetime = NOW) -> BusChanges:
-    return write_bus(folder, members, place, now)
+    return write_bus_config(folder, members, place, now)
 
 
 def own_key(tmp_path: Path, name: str = "mine.nk") -> str:
@@ -39,7 +39,7 @@ def test_secrets_are_the_owner_s_alone(tmp_path: Path) -> None:
 
 
 def test_a_node_may_listen_to_its_own_inbox_only() -> None:
-    permissions = permissions_for(agent(ALICE).access, inbox_of("ALICE"))
+    permissions = permissions_for(agent(ALICE).access, node_inbox_prefix("ALICE"))
     assert permissions.subscribe == ("_INBOX.ALICE.>",)
 
 
@@ -180,8 +180,8 @@ def test_a_file_that_is_no_seed_is_named_and_not_shown(tmp_path: Path) -> None:
 
 def test_tls_files_that_cannot_be_read_are_named(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="missing"):
-        BusTlsConfig(ca_file=tmp_path / "missing.pem").context()
-    assert BusTlsConfig().context().verify_mode is ssl.CERT_REQUIRED
+        BusTlsConfig(ca_file=tmp_path / "missing.pem").build_ssl_context()
+    assert BusTlsConfig().build_ssl_context().verify_mode is ssl.CERT_REQUIRED
 
 
 def test_nodes_keys_are_readable_by_whoever_reads_the_server_s_own_key(tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ from typing import Any
 import nats.js.errors
 import pytest
 
-from hourglass.bus.nats_client import reason_of
+from hourglass.bus.nats_client import reason_for_error
 from hourglass.bus.stream_repair import MAJORITY_GRACE_S, STUCK_S, RepairPolicy
 from hourglass.reasons import Reason
 
@@ -71,4 +71,4 @@ def test_keeps_the_stream_that_another_aggregator_has_just_created() -> None:
 )
 def test_only_storage_exhaustion_is_reported_as_bus_full(code: int, description: str, reason: Reason) -> None:
     error = nats.js.errors.ServiceUnavailableError(code=503, err_code=code, description=description)
-    assert reason_of(error) is reason
+    assert reason_for_error(error) is reason

@@ -18,8 +18,8 @@ from hourglass.certificate.digests import (
     observation_digest,
     phase_message_hash,
 )
-from hourglass.certificate.ecdsa import is_authentic, recover_signer, sign_digest
-from hourglass.certificate.operator_table import merkle_levels, proven_root
+from hourglass.certificate.ecdsa import is_observation_authentic, recover_signer, sign_digest
+from hourglass.certificate.operator_table import merkle_levels, root_from_proof
 from hourglass.certificate.slots import ContractKind, Slot
 from hourglass.certificate.stake_tally import (
     MAX_DIGESTS_PER_ROUND,
@@ -97,9 +97,9 @@ def test_any_bytes_as_a_signature_are_survived(signature: bytes) -> None:
 
 def test_an_observation_is_its_operator_s_for_one_slot_set_and_inputs() -> None:
     seen = samples.observation(0, 7)
-    assert is_authentic(seen, samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS)
-    assert not is_authentic(seen, samples.OBSERVATION_SLOT, samples.SET, InputsHash(bytes(32)))
-    assert not is_authentic(
+    assert is_observation_authentic(seen, samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS)
+    assert not is_observation_authentic(seen, samples.OBSERVATION_SLOT, samples.SET, InputsHash(bytes(32)))
+    assert not is_observation_authentic(
         replace(seen, operator=samples.OPERATORS[1]), samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS
     )
     assert observation_digest(
@@ -112,7 +112,7 @@ def test_every_proof_of_every_tree_leads_to_its_root(leaves: list[bytes]) -> Non
     levels = merkle_levels(leaves)
     for index, leaf in enumerate(leaves):
         proof = b"".join(level[(index >> depth) ^ 1] for depth, level in enumerate(levels[:-1]))
-        assert proven_root(leaf, index, proof) == levels[-1][0]
+        assert root_from_proof(leaf, index, proof) == levels[-1][0]
 
 
 @given(weights, st.integers(0, 10_000).map(BasisPoints), st.data())
@@ -154,7 +154,7 @@ def test_the_order_of_answers_does_not_matter_to_the_stake(
         tallies.append(tally)
     for digest in DIGESTS:
         assert tallies[0].stake_of(digest) == tallies[1].stake_of(digest)
-    assert tallies[0].quorum() == tallies[1].quorum()
+    assert tallies[0].quorum_digest() == tallies[1].quorum_digest()
 
 
 @given(answers)
@@ -176,7 +176,7 @@ def test_an_operator_s_latest_rounds_are_kept_so_that_a_lost_round_never_blocks_
     assert tally.digests == tuple(rounds[-MAX_ROUNDS_PER_OPERATOR:])
     assert tally.add(samples.OPERATORS[0], rounds[0], 0, POINT) is TallyOutcome.FLOODING, "a lost cause"
     assert tally.add(samples.OPERATORS[2], rounds[-1], 11, POINT) is TallyOutcome.COUNTED
-    assert tally.quorum() == rounds[-1]
+    assert tally.quorum_digest() == rounds[-1]
 
 
 @given(st.lists(st.tuples(st.integers(0, 4), st.integers(0, 9), st.integers(0, 3)), max_size=60))
@@ -187,7 +187,7 @@ def test_the_running_stake_is_that_of_the_signers_whatever_was_dropped(
     for operator, round, kind in given_:
         digest = Digest(bytes([round, kind]) * 16)
         if kind == 3:
-            tally.drop(samples.OPERATORS[operator], digest)
+            tally.remove_signature(samples.OPERATORS[operator], digest)
         else:
             tally.add(samples.OPERATORS[operator], digest, round, POINT)
     for digest in tally.digests:
@@ -206,7 +206,7 @@ def test_a_tally_says_what_became_of_each_answer() -> None:
         "a third in one round"
     )
     assert tally.add(Address(b"\x99" * 20), first, 0, POINT) is TallyOutcome.NOT_A_MEMBER
-    tally.freeze(first)
+    tally.freeze_result(first)
     assert tally.add(samples.OPERATORS[1], first, 0, POINT) is TallyOutcome.LATE
 
 
@@ -227,12 +227,12 @@ def test_a_dropped_signature_is_counted_again_once_it_is_valid() -> None:
     tally = Tally(samples.TABLE, samples.THRESHOLD)
     for operator in samples.OPERATORS[:3]:
         tally.add(operator, DIGESTS[0], 0, POINT)
-    assert tally.quorum() == DIGESTS[0]
-    tally.drop(samples.OPERATORS[0], DIGESTS[0])
-    assert tally.quorum() is None
-    assert samples.OPERATORS[0] not in tally.answered
+    assert tally.quorum_digest() == DIGESTS[0]
+    tally.remove_signature(samples.OPERATORS[0], DIGESTS[0])
+    assert tally.quorum_digest() is None
+    assert samples.OPERATORS[0] not in tally.counted_signers
     assert tally.add(samples.OPERATORS[0], DIGESTS[0], 0, POINT) is TallyOutcome.COUNTED
-    assert tally.quorum() == DIGESTS[0]
+    assert tally.quorum_digest() == DIGESTS[0]
 
 
 def test_a_table_without_any_column_of_stake_has_no_quorum() -> None:

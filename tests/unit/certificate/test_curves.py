@@ -14,10 +14,10 @@ from hourglass.certificate.certification import (
     AnyTable,
     BadSignatures,
     Signature,
-    certify_or_blame,
+    certify_or_find_bad_signers,
     decode_certificate,
     read_signature,
-    verify_any,
+    verify_certificate_for_curve,
 )
 from hourglass.certificate.digests import ecdsa_domain_separator
 from hourglass.certificate.ecdsa import address_of, sign_digest
@@ -65,9 +65,13 @@ def entropy(length: int) -> bytes:
 def test_any_members_make_a_certificate_of_their_stake(
     table: AnyTable, by: Callable[[int], bytes], chosen: set[int]
 ) -> None:
-    made = certify_or_blame(table, MESSAGE, read(table, {n: by(n) for n in chosen}), samples.BACKEND, entropy)
+    made = certify_or_find_bad_signers(
+        table, MESSAGE, read(table, {n: by(n) for n in chosen}), samples.BACKEND, entropy
+    )
     assert not isinstance(made, BadSignatures)
-    assert verify_any(made, table, samples.BACKEND) == (sum(samples.WEIGHTS[n] for n in chosen),)
+    assert verify_certificate_for_curve(made, table, samples.BACKEND) == (
+        sum(samples.WEIGHTS[n] for n in chosen),
+    )
     assert decode_certificate(table, made.encode()) == made
 
 
@@ -79,7 +83,7 @@ def test_those_who_signed_something_else_are_named(
     bad = data.draw(st.sets(st.sampled_from(sorted(chosen)), min_size=1))
     # Another member's signature: well-formed, and not theirs.
     given_ = {n: by((n + 1) % 5) if n in bad else by(n) for n in chosen}
-    made = certify_or_blame(table, MESSAGE, read(table, given_), samples.BACKEND, entropy)
+    made = certify_or_find_bad_signers(table, MESSAGE, read(table, given_), samples.BACKEND, entropy)
     if isinstance(made, BadSignatures):
         assert set(made.operators) == {samples.OPERATORS[n] for n in bad}
     else:
@@ -97,10 +101,12 @@ def test_a_signature_of_the_other_curve_s_length_is_none() -> None:
 
 
 def test_a_certificate_of_one_curve_is_for_no_table_of_the_other() -> None:
-    made = certify_or_blame(ECDSA, MESSAGE, read(ECDSA, {0: by_ecdsa(0)}), samples.BACKEND, entropy)
+    made = certify_or_find_bad_signers(
+        ECDSA, MESSAGE, read(ECDSA, {0: by_ecdsa(0)}), samples.BACKEND, entropy
+    )
     assert isinstance(made, EcdsaCertificate)
     with pytest.raises(TypeError):
-        verify_any(made, samples.TABLE, samples.BACKEND)
+        verify_certificate_for_curve(made, samples.TABLE, samples.BACKEND)
 
 
 def test_a_malleated_signature_and_a_repeated_one_are_refused() -> None:
@@ -111,12 +117,12 @@ def test_a_malleated_signature_and_a_repeated_one_are_refused() -> None:
     for signatures in (malleated, raw + raw, raw[:-1], b"", raw[:64] + b"\x00"):
         certificate = EcdsaCertificate(samples.TIMESTAMP, MESSAGE, signatures)
         with pytest.raises(RefusedError):
-            verify_any(certificate, ECDSA, samples.BACKEND)
+            verify_certificate_for_curve(certificate, ECDSA, samples.BACKEND)
 
 
 def test_a_key_stands_for_its_operator_and_no_other() -> None:
-    assert ECDSA.holder_of(address_of(KEYS[2])) == ECDSA.operators[2]
-    assert ECDSA.holder_of(samples.OPERATORS[2]) is None
+    assert ECDSA.operator_for_key(address_of(KEYS[2])) == ECDSA.operators[2]
+    assert ECDSA.operator_for_key(samples.OPERATORS[2]) is None
     with pytest.raises(ValueError):
         EcdsaOperatorTable(
             samples.SET, samples.TIMESTAMP, 0, (ECDSA.operators[0], ECDSA.operators[0]), bytes(32)
@@ -134,7 +140,7 @@ def test_the_verifier_s_address_is_in_what_is_signed() -> None:
     bls = samples.TABLE.digest(MESSAGE)
     assert bls not in (other.digest(MESSAGE), ECDSA.digest(MESSAGE))
     assert isinstance(read_signature(samples.TABLE, by_bls(0)), G1Point)
-    made = certify_or_blame(
+    made = certify_or_find_bad_signers(
         samples.TABLE, MESSAGE, read(samples.TABLE, {0: by_bls(0)}), samples.BACKEND, entropy
     )
     assert isinstance(made, Certificate)

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from hourglass.bls.curve import G1Point
 from hourglass.certificate.certification import AnyTable
-from hourglass.certificate.evidence import Bn254Key, Equivocation, Statement, key_of
+from hourglass.certificate.evidence import Bn254Key, Equivocation, Statement, member_signing_key
 from hourglass.certificate.evidence_file import decode_evidence, encode_evidence
 from hourglass.certificate.slots import Slot
 from hourglass.errors import DecodeError, RefusedError
@@ -51,7 +51,7 @@ def test_an_operator_is_not_framed_with_another_s_signature(table: AnyTable) -> 
     evidence = equivocation(0, table=table)
     foreign = stated(1, b"other", table=table)
     assert is_void(replace(evidence, second=replace(evidence.second, signature=foreign.signature)))
-    assert is_void(replace(evidence, key=key_of(table, table.operators[1].address)))
+    assert is_void(replace(evidence, key=member_signing_key(table, table.operators[1].address)))
 
 
 @pytest.mark.parametrize("table", TABLES.values(), ids=TABLES)
@@ -77,7 +77,10 @@ def test_a_key_that_is_not_in_the_table_proves_nothing_about_an_operator() -> No
 
 def test_halves_of_two_keys_are_no_key() -> None:
     evidence = equivocation()
-    mine, other = key_of(samples.TABLE, samples.OPERATORS[0]), key_of(samples.TABLE, samples.OPERATORS[1])
+    mine, other = (
+        member_signing_key(samples.TABLE, samples.OPERATORS[0]),
+        member_signing_key(samples.TABLE, samples.OPERATORS[1]),
+    )
     assert isinstance(mine, Bn254Key)
     assert isinstance(other, Bn254Key)
     assert is_void(replace(evidence, key=Bn254Key(other.g1, mine.g2)))
@@ -96,7 +99,7 @@ def forgeries(draw: st.DrawFn) -> Statement:
     signature = draw(
         st.sampled_from([HONEST.signature, (-point).to_bytes(), bytes(64), point.to_bytes()[::-1]])
         | st.integers(0, 511).map(_flipped)
-        | st.integers(2, 2**64).map(lambda k: samples.BACKEND.g1_combine([point], [k]).to_bytes())
+        | st.integers(2, 2**64).map(lambda k: samples.BACKEND.g1_linear_combination([point], [k]).to_bytes())
         | st.binary(min_size=64, max_size=64)
     )
     result = draw(st.sampled_from([b"one", b"other", b""]) | st.binary(max_size=64))
@@ -117,7 +120,7 @@ def _flipped(place: int) -> bytes:
 @settings(max_examples=150)
 @given(forgeries())
 def test_evidence_forged_from_one_honest_signature_is_invalid(forged: Statement) -> None:
-    key = key_of(samples.TABLE, samples.OPERATORS[0])
+    key = member_signing_key(samples.TABLE, samples.OPERATORS[0])
     evidence = Equivocation(samples.OPERATORS[0], samples.SLOT, samples.SET, key, HONEST, forged)
     assert is_void(evidence)
 

@@ -30,7 +30,7 @@ def test_conflict_verifies_and_survives_its_file(table: AnyTable, tick: int, rou
     read = decode_evidence(encode_evidence(evidence))
     assert read == evidence
     read.check(samples.BACKEND)
-    assert read.offence == evidence.slot._replace(round=Round(0))
+    assert read.offence_slot == evidence.slot._replace(round=Round(0))
 
 
 def test_pairs_that_an_honest_signer_produces_are_void() -> None:

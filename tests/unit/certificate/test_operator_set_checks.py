@@ -20,7 +20,7 @@ from hourglass.certificate.operator_set_checks import (
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS as FULL_BPS
 from hourglass.testing.chain_under_test import MAIN_SET_ID, operator_rows
-from hourglass.testing.chain_under_test import phase as phase_of
+from hourglass.testing.chain_under_test import build_phase_definition as phase_of
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Severity
 from hourglass.workflow.identifiers import (
@@ -33,7 +33,7 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.observation_limits import encode_coordination
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous
+from hourglass.workflow.series import encode_continuous_metadata
 from hourglass.workflow.trigger_encoding import encode
 from hourglass.workflow.triggers import at_time
 
@@ -233,7 +233,7 @@ def test_a_series_with_more_ecdsa_signatures_than_a_message_holds_is_pointed_out
     table = ecdsa_table_of(operators, [(StakeWeight(1),)], bytes(32))
     ecdsa = OperatorSetState(MAIN_SET_ID, PUBLISHED, 0, table.total_weights, table)
     series = phase(
-        "p", kind=PhaseType.CONTINUOUS, timeout_s=1_000, metadata=encode_continuous(5, 168, "median")
+        "p", kind=PhaseType.CONTINUOUS, timeout_s=1_000, metadata=encode_continuous_metadata(5, 168, "median")
     )
     assert said(series, of=ecdsa) == ([("warning", 0, "series_too_large")] if warned else [])
 

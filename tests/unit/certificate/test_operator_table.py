@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hourglass.bls.curve import G2_GENERATOR, G1Point
-from hourglass.certificate.operator_table import Operator, OperatorTable, proven_root
+from hourglass.certificate.operator_table import Operator, OperatorTable, root_from_proof
 from hourglass.workflow.identifiers import Address, StakeWeight
 
 TABLE = samples.TABLE
@@ -43,11 +43,11 @@ def test_every_member_s_proof_leads_to_the_root_and_no_other_s_does(size: int) -
     )
     for index, member in enumerate(table.operators):
         assert table.index_of(member.address) == index
-        assert proven_root(member.info.leaf(), index, table.proof(index)) == table.root
+        assert root_from_proof(member.info.leaf(), index, table.proof(index)) == table.root
         heavier = replace(member.info, weights=(StakeWeight(member.weights[0] + 1),))
-        assert proven_root(heavier.leaf(), index, table.proof(index)) != table.root
+        assert root_from_proof(heavier.leaf(), index, table.proof(index)) != table.root
         if size > 1:
-            assert proven_root(member.info.leaf(), index ^ 1, table.proof(index)) != table.root
+            assert root_from_proof(member.info.leaf(), index ^ 1, table.proof(index)) != table.root
 
 
 def test_strangers_have_no_place_and_no_weight() -> None:

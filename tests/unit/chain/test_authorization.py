@@ -36,14 +36,14 @@ class World:
         self.logs[number] = (ChainLog(1, MACHINE, topics, b""),)
         return StartingEvent(MACHINE, number, 0, topics, b"")
 
-    def beside(self, machine):
+    def for_state_machine(self, machine):
         assert machine == MACHINE
         return self
 
     async def execution(self, execution_id):
         return self.executions[execution_id]
 
-    async def logs_of(self, tx_hash):
+    async def transaction_logs(self, tx_hash):
         return self.logs.get(tx_hash, ())
 
     async def owner_of(self, account):
@@ -54,7 +54,7 @@ class World:
 
     async def culprit(self, event):
         """Return the unauthorized initiator upstream of one of Alice's workflows."""
-        upstream = await Authorization(self, self).unauthorized_cause(ALICE, event)
+        upstream = await Authorization(self, self).find_unauthorized_upstream(ALICE, event)
         return upstream and upstream.initiator
 
 
@@ -97,8 +97,8 @@ async def test_a_cycle_of_workflows_is_traced_back_a_bounded_number_of_steps():
 async def test_without_the_contracts_only_the_creator_is_authorized():
     world = World()
     rules = Authorization(world)
-    assert await rules.unauthorized_cause(ALICE, world.result(ALICE, ALICE)) is None
-    assert await rules.unauthorized_cause(ALICE, world.result(ALICE, ALICES_SCHEDULE)) is not None
+    assert await rules.find_unauthorized_upstream(ALICE, world.result(ALICE, ALICE)) is None
+    assert await rules.find_unauthorized_upstream(ALICE, world.result(ALICE, ALICES_SCHEDULE)) is not None
 
 
 @pytest.mark.parametrize(
@@ -106,7 +106,7 @@ async def test_without_the_contracts_only_the_creator_is_authorized():
 )
 async def test_a_trusted_schedule_of_an_unknown_factory_is_asked_for_its_starter(starter, is_sponsored):
     class Listed(World):
-        async def starter_of(self, _schedule, _event):
+        async def event_starter(self, _schedule, _event):
             return starter
 
         async def aggregators(self):
@@ -116,4 +116,4 @@ async def test_a_trusted_schedule_of_an_unknown_factory_is_asked_for_its_starter
     execution = SimpleNamespace(
         initiator=TRUSTED, payload=encode_event_payload(StartingEvent(MACHINE, bytes(32), 0, (), b""))
     )
-    assert await Authorization(world, world).sponsors(ALICE, execution) is is_sponsored
+    assert await Authorization(world, world).is_sponsored_execution(ALICE, execution) is is_sponsored

@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 from hourglass.chain.block_time import (
     MAX_REWIND_SPAN,
     SETTLED_SPAN,
+    estimate_block_time_s,
+    estimate_span_start_block,
     first_block_since,
-    measure_block_s,
-    recent_block_s,
-    span_start,
+    measure_block_time_s,
 )
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
@@ -45,8 +45,10 @@ class Timestamps:
 def test_block_time_is_measured_below_a_second_too(block_s: float, every: int) -> None:
     chain = PacedChain(block_s, HEAD)
     headers = [chain.header(number) for number in range(HEAD - 300, HEAD + 1, every)]
-    assert recent_block_s(headers) == pytest.approx(block_s, rel=0.05)
-    assert run_simulated(lambda: measure_block_s(chain, headers[-1]), 0) == pytest.approx(block_s, rel=0.01)
+    assert estimate_block_time_s(headers) == pytest.approx(block_s, rel=0.05)
+    assert run_simulated(lambda: measure_block_time_s(chain, headers[-1]), 0) == pytest.approx(
+        block_s, rel=0.01
+    )
 
 
 @pytest.mark.parametrize(
@@ -54,14 +56,14 @@ def test_block_time_is_measured_below_a_second_too(block_s: float, every: int) -
     [(0, 64, 256), (12, 64, 256), (2, 64, 256), (0.2, 640, 2_560), (0.0001, 1_280, 5_120)],
 )
 def test_reorg_depths_grow_on_fast_chains_only(block_s: float, settled: int, rewind: int) -> None:
-    assert (SETTLED_SPAN.blocks(block_s), MAX_REWIND_SPAN.blocks(block_s)) == (settled, rewind)
+    assert (SETTLED_SPAN.to_blocks(block_s), MAX_REWIND_SPAN.to_blocks(block_s)) == (settled, rewind)
 
 
 def test_span_start_measures_the_chain() -> None:
     chain = PacedChain(0.2, HEAD)
-    assert run_simulated(lambda: span_start(chain, chain.header(HEAD), SETTLED_SPAN), 0) == pytest.approx(
-        HEAD - 640, abs=4
-    )
+    assert run_simulated(
+        lambda: estimate_span_start_block(chain, chain.header(HEAD), SETTLED_SPAN), 0
+    ) == pytest.approx(HEAD - 640, abs=4)
 
 
 @given(

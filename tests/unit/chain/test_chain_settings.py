@@ -57,7 +57,7 @@ def test_every_destination_setting_reaches_connection_and_sender() -> None:
         given | {"deliveries": ADDRESS, "key": {"file": "key.json"}}
     )
     source = ChainConfig.model_validate(given | {"state_machine": ADDRESS})
-    assert destination.settings().model_dump() == source.model_dump()
+    assert destination.to_chain_config().model_dump() == source.model_dump()
 
 
 def test_no_destination_remedy_names_a_setting_of_the_source_chain() -> None:

@@ -17,7 +17,7 @@ from hourglass.certificate.digests import (
     phase_options_tuple,
 )
 from hourglass.chain import decoding
-from hourglass.chain.calldata import calldata, value_of
+from hourglass.chain.calldata import call_value_wei, encode_calldata
 from hourglass.chain.calls import (
     Call,
     CancelExecution,
@@ -79,8 +79,8 @@ def test_a_plain_definition_is_registered_without_options() -> None:
     expected = selector(f"registerWorkflow(string,{PHASE_DEFINITION_ABI}[],address[])") + encode(
         ["string", PHASE_DEFINITION_ABI + "[]", "address[]"], ["w", [phase_definition_tuple(PHASE)], [AVS]]
     )
-    assert calldata(MACHINE, call) == expected
-    assert value_of(call) == 7
+    assert encode_calldata(MACHINE, call) == expected
+    assert call_value_wei(call) == 7
 
 
 @pytest.mark.parametrize(
@@ -111,7 +111,7 @@ def test_any_other_definition_is_registered_with_the_options_of_each_phase(
             [],
         ],
     )
-    assert calldata(MACHINE, RegisterWorkflow(definition)) == expected
+    assert encode_calldata(MACHINE, RegisterWorkflow(definition)) == expected
 
 
 @pytest.mark.parametrize(
@@ -128,8 +128,10 @@ def test_any_other_definition_is_registered_with_the_options_of_each_phase(
 def test_every_other_call_is_its_selector_and_its_arguments(
     call: Call, signature: str, kinds: list[str], fields: list[object]
 ) -> None:
-    assert calldata(MACHINE, call) == selector(f"{signature}({','.join(kinds)})") + encode(kinds, fields)
-    assert value_of(call) == 0
+    assert encode_calldata(MACHINE, call) == selector(f"{signature}({','.join(kinds)})") + encode(
+        kinds, fields
+    )
+    assert call_value_wei(call) == 0
 
 
 def log_of(signature: str, indexed: list[bytes], kinds: list[str], values: list[object]) -> dict[str, object]:
@@ -150,7 +152,7 @@ def test_a_log_becomes_its_event_and_its_place() -> None:
         ["uint32", "address", "uint32", "uint32", "uint64", "bytes32"],
         [1, str(AVS), 2, 1_700_000_000, 1_700_000_600, b"\x44" * 32],
     )
-    logged = decoding.event(MACHINE, log)
+    logged = decoding.decode_event(MACHINE, log)
     assert logged is not None
     assert (logged.block, logged.log_index, logged.block_hash) == (16, 3, b"\x22" * 32)
     event = logged.event
@@ -197,13 +199,13 @@ def test_a_log_becomes_its_event_and_its_place() -> None:
 def test_what_follows_a_failure_is_an_event_of_its_own(
     signature: str, kinds: list[str], fields: list[object], event: WorkflowEvent
 ) -> None:
-    logged = decoding.event(MACHINE, log_of(signature, [WORD, (7).to_bytes(32, "big")], kinds, fields))
+    logged = decoding.decode_event(MACHINE, log_of(signature, [WORD, (7).to_bytes(32, "big")], kinds, fields))
     assert logged is not None
     assert logged.event == event
 
 
 def test_who_opened_a_gate_and_who_cancelled_is_in_their_events() -> None:
-    activated = decoding.event(
+    activated = decoding.decode_event(
         MACHINE,
         log_of(
             "ConditionalTriggerActivated(bytes32,uint32,uint32,address,bytes,bytes32)",
@@ -212,7 +214,7 @@ def test_who_opened_a_gate_and_who_cancelled_is_in_their_events() -> None:
             [1, b"data", b"\x44" * 32],
         ),
     )
-    cancelled = decoding.event(
+    cancelled = decoding.decode_event(
         MACHINE, log_of("WorkflowCancelled(bytes32,address)", [WORD, AVS.rjust(32, b"\0")], [], [])
     )
     assert activated is not None
@@ -234,7 +236,7 @@ def test_why_a_phase_failed_is_told_by_the_errors_name(selector: bytes, name: st
         ["uint32", "bytes4"],
         [1, selector],
     )
-    logged = decoding.event(MACHINE, log)
+    logged = decoding.decode_event(MACHINE, log)
     assert logged is not None
     assert isinstance(logged.event, PhaseFailed)
     assert logged.event.error == name
@@ -243,25 +245,25 @@ def test_why_a_phase_failed_is_told_by_the_errors_name(selector: bytes, name: st
 def test_events_that_nobody_folds_are_left_out() -> None:
     known = log_of("AggregatorsSet(address[])", [], ["address[]"], [[str(AVS)]])
     unknown = log_of("Something()", [], [], [])
-    assert decoding.event(MACHINE, known) is None
-    assert decoding.event(MACHINE, unknown) is None
+    assert decoding.decode_event(MACHINE, known) is None
+    assert decoding.decode_event(MACHINE, unknown) is None
 
 
 def test_a_custom_error_is_named_with_its_fields() -> None:
     data = keccak(b"ThresholdNotMet(uint256,uint256,uint256,uint16)")[:4] + encode(
         ["uint256", "uint256", "uint256", "uint16"], [0, 1, 2, 6_667]
     )
-    assert MACHINE.error(data) == ("ThresholdNotMet", (0, 1, 2, 6_667))
-    assert MACHINE.error(data[:-1]) == ("ThresholdNotMet", ())
+    assert MACHINE.decode_error(data) == ("ThresholdNotMet", (0, 1, 2, 6_667))
+    assert MACHINE.decode_error(data[:-1]) == ("ThresholdNotMet", ())
     panic = bytes.fromhex("4e487b71") + (17).to_bytes(32, "big")
-    assert MACHINE.error(panic) == ("Panic", (17,))
-    assert MACHINE.error(b"") == ("", ())
+    assert MACHINE.decode_error(panic) == ("Panic", (17,))
+    assert MACHINE.decode_error(b"") == ("", ())
 
 
 def test_what_a_contract_says_need_be_no_text() -> None:
     """Solidity's strings are bytes: a contract that is called may say anything as it refuses."""
     said = keccak(b"Error(string)")[:4] + encode(["bytes"], [b"no \xff"])
-    assert MACHINE.error(said) == ("Error", ("no \N{REPLACEMENT CHARACTER}",))
+    assert MACHINE.decode_error(said) == ("Error", ("no \N{REPLACEMENT CHARACTER}",))
 
 
 words = st.binary(min_size=32, max_size=32)
@@ -299,7 +301,7 @@ def test_an_event_s_raw_form_is_read_back_as_the_event(event: WorkflowEvent) -> 
     topics, data = raw_event(MACHINE, event)
     place = {"blockNumber": "0x1", "blockHash": "0x", "logIndex": "0x0", "transactionHash": "0x"}
     raw = {"topics": ["0x" + topic.hex() for topic in topics], "data": "0x" + data.hex(), **place}
-    logged = decoding.event(MACHINE, raw)
+    logged = decoding.decode_event(MACHINE, raw)
     assert logged is not None
     assert logged.event == event
 
@@ -310,4 +312,4 @@ def test_garbage_is_no_answer_and_nothing_worse(data: bytes) -> None:
     for function in ("getPhase", "getExecution", "getWorkflow", "getWorkflowPhases", "getWorkflowOptions"):
         with suppress(ValueError):
             MACHINE.decode_result(function, data)
-    MACHINE.error(data)
+    MACHINE.decode_error(data)

@@ -5,7 +5,7 @@ from importlib import resources
 
 import pytest
 
-from hourglass.chain.contract_errors import REASONS, reason_of
+from hourglass.chain.contract_errors import REASONS, reason_for_contract_error
 from hourglass.chain.tasks.values import TaskStatus
 from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
@@ -124,7 +124,7 @@ def test_every_error_that_submitting_a_task_s_result_may_end_in_is_mapped_too() 
 
 def test_a_task_of_a_set_with_several_kinds_of_stake_is_refused_for_its_certificate() -> None:
     """TaskMailbox names the verifier one threshold, and the verifier wants one for each kind."""
-    assert reason_of("ArrayLengthMismatch") is Reason.CERTIFICATE_REJECTED
+    assert reason_for_contract_error("ArrayLengthMismatch") is Reason.CERTIFICATE_REJECTED
 
 
 @pytest.mark.parametrize(
@@ -136,7 +136,7 @@ def test_a_task_of_a_set_with_several_kinds_of_stake_is_refused_for_its_certific
     ],
 )
 def test_a_task_that_takes_no_result_says_why(status: TaskStatus, reason: Reason) -> None:
-    assert reason_of("InvalidTaskStatus", (int(TaskStatus.CREATED), int(status))) is reason
+    assert reason_for_contract_error("InvalidTaskStatus", (int(TaskStatus.CREATED), int(status))) is reason
 
 
 def test_every_error_that_a_call_may_end_in_is_mapped_or_named_as_an_exception() -> None:
@@ -159,14 +159,23 @@ def test_no_reason_stands_for_an_error_that_no_contract_has() -> None:
 @pytest.mark.parametrize("status", list(PhaseStatus))
 def test_a_phase_that_is_not_active_is_decided_only_if_it_completed(status: PhaseStatus) -> None:
     expected = Reason.ALREADY_DECIDED if status is PhaseStatus.COMPLETED else Reason.PHASE_NOT_OPEN
-    assert reason_of("PhaseNotActive", (int(status),)) is expected
+    assert reason_for_contract_error("PhaseNotActive", (int(status),)) is expected
 
 
 def test_a_completed_execution_has_decided_and_a_failed_one_is_closed() -> None:
-    assert reason_of("ExecutionNotRunning", (int(ExecutionStatus.COMPLETED),)) is Reason.ALREADY_DECIDED
-    assert reason_of("ExecutionNotRunning", (int(ExecutionStatus.FAILED),)) is Reason.PHASE_NOT_OPEN
-    assert reason_of("ExecutionNotRunning", (int(ExecutionStatus.CANCELLED),)) is Reason.EXECUTION_CANCELLED
+    assert (
+        reason_for_contract_error("ExecutionNotRunning", (int(ExecutionStatus.COMPLETED),))
+        is Reason.ALREADY_DECIDED
+    )
+    assert (
+        reason_for_contract_error("ExecutionNotRunning", (int(ExecutionStatus.FAILED),))
+        is Reason.PHASE_NOT_OPEN
+    )
+    assert (
+        reason_for_contract_error("ExecutionNotRunning", (int(ExecutionStatus.CANCELLED),))
+        is Reason.EXECUTION_CANCELLED
+    )
 
 
 def test_an_unknown_error_is_a_refusal_all_the_same() -> None:
-    assert reason_of("") is Reason.CALL_REFUSED
+    assert reason_for_contract_error("") is Reason.CALL_REFUSED

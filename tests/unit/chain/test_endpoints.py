@@ -34,7 +34,7 @@ class Node:
 
     url: str
     head: int = 100
-    finalized: int | None = 36
+    finalized_block_number: int | None = 36
     """None: the node does not know the tag."""
     fork: str = "a"
     answer: Any = "truth"
@@ -74,7 +74,11 @@ class Node:
             case "eth_getBlockByNumber", ("latest", _):
                 return self.header(self.head) | self.claims
             case "eth_getBlockByNumber", ("finalized", _):
-                return None if self.finalized is None else {"number": hex(self.finalized)}
+                return (
+                    None
+                    if self.finalized_block_number is None
+                    else {"number": hex(self.finalized_block_number)}
+                )
             case "eth_getBlockByNumber", (number, _):
                 return (
                     self.header(int(number, 16)) | self.old_claims if int(number, 16) <= self.head else None
@@ -376,7 +380,7 @@ def test_block_is_finalized_once_an_endpoint_quorum_agrees(
 ) -> None:
     three = nodes(3)
     for node, claim in zip(three, claims, strict=True):
-        node.finalized = claim
+        node.finalized_block_number = claim
 
     async def scenario(endpoints: EndpointPool) -> None:
         reading = endpoints.request("eth_getBlockByNumber", "finalized", False)

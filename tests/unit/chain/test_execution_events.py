@@ -8,7 +8,13 @@ from hourglass.chain.calls import CancelExecution, CheckPhaseTimeout, Trigger
 from hourglass.chain.execution_events import events_of_execution
 from hourglass.chain.missing_events import ScannedBlocks
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
-from hourglass.testing.chain_under_test import FIRST, SECOND, ChainUnderTest, chain_in_memory, phase
+from hourglass.testing.chain_under_test import (
+    FIRST,
+    SECOND,
+    ChainUnderTest,
+    build_phase_definition,
+    open_memory_chain,
+)
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.workflow.definition import FailurePolicy, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
@@ -21,18 +27,22 @@ THIRD = PhaseIndex(2)
 WORKFLOW = WorkflowDefinition(
     "many ways",
     (
-        phase("first", timeout_s=DAY_S, max_attempts=3),
-        phase("beside it", timeout_s=6 * DAY_S),
-        phase("gated", 0, kind=PhaseType.CONDITIONAL, timeout_s=DAY_S, trigger_mode=TriggerMode.SOURCE),
-        phase("fails", 2, 1, timeout_s=60, on_failure=FailurePolicy.FALLBACK, fallback_phase=PhaseIndex(4)),
-        phase("stands in", 2, 1, timeout_s=DAY_S),
+        build_phase_definition("first", timeout_s=DAY_S, max_attempts=3),
+        build_phase_definition("beside it", timeout_s=6 * DAY_S),
+        build_phase_definition(
+            "gated", 0, kind=PhaseType.CONDITIONAL, timeout_s=DAY_S, trigger_mode=TriggerMode.SOURCE
+        ),
+        build_phase_definition(
+            "fails", 2, 1, timeout_s=60, on_failure=FailurePolicy.FALLBACK, fallback_phase=PhaseIndex(4)
+        ),
+        build_phase_definition("stands in", 2, 1, timeout_s=DAY_S),
     ),
 )
 Act = Callable[[ChainUnderTest, LongLedger, ExecutionId], Awaitable[None]]
 
 
 async def complete(world: ChainUnderTest, execution: ExecutionId, index: PhaseIndex) -> None:
-    await world.send(await world.submission(execution, index, b"result"))
+    await world.send(await world.build_result_submission(execution, index, b"result"))
 
 
 async def nothing(world: ChainUnderTest, ledger: LongLedger, execution: ExecutionId) -> None:
@@ -40,24 +50,24 @@ async def nothing(world: ChainUnderTest, ledger: LongLedger, execution: Executio
 
 
 async def cancelled(world: ChainUnderTest, ledger: LongLedger, execution: ExecutionId) -> None:
-    ledger.skip(300, BLOCK_S)
+    ledger.skip_empty_blocks(300, BLOCK_S)
     await world.send(CancelExecution(execution))
 
 
 async def everything(world: ChainUnderTest, ledger: LongLedger, execution: ExecutionId) -> None:
     for _ in range(2):
-        ledger.skip(DAY + 5, BLOCK_S)
+        ledger.skip_empty_blocks(DAY + 5, BLOCK_S)
         await world.send(CheckPhaseTimeout(execution, FIRST))
-    ledger.skip(DAY // 2, BLOCK_S)
+    ledger.skip_empty_blocks(DAY // 2, BLOCK_S)
     await complete(world, execution, FIRST)
-    ledger.skip(50, BLOCK_S)
+    ledger.skip_empty_blocks(50, BLOCK_S)
     await world.send(Trigger(execution, THIRD, b""))
     await complete(world, execution, THIRD)
-    ledger.skip(DAY, BLOCK_S)
+    ledger.skip_empty_blocks(DAY, BLOCK_S)
     await complete(world, execution, SECOND)
-    ledger.skip(DAY, BLOCK_S)
+    ledger.skip_empty_blocks(DAY, BLOCK_S)
     await world.send(CheckPhaseTimeout(execution, PhaseIndex(3)))
-    ledger.skip(7, BLOCK_S)
+    ledger.skip_empty_blocks(7, BLOCK_S)
     await complete(world, execution, PhaseIndex(4))
 
 
@@ -72,16 +82,16 @@ async def everything(world: ChainUnderTest, ledger: LongLedger, execution: Execu
     ],
 )
 async def test_what_is_found_is_all_that_happened(happens: Act, most_blocks: int, most_requests: int) -> None:
-    async with chain_in_memory(LongLedger) as world:
+    async with open_memory_chain(LongLedger) as world:
         assert isinstance(world.chain, MemoryChain)
         ledger = world.chain.ledger
         assert isinstance(ledger, LongLedger)
         workflow = await world.register_workflow(WORKFLOW)
-        ledger.skip(YEAR, BLOCK_S)
+        ledger.skip_empty_blocks(YEAR, BLOCK_S)
         execution = await world.execute(workflow)
         await world.execute(workflow, b"another one")
         await happens(world, ledger, execution)
-        ledger.skip(3 * DAY if happens is nothing else YEAR, BLOCK_S)
+        ledger.skip_empty_blocks(3 * DAY if happens is nothing else YEAR, BLOCK_S)
         endpoint = CountingChain(ledger, max_block_range=most_blocks)
         found = await events_of_execution(endpoint, execution)
         whole = [event for block in ledger.stored_blocks(0, ledger.head.number) for event in block.events]
@@ -91,18 +101,18 @@ async def test_what_is_found_is_all_that_happened(happens: Act, most_blocks: int
 
 
 async def test_an_execution_that_there_is_not_has_no_events() -> None:
-    async with chain_in_memory() as world:
+    async with open_memory_chain() as world:
         assert await events_of_execution(world.chain, ExecutionId(bytes(32))) == ()
 
 
 def test_blocks_that_were_read_are_not_read_again() -> None:
     read = ScannedBlocks()
-    assert read.next_gap(5, 9) == (5, 9)
+    assert read.next_unscanned_range(5, 9) == (5, 9)
     read.add(10, 19)
     read.add(30, 39)
-    assert read.next_gap(5, 50) == (5, 9)
-    assert read.next_gap(12, 50) == (20, 29)
+    assert read.next_unscanned_range(5, 50) == (5, 9)
+    assert read.next_unscanned_range(12, 50) == (20, 29)
     read.add(20, 29)
     assert read.ranges == [(10, 39)]
-    assert read.next_gap(12, 50) == (40, 50)
-    assert read.next_gap(12, 39) is None
+    assert read.next_unscanned_range(12, 50) == (40, 50)
+    assert read.next_unscanned_range(12, 39) is None

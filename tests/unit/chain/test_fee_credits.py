@@ -17,7 +17,7 @@ ETHER, TOKEN = str(Address(bytes(20))), str(OTHER)
 
 def log(emitter: Address, token: str, account: Address, amount: int) -> dict[str, Any]:
     fields = {"token": token, "account": str(account), "amount": amount}
-    topics, data = load_contract("FeeVault").log("Credited", fields)
+    topics, data = load_contract("FeeVault").encode_log("Credited", fields)
     return {
         "address": str(emitter),
         "topics": ["0x" + topic.hex() for topic in topics],

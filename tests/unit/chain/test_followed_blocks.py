@@ -31,7 +31,7 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.testing.fakes.chain.rules import MachineSettings
+from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.events import LoggedEvent
@@ -72,39 +72,41 @@ def trail_to(last: int) -> FollowedBlocks:
 
 
 def test_far_behind_the_head_blocks_are_taken_in_ranges() -> None:
-    assert FollowedBlocks(ZERO, RangeSize(100)).step(block(5_000), BlockNumber(5_000)) == ReadSettledRange(
-        ZERO, BlockNumber(99)
-    )
+    assert FollowedBlocks(ZERO, RangeSize(100)).next_step(
+        block(5_000), BlockNumber(5_000)
+    ) == ReadSettledRange(ZERO, BlockNumber(99))
 
 
 def test_a_range_ends_where_blocks_may_still_be_replaced() -> None:
     head = block(SETTLED_DEPTH + 9)
-    assert FollowedBlocks(ZERO).step(head, head.number) == ReadSettledRange(ZERO, BlockNumber(9))
+    assert FollowedBlocks(ZERO).next_step(head, head.number) == ReadSettledRange(ZERO, BlockNumber(9))
 
 
 def test_near_the_head_a_few_blocks_are_taken_each_by_its_hash() -> None:
     head = block(SETTLED_DEPTH - 1)
-    assert FollowedBlocks(ZERO).step(head, head.number) == ReadEachBlock(
+    assert FollowedBlocks(ZERO).next_step(head, head.number) == ReadEachBlock(
         ZERO, BlockNumber(MAX_CONCURRENT_BLOCKS - 1)
     )
-    assert trail_to(20).step(block(21), BlockNumber(21)) == ReadEachBlock(BlockNumber(21), BlockNumber(21))
+    assert trail_to(20).next_step(block(21), BlockNumber(21)) == ReadEachBlock(
+        BlockNumber(21), BlockNumber(21)
+    )
 
 
 def test_at_the_head_there_is_nothing_to_do() -> None:
-    assert trail_to(20).step(block(20), BlockNumber(20)) == WaitForBlock()
+    assert trail_to(20).next_step(block(20), BlockNumber(20)) == WaitForBlock()
 
 
 def test_unconfirmed_blocks_are_not_taken() -> None:
-    assert trail_to(20).step(block(23), BlockNumber(20)) == WaitForBlock()
+    assert trail_to(20).next_step(block(23), BlockNumber(20)) == WaitForBlock()
 
 
 def test_another_block_in_the_place_of_a_delivered_one_makes_it_look_back() -> None:
-    assert trail_to(20).step(block(20, fork=1), BlockNumber(20)) == FindCommonAncestor()
-    assert trail_to(20).step(block(18, fork=1), BlockNumber(18)) == FindCommonAncestor()
+    assert trail_to(20).next_step(block(20, fork=1), BlockNumber(20)) == FindCommonAncestor()
+    assert trail_to(20).next_step(block(18, fork=1), BlockNumber(18)) == FindCommonAncestor()
 
 
 def test_an_endpoint_that_lags_is_no_reorg() -> None:
-    assert trail_to(20).step(block(17), BlockNumber(17)) == WaitForBlock()
+    assert trail_to(20).next_step(block(17), BlockNumber(17)) == WaitForBlock()
 
 
 def test_only_a_child_of_the_newest_delivered_block_follows() -> None:
@@ -158,7 +160,7 @@ def test_what_an_endpoint_gives_at_once_is_learnt_and_seldom_tried_again(most: i
 # ── Delivering ────────────────────────────────────────────────────────────────────────────────────────
 
 ADMIN = Account(address_of(b"\x11" * 32), b"\x11" * 32)
-HOME = MachineSettings(ChainId(1), Address(b"\xaa" * 20), Address(b"\xbb" * 20), ADMIN.address)
+HOME = StateMachineSettings(ChainId(1), Address(b"\xaa" * 20), Address(b"\xbb" * 20), ADMIN.address)
 KEY = SecretKey(5).public_key(default_backend())
 DEFINITION = WorkflowDefinition(
     "w", (PhaseDefinition("a", PhaseType.IMMEDIATE, 600, (), b"", 1, b"", 0, BasisPoints(1)),)
@@ -215,7 +217,7 @@ def story(changes: list[tuple[str, int]]) -> Story:
     ledger.publish_table(OperatorSetId(HOME.avs, 1), [operator])
     told = Story(ledger, WorkflowId(b""), changes)
     told.send(RegisterWorkflow(DEFINITION))
-    (told.workflow,) = ledger.newest.state.workflows
+    (told.workflow,) = ledger.latest_block.state.workflows
     return told
 
 
@@ -238,7 +240,7 @@ class Fold:
 
 
 def canonical(ledger: Ledger) -> list[LoggedEvent]:
-    blocks = (ledger.mined(number) for number in range(ledger.head.number + 1))
+    blocks = (ledger.get_block(number) for number in range(ledger.head.number + 1))
     return [event for block in blocks if block is not None for event in block.events]
 
 

@@ -48,7 +48,7 @@ class Endpoint:
             raise ChainError(Reason.ENDPOINT_REFUSED, f"up to {self.most} blocks")
         return ("event",) if first <= WITH_EVENT <= last and self.newest > WITH_EVENT else ()
 
-    async def events_of(self, block: Block) -> tuple[str, ...]:
+    async def events_in_block(self, block: Block) -> tuple[str, ...]:
         return ("event",) if block.number == WITH_EVENT < self.newest else ()
 
 

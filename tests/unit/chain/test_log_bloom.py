@@ -35,7 +35,9 @@ def block(number: int, log_bloom: int) -> Block:
 
 
 def log_in(number: int) -> dict[str, Any]:
-    topics, data = load_contract("WorkflowStateMachine").log("Paused", {"account": str(samples.MACHINE)})
+    topics, data = load_contract("WorkflowStateMachine").encode_log(
+        "Paused", {"account": str(samples.MACHINE)}
+    )
     return {
         "address": str(samples.MACHINE),
         "blockNumber": hex(number),
@@ -58,7 +60,7 @@ async def test_headers_are_believed_once_they_have_held_an_event_and_until_they_
 
     async def asks(number: int, log_bloom: int) -> bool:
         before = endpoint.asked
-        await reader.events_of(block(number, log_bloom))
+        await reader.events_in_block(block(number, log_bloom))
         return endpoint.asked > before
 
     assert await asks(1, NOT_OURS)  # Nothing is known of this chain's headers yet.
@@ -77,8 +79,8 @@ async def test_a_chain_whose_headers_hold_no_events_is_always_asked() -> None:
     reader = reader_of(endpoint)
     endpoint.logs = [log_in(1)]
     for number in range(1, 4):
-        await reader.events_of(block(number, NOT_OURS if number == 1 else EVERYBODY))
-    await reader.events_of(block(4, NOT_OURS))
+        await reader.events_in_block(block(number, NOT_OURS if number == 1 else EVERYBODY))
+    await reader.events_in_block(block(4, NOT_OURS))
     assert endpoint.asked == 4
 
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from hourglass.chain.codec import load_contract
 from hourglass.chain.decoding import DECODING_ERRORS, decode_log
-from hourglass.chain.tasks.mailbox import task_event
+from hourglass.chain.tasks.mailbox import build_task_event
 from hourglass.chain.tasks.open_tasks import TaskIndex
 from hourglass.chain.tasks.values import TaskCreated
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
@@ -22,7 +22,7 @@ NEVER = ChainTime(2**64)
 
 
 def log_of(deadline: int, payload: bytes = b"payload") -> dict[str, Any]:
-    topics, data = MAILBOX.log(
+    topics, data = MAILBOX.encode_log(
         "TaskCreated",
         {
             "creator": SOMEBODY,
@@ -41,7 +41,7 @@ def log_of(deadline: int, payload: bytes = b"payload") -> dict[str, Any]:
 
 def read(log: dict[str, Any]) -> object:
     known = decode_log(MAILBOX, log)
-    return None if known is None else task_event(*known)
+    return None if known is None else build_task_event(*known)
 
 
 def test_a_deadline_beyond_every_clock_is_open_until_then() -> None:

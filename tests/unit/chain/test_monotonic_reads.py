@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from hourglass.chain.endpoints.monotonic_reads import MAX_NODE_LAG_S, RETRY_TIMEOUT_S, MonotonicReads
-from hourglass.chain.endpoints.provider_errors import lacks_block
+from hourglass.chain.endpoints.provider_errors import is_missing_block_error
 from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError, parse_retry_after
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -129,12 +129,12 @@ def test_an_endpoint_that_never_answers_fails_at_once_before_money_is_spent_and_
     ],
 )
 def test_nodes_say_in_many_ways_that_they_lack_a_block(message: str) -> None:
-    assert lacks_block(message)
+    assert is_missing_block_error(message)
 
 
 @pytest.mark.parametrize("message", ["missing trie node 5a1c", "out of gas", "method not found", ""])
 def test_other_refusals_are_not_about_a_block(message: str) -> None:
-    assert not lacks_block(message)
+    assert not is_missing_block_error(message)
 
 
 def test_a_pause_is_asked_for_in_seconds_or_as_a_date() -> None:

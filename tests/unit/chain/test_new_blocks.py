@@ -42,7 +42,7 @@ class Chain:
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[()]:
         return ()
 
-    async def events_of(self, block: Block) -> tuple[()]:
+    async def events_in_block(self, block: Block) -> tuple[()]:
         return ()
 
     async def announce(self) -> AsyncGenerator[BlockNumber, None]:

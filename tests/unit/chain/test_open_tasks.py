@@ -11,7 +11,12 @@ from hypothesis import strategies as st
 from hourglass.certificate.digests import inputs_hash, message_hash, task_message_hash
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ContractKind
-from hourglass.chain.tasks.as_phase import as_phase_started, definition_of, slot_of, view_of
+from hourglass.chain.tasks.as_phase import (
+    as_phase_started,
+    task_signing_slot,
+    task_to_phase_definition,
+    task_to_phase_view,
+)
 from hourglass.chain.tasks.open_tasks import TaskIndex
 from hourglass.chain.tasks.values import TaskCreated, TaskEvent, TaskHash, TaskStatus, TaskVerified, TaskView
 from hourglass.workflow.events import MAX_REWIND_BLOCKS
@@ -56,8 +61,8 @@ def test_a_task_is_open_until_it_is_answered_or_its_time_is_over() -> None:
     assert open_in(book) == [1, 3]
     assert open_in(book, 1_000) == [1, 3], "the deadline itself is still in time"
     assert open_in(book, 1_001) == [3]
-    assert book.known(TaskHash(b"\x02" * 32))
-    assert not book.known(TaskHash(b"\x09" * 32))
+    assert book.has_task(TaskHash(b"\x02" * 32))
+    assert not book.has_task(TaskHash(b"\x09" * 32))
 
 
 def test_an_answer_that_a_reorg_removes_opens_the_task_again() -> None:
@@ -80,18 +85,18 @@ def test_what_is_over_is_forgotten_once_no_reorg_can_bring_it_back() -> None:
     book.add(BlockNumber(4), verified(1))
     book.add(BlockNumber(4 + MAX_REWIND_BLOCKS), created(4))
     assert open_in(book, 2_000) == [3]
-    assert book.known(TaskHash(b"\x01" * 32)), "its answer is not yet out of reach"
-    assert book.known(TaskHash(b"\x02" * 32)), "the clock may have been false"
+    assert book.has_task(TaskHash(b"\x01" * 32)), "its answer is not yet out of reach"
+    assert book.has_task(TaskHash(b"\x02" * 32)), "the clock may have been false"
     book.add(BlockNumber(5 + MAX_REWIND_BLOCKS), created(5))
     assert open_in(book, 2_000) == [3]
-    assert not book.known(TaskHash(b"\x01" * 32))
+    assert not book.has_task(TaskHash(b"\x01" * 32))
     with pytest.raises(RewindError):
         book.rewind(BlockNumber(4))
     book.rewind(BlockNumber(5))
     assert open_in(book, 2_000) == [3]
     book.add(BlockNumber(5 + 2 * MAX_REWIND_BLOCKS), created(6))
     assert open_in(book, 2_000) == [3]
-    assert not book.known(TaskHash(b"\x02" * 32)), "expired for as long as a reorg may be deep"
+    assert not book.has_task(TaskHash(b"\x02" * 32)), "expired for as long as a reorg may be deep"
 
 
 def test_a_false_time_that_an_endpoint_told_once_costs_no_task() -> None:
@@ -141,7 +146,11 @@ VIEW = TaskView(
 
 
 def test_a_task_is_an_immediate_phase_of_the_same_operator_set_table_and_deadline() -> None:
-    view, definition, started = view_of(VIEW), definition_of(VIEW), as_phase_started(created(1))
+    view, definition, started = (
+        task_to_phase_view(VIEW),
+        task_to_phase_definition(VIEW),
+        as_phase_started(created(1)),
+    )
     assert definition.phase_type is view.phase_type is PhaseType.IMMEDIATE
     assert not PLANS[view.phase_type].observes
     assert definition.consensus_threshold == view.consensus_threshold == 6_667
@@ -156,18 +165,18 @@ def test_a_task_is_an_immediate_phase_of_the_same_operator_set_table_and_deadlin
 
 @pytest.mark.parametrize("status", [TaskStatus.NONE, TaskStatus.VERIFIED, TaskStatus.EXPIRED])
 def test_only_a_task_that_takes_a_result_is_open(status: TaskStatus) -> None:
-    view = view_of(replace(VIEW, status=status))
+    view = task_to_phase_view(replace(VIEW, status=status))
     assert view.status is not PhaseStatus.ACTIVE
     assert view.execution_status is not ExecutionStatus.RUNNING
 
 
 def test_tasks_without_consensus_take_any_positive_stake() -> None:
-    assert definition_of(replace(VIEW, threshold=None)).consensus_threshold == 0
-    assert view_of(replace(VIEW, threshold=None)).consensus_threshold == 0
+    assert task_to_phase_definition(replace(VIEW, threshold=None)).consensus_threshold == 0
+    assert task_to_phase_view(replace(VIEW, threshold=None)).consensus_threshold == 0
 
 
 def test_what_is_signed_for_a_task_is_the_mailbox_s_message_hash_whatever_the_inputs() -> None:
-    slot = slot_of(samples.CHAIN_ID, MAILBOX, created(1)).in_round(Round(0))
+    slot = task_signing_slot(samples.CHAIN_ID, MAILBOX, created(1)).in_round(Round(0))
     assert slot.kind is ContractKind.TASK
     assert slot.state_machine == MAILBOX
     expected = task_message_hash(b"\x01" * 32, b"result")

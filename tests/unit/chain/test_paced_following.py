@@ -55,9 +55,9 @@ def follow(
                             assert block > seen.through, "a head promised that all its events were delivered"
                             seen.events.append(news)
         await changing
-        assert chain.newest - confirmations - seen.through <= 1 + 2 / chain.block_s
+        assert chain.head_number - confirmations - seen.through <= 1 + 2 / chain.block_s
         seen.events = [event for event in seen.events if event.block <= seen.through]
-        seen.canonical = list(chain.events_in(0, seen.through))
+        seen.canonical = list(chain.canonical_events(0, seen.through))
         return seen
 
     return run_simulated(main, 0)
@@ -92,7 +92,7 @@ def test_fast_chain_delivers_the_canonical_events_through_reorgs(
     async def reorgs() -> None:
         while loop_time() < 100:
             await asyncio.sleep(random.uniform(0, 12))
-            chain.reorg(min(chain.newest, random.choice([1, 3, 8, 40, 300])))
+            chain.reorg(min(chain.head_number, random.choice([1, 3, 8, 40, 300])))
 
     seen = follow(chain, 160, reorgs, confirmations)
     assert seen.events == seen.canonical
@@ -104,7 +104,7 @@ def test_reorg_that_removes_an_event_is_noticed_on_an_idle_fast_chain(at_s: int,
 
     async def reorg() -> None:
         await asyncio.sleep(at_s)
-        chain.reorg(chain.newest - 139)
+        chain.reorg(chain.head_number - 139)
 
     seen = follow(chain, at_s + 30, reorg)
     assert seen.events == []
@@ -124,7 +124,7 @@ def test_announced_blocks_of_a_fast_chain_are_read_together() -> None:
     async def announce() -> AsyncGenerator[BlockNumber, None]:
         while True:
             await asyncio.sleep(0.2)
-            yield BlockNumber(chain.newest)
+            yield BlockNumber(chain.head_number)
 
     follow(chain, 120, heads=HeadNotifier([announce]))
     assert chain.requests["head"] < 0.6 * 120 / 0.2
@@ -135,8 +135,8 @@ def skips_polls(interval_s: float, gaps: list[int]) -> bool:
     for number, gap in enumerate([0, *gaps]):
         now += gap
         chain.start, chain.start_time = number, now
-        polls.observe(chain.header(number), now)
-    return (polls.next_poll(now) or 0) > now + 2 * interval_s
+        polls.record_poll(chain.header(number), now)
+    return (polls.next_poll_time(now) or 0) > now + 2 * interval_s
 
 
 @pytest.mark.parametrize(
@@ -163,7 +163,7 @@ def test_spell_of_late_blocks_does_not_delay_later_ones() -> None:
             async for news in following:
                 assert isinstance(news, HeadAdvanced)
                 if news.block.number > 50:
-                    delays.append(loop_time() - chain.appears_at(news.block.number))
+                    delays.append(loop_time() - chain.block_available_at(news.block.number))
                 if news.block.number == 70:
                     return
                 chain.late_s = (5, 5.1) if 20 <= news.block.number < 50 else STEADY.late_s

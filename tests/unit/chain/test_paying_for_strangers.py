@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 
 from hourglass.chain.calls import Call, CallContract, CheckPhaseTimeout
 from hourglass.chain.transactions.nonces import NonceTracker
-from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import CAPPED_COOLDOWN_S, DAY_S, Budget, Spending
+from hourglass.chain.transactions.spending import CAPPED_COOLDOWN_S, DAY_S, Budget, SpendingLimits
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.reasons import Reason
@@ -33,7 +33,9 @@ def closing(number: int) -> CheckPhaseTimeout:
     return CheckPhaseTimeout(ExecutionId(number.to_bytes(32, "big")), PhaseIndex(0))
 
 
-async def refused(sender: TransactionSender, call: Call, cause: Cause = Cause.STRANGER) -> None:
+async def refused(
+    sender: TransactionSender, call: Call, cause: TransactionCause = TransactionCause.STRANGER
+) -> None:
     with pytest.raises(ChainError) as error:
         await sender.send(call, cause)
     assert error.value.reason is Reason.STRANGERS_CAPPED
@@ -59,7 +61,7 @@ def played(
             THIRD_PARTY,
             timeout_s=25.0,
             nonces=NonceTracker(fee_bump_after_s=PATIENCE_S, settle_s=3.0),
-            spending=Spending(max_fee_gwei=100, third_party_budget=Budget(limit)),
+            spending=SpendingLimits(max_fee_gwei=100, third_party_budget=Budget(limit)),
         )
         mining = asyncio.create_task(mine())
         await scenario(model, sender)
@@ -70,17 +72,17 @@ def played(
 
 def test_budget_caps_third_parties_at_half_payers_in_full_and_exempts_creators() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
-        await sender.send(closing(1), Cause.STRANGER)
+        await sender.send(closing(1), TransactionCause.STRANGER)
         assert sender.spending.third_party_wei == COST
         await refused(sender, closing(2))
         for number in (3, 4):
-            await sender.send(closing(number), Cause.PAYING_STRANGER)
-        await refused(sender, closing(5), Cause.PAYING_STRANGER)
+            await sender.send(closing(number), TransactionCause.PAYING_STRANGER)
+        await refused(sender, closing(5), TransactionCause.PAYING_STRANGER)
         for number in range(5, 15):
             await sender.send(closing(number))
         assert sender.spending.third_party_wei == 3 * COST
         await asyncio.sleep(DAY_S)
-        await sender.send(closing(2), Cause.STRANGER)
+        await sender.send(closing(2), TransactionCause.STRANGER)
 
     played(scenario, 2 * OFFERED)
 
@@ -110,12 +112,12 @@ def test_what_a_schedule_pays_back_costs_nothing_and_a_start_that_reverts_does()
     reverts = StartOccurrence(schedule, b"reverts")
 
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
-        await sender.send(StartOccurrence(schedule, b"paid"), Cause.PAYING_STRANGER)
+        await sender.send(StartOccurrence(schedule, b"paid"), TransactionCause.PAYING_STRANGER)
         assert sender.spending.third_party_wei == 0
-        await sender.send(StartOccurrence(schedule, b"unpaid", is_paid=False), Cause.STRANGER)
+        await sender.send(StartOccurrence(schedule, b"unpaid", is_paid=False), TransactionCause.STRANGER)
         assert sender.spending.third_party_wei == COST
         with pytest.raises(RevertedError):
-            await sender.send(reverts, Cause.PAYING_STRANGER)
+            await sender.send(reverts, TransactionCause.PAYING_STRANGER)
         assert sender.spending.third_party_wei == 2 * COST
 
     played(scenario, 10 * OFFERED, kind=OwnerIsFaster)
@@ -139,8 +141,8 @@ def test_a_free_transaction_that_gets_too_dear_is_cancelled_for_those_behind_it(
     played(scenario, 2 * OFFERED, mines=False)
 
 
-@given(st.lists(st.sampled_from(Cause), max_size=12), st.integers(0, 6))
-def test_a_reorg_counts_nothing_twice(sent: list[Cause], depth: int) -> None:
+@given(st.lists(st.sampled_from(TransactionCause), max_size=12), st.integers(0, 6))
+def test_a_reorg_counts_nothing_twice(sent: list[TransactionCause], depth: int) -> None:
     """Each nonce has one cost, whoever it was for."""
 
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
@@ -151,7 +153,9 @@ def test_a_reorg_counts_nothing_twice(sent: list[Cause], depth: int) -> None:
         await asyncio.sleep(5.0)
         await sender.send(closing(100))
         await asyncio.sleep(5.0)
-        assert sender.spending.third_party_wei == COST * sum(cause is not Cause.CREATOR for cause in sent)
+        assert sender.spending.third_party_wei == COST * sum(
+            cause is not TransactionCause.CREATOR for cause in sent
+        )
 
     played(scenario, 100 * OFFERED)
 
@@ -169,15 +173,15 @@ def test_whatever_happens_strangers_cost_no_more_than_their_half_and_all_others_
     free, own = [closing(number) for number in range(8)], [closing(number) for number in range(8, 11)]
 
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
-        async def insist(call: Call, cause: Cause) -> None:
+        async def insist(call: Call, cause: TransactionCause) -> None:
             while not model.succeeded()[call]:
                 with suppress(ChainError):
                     await sender.send(call, cause)
                 await asyncio.sleep(1.0)
 
         async with asyncio.TaskGroup() as group:
-            strangers = [group.create_task(insist(call, Cause.STRANGER)) for call in free]
-            creators = [group.create_task(insist(call, Cause.CREATOR)) for call in own]
+            strangers = [group.create_task(insist(call, TransactionCause.STRANGER)) for call in free]
+            creators = [group.create_task(insist(call, TransactionCause.CREATOR)) for call in own]
             for pause_s, happens in happenings:
                 await asyncio.sleep(pause_s)
                 if isinstance(happens, int):

@@ -5,7 +5,13 @@ from hypothesis import strategies as st
 
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
-from hourglass.chain.transactions.pricing import bump_fees, cap_tip_to_refund, outbid_fees, plan, refunded_tip
+from hourglass.chain.transactions.pricing import (
+    bump_fees,
+    cap_tip_to_refund,
+    outbid_fees,
+    plan_transaction,
+    refunded_tip,
+)
 from hourglass.chain.transactions.spending import DAY_S, Budget
 
 WEI = st.integers(0, 10**15)
@@ -13,34 +19,34 @@ WEI = st.integers(0, 10**15)
 
 @given(WEI, WEI, st.integers(1, 10**15))
 def test_no_offer_ever_exceeds_the_cap(base: int, priority: int, cap: int) -> None:
-    offer = plan(0, 21_000, FeeQuote(base, priority), cap)
+    offer = plan_transaction(0, 21_000, FeeQuote(base, priority), cap)
     assert offer.max_priority_fee_per_gas_wei <= offer.max_fee_per_gas_wei <= cap
 
 
 @given(WEI, WEI)
 def test_an_offer_outlasts_a_doubling_of_the_base_fee(base: int, priority: int) -> None:
-    offer = plan(0, 21_000, FeeQuote(base, priority), 10**18)
+    offer = plan_transaction(0, 21_000, FeeQuote(base, priority), 10**18)
     assert offer.max_fee_per_gas_wei - offer.max_priority_fee_per_gas_wei >= 2 * base
     assert offer.max_priority_fee_per_gas_wei == priority
 
 
 @given(st.integers(21_000, MAX_SIMULATION_GAS), st.integers(0, 2**64))
 def test_gas_has_a_margin_above_the_estimate_and_the_nonce_is_as_told(gas: int, nonce: int) -> None:
-    offer = plan(nonce, gas, FeeQuote(1, 1), 10**12)
+    offer = plan_transaction(nonce, gas, FeeQuote(1, 1), 10**12)
     assert offer.nonce == nonce
     assert offer.gas_limit == min(gas * 5 // 4, GAS_CAP if gas <= GAS_CAP else MAX_SIMULATION_GAS)
 
 
 def test_the_limit_exceeds_what_may_be_executed_only_for_a_call_that_needs_it() -> None:
-    assert plan(0, GAS_CAP, FeeQuote(1, 1), 10**12).gas_limit == GAS_CAP
-    assert plan(0, 20_000_000, FeeQuote(1, 1), 10**12).gas_limit == 25_000_000
+    assert plan_transaction(0, GAS_CAP, FeeQuote(1, 1), 10**12).gas_limit == GAS_CAP
+    assert plan_transaction(0, 20_000_000, FeeQuote(1, 1), 10**12).gas_limit == 25_000_000
 
 
 @given(WEI, WEI, WEI, WEI, st.integers(1, 10**15))
 def test_a_raised_offer_is_one_that_nodes_take_and_never_above_the_cap(
     base: int, priority: int, later_base: int, later_priority: int, cap: int
 ) -> None:
-    before = plan(3, 21_000, FeeQuote(base, priority), cap)
+    before = plan_transaction(3, 21_000, FeeQuote(base, priority), cap)
     after = bump_fees(before, 21_000, FeeQuote(later_base, later_priority), cap)
     if after is None:
         assert (
@@ -61,7 +67,7 @@ def test_a_raised_offer_is_one_that_nodes_take_and_never_above_the_cap(
 @given(WEI, WEI, st.integers(1, 10**15))
 def test_outbidding_rises_to_the_cap_and_then_ends(base: int, priority: int, cap: int) -> None:
     quote = FeeQuote(base, priority)
-    offer = plan(0, 21_000, quote, cap)
+    offer = plan_transaction(0, 21_000, quote, cap)
     for _ in range(60):
         higher = outbid_fees(offer, 21_000, quote, cap)
         if higher is None:
@@ -77,7 +83,7 @@ def test_no_day_costs_more_than_its_budget(wishes: list[tuple[int, int, float]])
     budget, now, spent = Budget(250), 0.0, dict[int, tuple[float, int]]()
     for nonce, wei, later_s in wishes:
         now += later_s
-        if budget.allows(wei, 0, now):
+        if budget.can_afford(wei, 0, now):
             budget.spend(nonce, wei, now)
             spent[nonce] = (now, wei)
         assert sum(wei for at, wei in spent.values() if at > now - DAY_S) <= 250
@@ -86,22 +92,22 @@ def test_no_day_costs_more_than_its_budget(wishes: list[tuple[int, int, float]])
 def test_without_a_budget_anything_may_be_offered() -> None:
     budget = Budget()
     budget.spend(0, 10**30, 0.0)
-    assert budget.allows(10**30, 10**30, 1.0)
+    assert budget.can_afford(10**30, 10**30, 1.0)
 
 
 def test_a_day_of_many_transactions_is_counted_whole_in_little_memory() -> None:
     day, each = 86_400, 5
     budget = Budget(limit_wei=each * day)
     for second in range(day):
-        assert budget.allows(each, 0, float(second))
+        assert budget.can_afford(each, 0, float(second))
         budget.spend(second, each, float(second))
-    assert not budget.allows(1, 0, day - 1.0)
+    assert not budget.can_afford(1, 0, day - 1.0)
     assert len(budget._latest) + len(budget._earlier) < 3_000
     budget.spend(day - 1, each, day - 1.0)
-    assert not budget.allows(1, 0, day - 1.0), "mined again after a reorg"
+    assert not budget.can_afford(1, 0, day - 1.0), "mined again after a reorg"
     budget.spend(day, 0, day + 1.0)
-    assert budget.allows(0, 0, day + 1.0)
-    assert budget.allows(each * day, 0, 2.0 * day + 120)
+    assert budget.can_afford(0, 0, day + 1.0)
+    assert budget.can_afford(each * day, 0, 2.0 * day + 120)
 
 
 @given(st.integers(0, 10**12), st.integers(0, 10**12))

@@ -3,7 +3,7 @@
 import pytest
 
 from hourglass.chain.codec import load_contract
-from hourglass.chain.receipts import receipt_of
+from hourglass.chain.receipts import decode_receipt
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 
 GAS, PRICE = 21_000, 7
@@ -22,7 +22,7 @@ OPERATOR_FEE = {"l1Fee": 500, "operatorFeeScalar": 1_234, "operatorFeeConstant":
 def test_cost_includes_rollup_charges(fields: dict[str, int], charges: int) -> None:
     numbers = {"blockNumber": 1, "status": 1, "gasUsed": GAS, "effectiveGasPrice": PRICE, **fields}
     found = {name: hex(number) for name, number in numbers.items()}
-    receipt = receipt_of(
+    receipt = decode_receipt(
         load_contract("WorkflowStateMachine"),
         ZERO_ADDRESS,
         {**found, "transactionHash": "0x" + "ab" * 32, "logs": []},

@@ -2,18 +2,18 @@
 
 import pytest
 
-from hourglass.chain.registration import match_storage, register
+from hourglass.chain.registration import register, sync_hash_only_phases
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FIRST, TWO_PHASES, chain_in_memory
+from hourglass.testing.chain_under_test import FIRST, TWO_PHASES, open_memory_chain
 from hourglass.testing.fakes.chain.chain import MemoryChain
 
-HASHED = TWO_PHASES.with_hash_only(frozenset({FIRST}))
+HASHED = TWO_PHASES.with_hash_only_phases(frozenset({FIRST}))
 
 
 async def test_a_registration_that_breaks_off_says_so_and_is_finished_by_what_is_missing() -> None:
-    async with chain_in_memory() as world:
+    async with open_memory_chain() as world:
         assert isinstance(world.chain, MemoryChain)
         sent = 0
 
@@ -31,10 +31,10 @@ async def test_a_registration_that_breaks_off_says_so_and_is_finished_by_what_is
             await register(sender, HASHED)
         found = await world.chain.latest_workflow(world.admin.address, HASHED.name)
         assert found is not None
-        assert await match_storage(sender, found.workflow_id, HASHED)
+        assert await sync_hash_only_phases(sender, found.workflow_id, HASHED)
         assert await world.chain.hash_only_phases(found.workflow_id) == {FIRST}
-        assert await match_storage(sender, found.workflow_id, HASHED) == 0
+        assert await sync_hash_only_phases(sender, found.workflow_id, HASHED) == 0
 
         await world.execute(found.workflow_id)
-        assert await match_storage(sender, found.workflow_id, HASHED) == 0
-        assert await match_storage(sender, found.workflow_id, TWO_PHASES) is None
+        assert await sync_hash_only_phases(sender, found.workflow_id, HASHED) == 0
+        assert await sync_hash_only_phases(sender, found.workflow_id, TWO_PHASES) is None

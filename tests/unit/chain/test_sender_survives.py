@@ -21,11 +21,11 @@ from hourglass.chain.calls import (
     SubmitPhaseResult,
 )
 from hourglass.chain.codec import load_contract
-from hourglass.chain.receipts import receipt_of
+from hourglass.chain.receipts import decode_receipt
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import DAY_S, Budget, Spending
+from hourglass.chain.transactions.spending import DAY_S, Budget, SpendingLimits
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY
@@ -126,7 +126,7 @@ def impatient_sender(
         THIRD_PARTY,
         timeout_s=timeout_s,
         nonces=NonceTracker(fee_bump_after_s=fee_bump_after_s, poll_interval_s=LOOK_S, settle_s=SETTLE_S),
-        spending=Spending(max_fee_gwei=CAP_GWEI, budget=Budget(budget)),
+        spending=SpendingLimits(max_fee_gwei=CAP_GWEI, budget=Budget(budget)),
     )
 
 
@@ -361,7 +361,7 @@ def test_what_a_rollup_charges_for_data_counts_towards_the_day_s_budget() -> Non
                 "l1Fee": hex(GWEI * GWEI),
                 "logs": [],
             }
-            return receipt_of(load_contract("WorkflowStateMachine"), THIRD_PARTY.address, logged)
+            return decode_receipt(load_contract("WorkflowStateMachine"), THIRD_PARTY.address, logged)
 
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         sending = asyncio.create_task(sender.send(CALLS[0]))

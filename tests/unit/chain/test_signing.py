@@ -9,7 +9,7 @@ from effort import PATIENCE
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.chain.signature_checks import EthAccount, fields_of
+from hourglass.chain.signature_checks import EthAccount, transaction_fields
 from hourglass.chain.transactions.encoding import signed_transaction
 from hourglass.chain.transactions.plan import Transaction, TransactionPlan
 from hourglass.workflow.identifiers import Address, ChainId
@@ -34,7 +34,7 @@ DATA = (
     st.binary(min_size=31, max_size=31).map(lambda secret: b"\x01" + secret),
 )
 def test_it_signs_what_eth_account_signs(transaction: Transaction, secret: bytes) -> None:
-    fields = fields_of(transaction)
+    fields = transaction_fields(transaction)
     assert (
         signed_transaction(transaction, secret) == EthAccount.sign_transaction(fields, secret).raw_transaction
     )

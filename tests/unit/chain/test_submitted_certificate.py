@@ -27,7 +27,7 @@ CASES = (
 
 def calldata(one: Case | EcdsaCase, completed: PhaseCompleted = COMPLETED) -> bytes:
     named = (completed.execution_id, completed.phase_index, completed.round, completed.result)
-    return MACHINE.call("submitPhaseResult", *named, one.certificate.encode())
+    return MACHINE.encode_call("submitPhaseResult", *named, one.certificate.encode())
 
 
 @pytest.mark.parametrize("one", CASES, ids=["BN254", "ECDSA"])

@@ -71,9 +71,11 @@ class Verifier:
         info = (self.table.root, len(self.table.operators), (key.x, key.y), self.table.total_weights)
         rows = self.alter([entry_of(operator) for operator in self.table.operators])
         return {
-            self.contract.call("getOperatorTable", *which): encode([ENTRIES_ABI], [rows]),
-            self.contract.call("getOperatorSetInfo", *which): encode([INFO_ABI], [info]),
-            self.contract.call("maxOperatorTableStaleness", which[0]): encode(["uint32"], [STALENESS_S]),
+            self.contract.encode_call("getOperatorTable", *which): encode([ENTRIES_ABI], [rows]),
+            self.contract.encode_call("getOperatorSetInfo", *which): encode([INFO_ABI], [info]),
+            self.contract.encode_call("maxOperatorTableStaleness", which[0]): encode(
+                ["uint32"], [STALENESS_S]
+            ),
         }[data]
 
     async def read(self) -> OperatorTable:
@@ -189,12 +191,12 @@ class Rationed:
         if self.asked[second] > self.most:
             raise ChainError(Reason.CHAIN_UNREACHABLE, "HTTP 429")
         which, anybody = (str(SET.avs), SET.number), str(self.members[0])
-        if data == self.core.call("getOperatorTableCalculator", which):
+        if data == self.core.encode_call("getOperatorTableCalculator", which):
             return encode(["address"], [anybody])
-        if data == self.core.call("getOperatorSetWeights", which):
+        if data == self.core.encode_call("getOperatorSetWeights", which):
             weights = [[1]] * len(self.members)
             return encode(["address[]", "uint256[][]"], [list(map(str, self.members)), weights])
-        if data[:4] == self.core.call("getOperatorFromSigningKey", which, b"")[:4]:
+        if data[:4] == self.core.encode_call("getOperatorFromSigningKey", which, b"")[:4]:
             return encode(["address", "bool"], [anybody, True])
         key = KEYS[0]
         words = key.g2.words
@@ -208,13 +210,13 @@ def test_a_large_set_s_keys_are_read_also_where_an_endpoint_answers_few_requests
         chain = Rationed()
         contracts = CoreContracts(chain.members[0], chain.members[0])
         tables = EigenLayerTables(contracts, chain.core, load_contract("TransportedTables"), chain.ask)
-        assert len(await tables._operators(SET, BlockNumber(1))) == len(chain.members)
-        keys = await asyncio.gather(*(tables.holder_of(SET, one) for one in chain.members))
+        assert len(await tables._read_operators(SET, BlockNumber(1))) == len(chain.members)
+        keys = await asyncio.gather(*(tables.operator_for_key(SET, one) for one in chain.members))
         assert len(keys) == len(chain.members)
         assert asyncio.get_running_loop().time() < 2 * 2 * len(chain.members) / chain.most
         chain.most = 0
         with pytest.raises(ChainError):
-            await gather_or_cancel(tables.holder_of(SET, one) for one in chain.members)
+            await gather_or_cancel(tables.operator_for_key(SET, one) for one in chain.members)
         asked = chain.asked.total()
         await asyncio.sleep(60)
         assert chain.asked.total() == asked, "nobody goes on with what has failed"
@@ -229,18 +231,18 @@ async def transported(
     which, somebody = (str(SET.avs), SET.number), str(SET.avs)
     core, verifier = load_contract("LocalCore"), load_contract("TransportedTables")
     answers = {
-        verifier.call("getOperatorSetInfo", which, TIME): encode([INFO_ABI], [info]),
-        verifier.call("maxOperatorTableStaleness", which): encode(["uint32"], [STALENESS_S]),
-        verifier.call("operatorTableUpdater"): encode(["address"], [somebody]),
-        verifier.call("isRootValidByTimestamp", TIME): encode(["bool"], [True]),
-        verifier.call("getReferenceBlockNumberByTimestamp", TIME): encode(["uint32"], [1]),
-        core.call("getOperatorTableCalculator", which): encode(["address"], [somebody]),
-        core.call("getOperatorSetWeights", which): encode(
+        verifier.encode_call("getOperatorSetInfo", which, TIME): encode([INFO_ABI], [info]),
+        verifier.encode_call("maxOperatorTableStaleness", which): encode(["uint32"], [STALENESS_S]),
+        verifier.encode_call("operatorTableUpdater"): encode(["address"], [somebody]),
+        verifier.encode_call("isRootValidByTimestamp", TIME): encode(["bool"], [True]),
+        verifier.encode_call("getReferenceBlockNumberByTimestamp", TIME): encode(["uint32"], [1]),
+        core.encode_call("getOperatorTableCalculator", which): encode(["address"], [somebody]),
+        core.encode_call("getOperatorSetWeights", which): encode(
             ["address[]", "uint256[][]"],
             [[who for who, *_ in rows], [*(weights for *_, weights in rows), *more_weights]],
         ),
     } | {
-        core.call("getBN254Key", which, who): encode(
+        core.encode_call("getBN254Key", which, who): encode(
             ["(uint256,uint256)", "(uint256[2],uint256[2])"], [g1, g2]
         )
         for who, g1, g2, _ in rows

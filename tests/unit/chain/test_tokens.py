@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract
-from hourglass.chain.fees.tokens import ERC20, ETHER, Currency, approvals, currency_of
+from hourglass.chain.fees.tokens import ERC20, ETHER, Currency, build_approval_calls, read_currency
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
@@ -78,13 +78,15 @@ def endpoint(**how: Any) -> EvmChain:
 async def test_a_vault_is_allowed_exactly_what_it_will_take_and_what_stood_before_is_taken_back_first(
     allowed: int, steps: list[int]
 ) -> None:
-    found = await approvals(endpoint(allowed=allowed), TOKEN, OWNER, VAULT, 50)
-    assert found == tuple(CallContract(TOKEN, ERC20.call("approve", str(VAULT), step)) for step in steps)
+    found = await build_approval_calls(endpoint(allowed=allowed), TOKEN, OWNER, VAULT, 50)
+    assert found == tuple(
+        CallContract(TOKEN, ERC20.encode_call("approve", str(VAULT), step)) for step in steps
+    )
 
 
 async def test_a_token_says_what_it_is_called_or_is_called_by_its_address() -> None:
-    assert await currency_of(endpoint(), TOKEN) == Currency(TOKEN, "TOK", 6)
-    silent = await currency_of(endpoint(silent=True), TOKEN)
+    assert await read_currency(endpoint(), TOKEN) == Currency(TOKEN, "TOK", 6)
+    silent = await read_currency(endpoint(silent=True), TOKEN)
     assert silent.decimals == 0
     assert str(TOKEN) in silent.format_amount(7)
-    assert await currency_of(endpoint(silent=True), None) == ETHER
+    assert await read_currency(endpoint(silent=True), None) == ETHER

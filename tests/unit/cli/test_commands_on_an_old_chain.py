@@ -8,7 +8,7 @@ from typing import Any, cast
 from hourglass.cli.executions import debug, timeline
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
 from hourglass.records.event_log import EventLog
-from hourglass.testing.chain_under_test import TWO_PHASES, ChainUnderTest, chain_in_memory
+from hourglass.testing.chain_under_test import TWO_PHASES, ChainUnderTest, open_memory_chain
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import ExecutionId
@@ -30,18 +30,18 @@ class OldChain:
 @asynccontextmanager
 async def old_chain() -> AsyncIterator[OldChain]:
     """Ten executions that nobody works, the last one a tenth of the blocks ago. All phases are past their deadlines."""
-    async with chain_in_memory(LongLedger) as world:
+    async with open_memory_chain(LongLedger) as world:
         assert isinstance(world.chain, MemoryChain)
         ledger = world.chain.ledger
         assert isinstance(ledger, LongLedger)
-        ledger.skip(BLOCKS)
+        ledger.skip_empty_blocks(BLOCKS)
         which = await world.register_workflow(TWO_PHASES)
         workflow = await world.chain.workflow(which)
         assert workflow is not None
         old = OldChain(world, CountingChain(ledger), workflow)
         for number in range(10):
             old.executed.append(await world.execute(which, b"%d" % number))
-            ledger.skip(BLOCKS // 10)
+            ledger.skip_empty_blocks(BLOCKS // 10)
         yield old
 
 
@@ -53,7 +53,7 @@ async def test_logs_of_a_workflow_begin_with_its_latest_executions() -> None:
     async with old_chain() as old:
         log = EventLog(old.endpoint)
         await timeline._read_workflow(log, old.workflow, logs_asked(limit=2))
-        assert log.executions_of(old.workflow.workflow_id) == old.executed[-2:]
+        assert log.workflow_executions(old.workflow.workflow_id) == old.executed[-2:]
         assert old.endpoint.request_counts["events"] <= 2 * A_TENTH + FEW
 
 
@@ -61,7 +61,7 @@ async def test_logs_of_all_executions_need_no_block_from_before_the_registration
     async with old_chain() as old:
         log = EventLog(old.endpoint)
         await timeline._read_workflow(log, old.workflow, logs_asked())
-        assert log.executions_of(old.workflow.workflow_id) == old.executed
+        assert log.workflow_executions(old.workflow.workflow_id) == old.executed
         assert old.endpoint.request_counts["events"] <= 10 * A_TENTH + FEW, (
             "the first million blocks are not read"
         )
@@ -71,7 +71,7 @@ async def test_logs_since_some_days_ago_read_these_days() -> None:
     async with old_chain() as old:
         log = EventLog(old.endpoint)
         await timeline._read_workflow(log, old.workflow, logs_asked("3d"))
-        assert log.executions_of(old.workflow.workflow_id) == old.executed[-1:]
+        assert log.workflow_executions(old.workflow.workflow_id) == old.executed[-1:]
         assert old.endpoint.request_counts["events"] <= 2 * A_TENTH + FEW
 
 

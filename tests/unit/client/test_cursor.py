@@ -29,10 +29,10 @@ def test_a_result_that_a_reorg_moves_is_not_told_again_and_another_one_is() -> N
     cursor.add(ONE, b"a", at(7))
     cursor.rewind(at(6))
     cursor.advance(at(1_000))
-    assert not cursor.replaces(ONE, b"a")
+    assert not cursor.replaces_earlier_result(ONE, b"a")
     assert not cursor.add(ONE, b"a", at(1_001))
     cursor.rewind(at(1_001))
-    assert cursor.replaces(ONE, b"b")
+    assert cursor.replaces_earlier_result(ONE, b"b")
     assert cursor.add(ONE, b"b", at(1_002))
 
 

@@ -24,9 +24,9 @@ def test_reading_and_overwriting_keep_position() -> None:
 
 def test_put_newest_moves_existing_key_without_evicting() -> None:
     cache = filled("abc")
-    cache.put_newest("a", 10)
+    cache.put_most_recent("a", 10)
     assert list(cache.items()) == [("b", 1), ("c", 2), ("a", 10)]
-    cache.put_newest("d", 3)
+    cache.put_most_recent("d", 3)
     assert list(cache) == ["c", "a", "d"]
 
 

@@ -21,7 +21,7 @@ from hourglass.certificate.digests import (
     triggered_inputs_hash,
 )
 from hourglass.workflow.identifiers import PhaseIndex, Tick
-from hourglass.workflow.series import TickValue, encode_series, series_of_ticks
+from hourglass.workflow.series import TickValue, build_series, encode_series
 from messages.subjects import STREAMS, TASK_VERB, VERB_OF
 from messages.types import PhaseRequest
 from messages.wire import KINDS, encode
@@ -124,7 +124,7 @@ def test_the_tick_and_the_series_are_those_that_the_example_shows() -> None:
     )
     assert three.value == b"\1" + (9).to_bytes(32, "big")
     values = {tick.tick: TickValue.decode(tick.value) for tick in (one, three)}
-    series = encode_series(series_of_ticks(values, Tick(3)))
+    series = encode_series(build_series(values, Tick(3)))
     proposal = samples.series_proposal(samples.AGGREGATORS[0], (one, three), 3)
     digest = series_proposal_digest(
         proposal.slot, samples.SET, samples.INPUTS, 3, [(t.tick, t.round, t.value) for t in (one, three)]

@@ -13,12 +13,12 @@ from eth_hash.auto import keccak
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from hourglass.bls.curve import SUBGROUP_ORDER, compressed
+from hourglass.bls.curve import SUBGROUP_ORDER, compress_point
 from hourglass.bls.mcl import MclBackend
 from hourglass.bls.signatures import SecretKey
 from hourglass.errors import ConfigError
-from hourglass.keystores.bn254 import Bn254Keystore, kind_of, read_keystore, write_keystore
-from hourglass.keystores.encryption import aes
+from hourglass.keystores.bn254 import Bn254Keystore, detect_keystore_format, read_keystore, write_keystore
+from hourglass.keystores.encryption import aes_128_ctr
 from hourglass.reasons import Reason
 
 MCL = MclBackend()
@@ -53,7 +53,7 @@ def test_what_is_written_is_read_again(
     scalar: int, password: str, salt: bytes, iv: bytes, kind: Bn254Keystore
 ) -> None:
     data = write_keystore(SecretKey(scalar), password, salt, iv, MCL, QUICK, kind)
-    assert kind_of(json.loads(data)) is kind
+    assert detect_keystore_format(json.loads(data)) is kind
     assert read_keystore(data, password, MCL).scalar == scalar
 
 
@@ -203,7 +203,7 @@ def pbkdf2(rounds: int, prf: str = "hmac-sha256") -> bytes:
     altered = copy.deepcopy(KEYSTORE)
     crypto = altered["crypto"]
     key = hashlib.pbkdf2_hmac("sha256", b"pw", SALT, min(rounds, 10), 32)
-    sealed = aes(key, IV, SECRET.scalar.to_bytes(32, "big"))
+    sealed = aes_128_ctr(key, IV, SECRET.scalar.to_bytes(32, "big"))
     crypto["kdf"] = {
         "function": "pbkdf2",
         "params": {"dklen": 32, "c": rounds, "prf": prf, "salt": SALT.hex()},
@@ -264,7 +264,7 @@ def test_a_keystore_of_eigenlayer_cli_is_read_as_it_stands() -> None:
 def test_digits_inside_stand_for_their_bytes_not_for_their_number() -> None:
     digits = b"1234567890" * 7
     key = hashlib.scrypt(b"pw", salt=SALT, n=QUICK, r=8, p=1, dklen=32)
-    sealed = aes(key, IV, digits)
+    sealed = aes_128_ctr(key, IV, digits)
     altered = copy.deepcopy(LEGACY)
     expected = SecretKey(int.from_bytes(digits, "big") % SUBGROUP_ORDER)
     altered["publicKey"] = expected.public_key(MCL).g2.to_bytes().hex()
@@ -290,7 +290,7 @@ def test_another_cipher_is_refused_by_its_name() -> None:
 )
 def test_another_public_key_beside_it_is_refused_naming_both(kind: Bn254Keystore, name: str) -> None:
     other = SecretKey(78).public_key(MCL)
-    for said in (other.g2.to_bytes(), other.g1.to_bytes(), other.key_data, compressed(other.g1)):
+    for said in (other.g2.to_bytes(), other.g1.to_bytes(), other.key_data, compress_point(other.g1)):
         with pytest.raises(ConfigError) as caught:
             read_keystore(json.dumps(KEYSTORES[kind] | {name: said.hex()}).encode(), "pw", MCL)
         assert said.hex() in str(caught.value)
@@ -302,7 +302,7 @@ def test_another_public_key_beside_it_is_refused_naming_both(kind: Bn254Keystore
 )
 def test_its_own_public_key_is_known_in_every_form(kind: Bn254Keystore, name: str) -> None:
     own = SECRET.public_key(MCL)
-    for said in (own.g2.to_bytes(), own.g1.to_bytes(), own.key_data, compressed(own.g1)):
+    for said in (own.g2.to_bytes(), own.g1.to_bytes(), own.key_data, compress_point(own.g1)):
         assert opened(KEYSTORES[kind] | {name: "0x" + said.hex().upper()}) == SECRET.scalar
 
 

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.signature_checks import EthAccount
 from hourglass.errors import ConfigError
-from hourglass.keystores.encryption import aes
+from hourglass.keystores.encryption import aes_128_ctr
 from hourglass.keystores.ethereum import read_ethereum_keystore, write_ethereum_keystore
 from hourglass.reasons import Reason
 
@@ -68,7 +68,7 @@ def test_what_older_writers_spell_otherwise_is_read(alter: dict[str, Any]) -> No
 
 def sealed(secret: bytes, key: bytes, **crypto: Any) -> dict[str, Any]:
     """A keystore of version 3 under a key that is derived already."""
-    ciphertext = aes(key, IV, secret)
+    ciphertext = aes_128_ctr(key, IV, secret)
     cipher = {"cipher": "aes-128-ctr", "cipherparams": {"iv": IV.hex()}, "ciphertext": ciphertext.hex()}
     return {"version": 3, "crypto": cipher | {"mac": keccak(key[16:32] + ciphertext).hex()} | crypto}
 

@@ -11,10 +11,10 @@ from aiohttp import ClientSession, ClientTimeout, web
 from hourglass.monitoring import status_server
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.event_loop import EventLoopLag
-from hourglass.monitoring.metrics import Exposition
+from hourglass.monitoring.metrics import MetricsExporter
 
 MOST, CROWD, PATIENCE_S = 8, 50, 10.0
-NOTHING = cast(Exposition, SimpleNamespace(text=None, lag=EventLoopLag()))
+NOTHING = cast(MetricsExporter, SimpleNamespace(render_text=None, lag=EventLoopLag()))
 
 
 class Node:

@@ -6,13 +6,15 @@ from hourglass.common.logger import MAX_KINDS, PERIOD_S, LogRateLimiter
 def test_what_repeats_is_told_ever_more_seldom_and_again_after_a_while():
     now = 0.0
     lines = LogRateLimiter(lambda: now)
-    assert [told for _ in range(109_000) if (told := lines.times("garbage"))] == [2**n for n in range(17)]
-    assert lines.times("something else") == 1
+    assert [told for _ in range(109_000) if (told := lines.count_if_due("garbage"))] == [
+        2**n for n in range(17)
+    ]
+    assert lines.count_if_due("something else") == 1
     now = PERIOD_S
-    assert lines.times("garbage") == 1
+    assert lines.count_if_due("garbage") == 1
 
 
 def test_nobody_gets_more_lines_by_inventing_kinds():
     lines = LogRateLimiter(lambda: 0.0)
-    told = sum(lines.times(kind) > 0 for kind in range(109_000))
+    told = sum(lines.count_if_due(kind) > 0 for kind in range(109_000))
     assert MAX_KINDS <= told < MAX_KINDS + 20

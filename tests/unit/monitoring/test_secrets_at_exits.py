@@ -14,15 +14,15 @@ from webhook_receiver import TOKEN, open_pager
 
 from agent.config import SignerConfig
 from aggregator.config import AggregatorConfig
-from aggregator.console.rendering import _environment
-from hourglass.cli.nodes.node_start import remember_secrets
+from aggregator.console.rendering import _jinja_environment
+from hourglass.cli.nodes.node_start import register_secrets_for_redaction
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.monitoring.config import ApiConfig, TracingConfig
 from hourglass.monitoring.event_loop import EventLoopLag
-from hourglass.monitoring.metrics import Exposition
+from hourglass.monitoring.metrics import MetricsExporter
 from hourglass.monitoring.status_server import MonitoredNode, serve_status_api
 from hourglass.monitoring.tracing import Span, SpanContext
-from hourglass.monitoring.tracing_setup import tracing
+from hourglass.monitoring.tracing_setup import open_tracer
 from hourglass.secrets.known import KNOWN, Secret
 from hourglass.secrets.redaction import redact
 from hourglass.workflow.identifiers import ExecutionId
@@ -50,7 +50,7 @@ except ValueError:
 
 @pytest.fixture(autouse=True)
 def _known(_no_known_secrets: None) -> None:
-    KNOWN.remember("password", [Secret(SECRET)])
+    KNOWN.register("password", [Secret(SECRET)])
 
 
 async def test_the_status_api_redacts_every_json_response() -> None:
@@ -61,7 +61,7 @@ async def test_the_status_api_redacts_every_json_response() -> None:
         return web.json_response({"detail": ERROR}, status=409)
 
     node = cast(MonitoredNode, SimpleNamespace(main_tasks=(), status=status))
-    exposition = cast(Exposition, SimpleNamespace(text=None, lag=EventLoopLag()))
+    exposition = cast(MetricsExporter, SimpleNamespace(render_text=None, lag=EventLoopLag()))
     async with (
         serve_status_api(node, exposition, ApiConfig(port=0), [web.get("/other", refuse)]) as port,
         ClientSession(f"http://127.0.0.1:{port}") as client,
@@ -74,7 +74,9 @@ async def test_the_status_api_redacts_every_json_response() -> None:
 
 
 def test_the_console_redacts_the_values_in_its_pages() -> None:
-    assert _environment().from_string("<p>{{ detail }}</p>").render(detail=ERROR) == f"<p>{REDACTED}</p>"
+    assert (
+        _jinja_environment().from_string("<p>{{ detail }}</p>").render(detail=ERROR) == f"<p>{REDACTED}</p>"
+    )
 
 
 async def test_alerts_are_redacted() -> None:
@@ -86,7 +88,7 @@ async def test_alerts_are_redacted() -> None:
 async def test_traces_are_redacted() -> None:
     context = SpanContext.new(ExecutionId(bytes(range(1, 33))))
     async with collecting() as collector:
-        async with tracing(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
+        async with open_tracer(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
             tracer.export(Span("work", context, None, {"cause": ERROR}))
         assert [span.attributes["cause"] for span in collector.spans] == [REDACTED]
 
@@ -109,7 +111,7 @@ def test_urls_and_tls_keys_in_any_section_of_the_settings_are_known(tmp_path: Pa
     chain = {"chain_id": 7, "state_machine": MACHINE, "rpc_url": f"https://north.example/v2/{keys[0]}"}
     chain["fallback_rpc_urls"] = [f"wss://south.example/?id={keys[1]}"]
     alerts = {"url": f"https://chat.example/hooks/{keys[2]}"}
-    remember_secrets(
+    register_secrets_for_redaction(
         AggregatorConfig.model_validate({"chain": chain, "bus": {}, "key": {"file": "key"}, "alerts": alerts})
     )
     (tmp_path / "tls.key").write_text(keys[3])
@@ -127,5 +129,5 @@ def test_urls_and_tls_keys_in_any_section_of_the_settings_are_known(tmp_path: Pa
         "operator_sets": sets,
         "journal": "j",
     }
-    remember_secrets(SignerConfig.model_validate(signer | {"operator_key": {"file": "key"}}))
+    register_secrets_for_redaction(SignerConfig.model_validate(signer | {"operator_key": {"file": "key"}}))
     assert [redact(key) for key in keys] == ["…"] * 4

@@ -13,7 +13,14 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.event_loop import EventLoopLag
-from hourglass.monitoring.metrics import BUCKETS_S, PROCESS, Exposition, Metric, MetricType, render_metrics
+from hourglass.monitoring.metrics import (
+    BUCKETS_S,
+    PROCESS,
+    Metric,
+    MetricsExporter,
+    MetricType,
+    render_metrics,
+)
 from hourglass.monitoring.status_server import MonitoredNode, serve_status_api
 
 REFUSALS = Metric("node_refusals_total", MetricType.COUNTER, 'Refused, "why"\\or not.', ("reason", "who"))
@@ -81,7 +88,7 @@ async def test_its_numbers_are_served_as_a_version_that_every_reader_knows() -> 
     async def numbers() -> bytes:
         return render_metrics([HEAD.with_value(7)])
 
-    exposition = cast(Exposition, SimpleNamespace(text=numbers, lag=EventLoopLag()))
+    exposition = cast(MetricsExporter, SimpleNamespace(render_text=numbers, lag=EventLoopLag()))
     node = cast(MonitoredNode, SimpleNamespace(main_tasks=(), status=dict))
     async with (
         serve_status_api(node, exposition, ApiConfig(port=0)) as port,

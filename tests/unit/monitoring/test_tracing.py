@@ -13,7 +13,7 @@ from hourglass.monitoring import otlp
 from hourglass.monitoring.config import TracingConfig
 from hourglass.monitoring.otlp import OtlpTracer
 from hourglass.monitoring.tracing import Span, SpanContext, Tracer
-from hourglass.monitoring.tracing_setup import tracing
+from hourglass.monitoring.tracing_setup import open_tracer
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ExecutionId
 
@@ -56,7 +56,7 @@ async def test_a_collector_hears_who_speaks_and_by_what_right(tmp_path: Path) ->
     file.write_text("Authorization: Bearer of:news\n\nX-Tenant: ours\n")
     async with collecting() as collector:
         config = TracingConfig(endpoint=f"{collector.url}/", headers_file=file, service_name="operator-7")
-        async with tracing(config, "agent", "0x07") as tracer:
+        async with open_tracer(config, "agent", "0x07") as tracer:
             tell(tracer, "work")
         (told,) = collector.spans
         assert (told.node, told.attributes["service.instance.id"]) == ("operator-7", "0x07")
@@ -80,7 +80,7 @@ async def test_a_collector_that_refuses_is_named_once_with_its_answer_and_once_w
     async with collecting() as collector:
         collector.status = 401
         with capture_logs() as logs:
-            async with tracing(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
+            async with open_tracer(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
                 while len(collector.headers) < 3:
                     tell(tracer, "lost")
                     await asyncio.sleep(0.01)
@@ -100,7 +100,7 @@ async def test_what_a_collector_could_not_take_waits_and_of_too_much_the_oldest_
         monkeypatch.setattr(otlp, name, value)
     async with collecting() as collector:
         collector.status = 503
-        async with tracing(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
+        async with open_tracer(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
             for number in range(11):
                 tell(tracer, str(number))
             while len(collector.headers) < 2:
@@ -114,7 +114,7 @@ async def test_a_collector_is_left_alone_for_as_long_as_it_says(monkeypatch: pyt
     monkeypatch.setattr(otlp, "EXPORT_INTERVAL_S", 0.005)
     async with collecting() as collector:
         collector.status, collector.retry_after = 429, "1"
-        async with tracing(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
+        async with open_tracer(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
             tell(tracer, "kept")
             while not collector.headers:
                 await asyncio.sleep(0.01)
@@ -131,7 +131,7 @@ async def test_a_batch_that_otlp_forbids_to_send_again_does_not_keep_the_others(
     monkeypatch.setattr(otlp, "EXPORT_INTERVAL_S", 0.005)
     async with collecting() as collector:
         collector.status = status
-        async with tracing(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
+        async with open_tracer(TracingConfig(endpoint=collector.url), "agent", "0x07") as tracer:
             tell(tracer, "wrong")
             while not collector.headers:
                 await asyncio.sleep(0.01)
@@ -146,7 +146,7 @@ async def test_nodes_of_the_same_ratio_tell_of_the_same_executions() -> None:
     config = TracingConfig(endpoint="http://127.0.0.1:1", sample_ratio=0.25)
     chosen = []
     for name in ("0x01", "0x02"):
-        async with tracing(config, "agent", name) as tracer:
+        async with open_tracer(config, "agent", name) as tracer:
             chosen.append([one for one in executions if tracer.is_sampled(one)])
     assert chosen[0] == chosen[1]
     assert len(chosen[0]) == 64

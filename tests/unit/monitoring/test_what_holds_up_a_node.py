@@ -17,7 +17,7 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.timings import StepTimes
 from aggregator.session_driver import SessionDependencies, SessionDriver
 from hourglass.cli.doctor.resources import NodeKeys, NodeResources, OpenedResource
-from hourglass.cli.doctor.results import grade
+from hourglass.cli.doctor.results import compute_grade
 from hourglass.cli.doctor.running_node import check_running_node
 from hourglass.errors import HourglassError
 from hourglass.monitoring.probe import check_node
@@ -36,7 +36,7 @@ async def test_health_and_doctor_name_it_and_the_log_warns_a_few_times_for_a_hun
     session = PhaseSession(task_samples.terms(samples.AGGREGATORS[0].address))
     with capture_logs() as logged:
         for _ in range(PHASES):
-            SessionDriver(session, edges, StepTimes())._log(None, reason, "")
+            SessionDriver(session, edges, StepTimes())._log_problem(None, reason, "")
         RefusalLog().record(reason, "")
     assert {one["log_level"] for one in logged} == {"warning"}
     assert len(logged) < 20
@@ -47,7 +47,7 @@ async def test_health_and_doctor_name_it_and_the_log_warns_a_few_times_for_a_hun
     async def ready(_: web.Request) -> web.Response:
         check = ReadinessCheck("work", fail, Reason.BUSY)
         return web.json_response(
-            readiness_report(await Readiness(lambda: None, (check,)).failures()), status=503
+            readiness_report(await Readiness(lambda: None, (check,)).run_checks()), status=503
         )
 
     async def status(_: web.Request) -> web.Response:
@@ -63,4 +63,4 @@ async def test_health_and_doctor_name_it_and_the_log_warns_a_few_times_for_a_hun
     assert said is not None
     assert reason.advice in said
     assert (found.reason, found.remedy) == (reason, reason.advice)
-    assert not grade([found]).is_ready
+    assert not compute_grade([found]).is_ready

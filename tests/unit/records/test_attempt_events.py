@@ -5,7 +5,7 @@ from typing import Any
 
 from samples import DEADLINE, EXECUTION, INPUTS, PAYLOAD, STARTED, phase
 
-from hourglass.records.attempt_events import AttemptEvents, Inputs, reconstruct_attempts
+from hourglass.records.attempt_events import AttemptEvents, PhaseInputs, reconstruct_attempts
 from hourglass.workflow.events import (
     ConditionalTriggerActivated,
     LoggedEvent,
@@ -72,7 +72,7 @@ def test_phases_side_by_side_all_time_out_though_the_first_ends_the_execution() 
 def test_an_attempt_that_completed_or_was_skipped_or_cancelled_did_not_time_out() -> None:
     for end in (COMPLETED, PhaseSkipped(EXECUTION, PHASE, Attempt(1)), WorkflowCancelled(EXECUTION, WHO)):
         (one,) = found(STARTED, end)
-        assert one.completed == (end if end is COMPLETED else None)
+        assert one.completion_event == (end if end is COMPLETED else None)
         assert not one.is_timed_out(LATE)
 
 
@@ -81,5 +81,5 @@ def test_an_opened_gate_changes_the_inputs() -> None:
     (shut,) = found(waiting, timed_out())
     (opened,) = found(waiting, OPENED, timed_out())
     assert (shut.started.waiting, opened.started.waiting) == (True, False)
-    assert shut.inputs(phase()) == Inputs(INPUTS, PAYLOAD)
-    assert opened.inputs(phase()) == Inputs(OPENED.inputs_hash, PAYLOAD, trigger_data=b"data")
+    assert shut.inputs(phase()) == PhaseInputs(INPUTS, PAYLOAD)
+    assert opened.inputs(phase()) == PhaseInputs(OPENED.inputs_hash, PAYLOAD, trigger_data=b"data")

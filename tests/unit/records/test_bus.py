@@ -48,7 +48,7 @@ class Sparing:
 async def test_tasks_are_counted_however_few_blocks_an_endpoint_gives_at_once() -> None:
     mailbox, nobody = Sparing(), cast(Any, None)
     reader = EndedAttemptReader(nobody, nobody, ChainTime(0))
-    assert await reader.tasks(cast(EvmTaskMailbox, mailbox)) == []
+    assert await reader.read_task_attempts(cast(EvmTaskMailbox, mailbox)) == []
     assert [block for part in mailbox.read for block in part] == list(range(1, WEEK + 1))
 
 

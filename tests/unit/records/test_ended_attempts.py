@@ -101,11 +101,11 @@ def test_a_phase_counts_by_its_end_however_long_ago_it_began(since: int, counted
 @pytest.mark.parametrize("reason", [Reason.TABLE_DISABLED, Reason.TABLE_UNAVAILABLE, Reason.TABLE_MISMATCH])
 def test_a_table_that_cannot_be_had_takes_no_other_s_score_along(reason: Reason) -> None:
     asked = reader(reason)
-    found = asyncio.run(asked.tasks(cast(Any, Mailbox())))
+    found = asyncio.run(asked.read_task_attempts(cast(Any, Mailbox())))
     assert [one.table for one in found] == [samples.TABLE]
     assert asked.unreadable == {(SOMEBODY_S, reason): 1}
 
 
 def test_a_chain_that_does_not_answer_leaves_nothing_out() -> None:
     with pytest.raises(ExceptionGroup):
-        asyncio.run(reader(Reason.CHAIN_UNREACHABLE).tasks(cast(Any, Mailbox())))
+        asyncio.run(reader(Reason.CHAIN_UNREACHABLE).read_task_attempts(cast(Any, Mailbox())))

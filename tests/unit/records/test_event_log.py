@@ -13,7 +13,7 @@ from hourglass.reasons import Reason
 from hourglass.records.event_log import REORG_DEPTH, EventLog
 from hourglass.records.sources import Sources
 from hourglass.records.timeline_reader import read_timeline
-from hourglass.testing.chain_under_test import ONE_PHASE, chain_in_memory
+from hourglass.testing.chain_under_test import ONE_PHASE, open_memory_chain
 from hourglass.workflow.events import LoggedEvent, PhaseTimedOut
 from hourglass.workflow.identifiers import Attempt, BlockNumber, ChainTime, PhaseIndex, TxHash
 
@@ -59,7 +59,7 @@ async def test_an_aggregator_that_is_away_is_asked_about_one_execution_and_not_a
 
 
 async def test_what_an_endpoint_failed_to_tell_is_asked_for_again_and_nothing_is_told_twice() -> None:
-    async with chain_in_memory() as world:
+    async with open_memory_chain() as world:
         executed = [await world.register_and_execute(ONE_PHASE)]
         chain = Moody(world.chain)
         log = EventLog(cast(Chain, chain))

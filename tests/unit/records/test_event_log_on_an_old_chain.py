@@ -5,11 +5,11 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 from hourglass.chain.calls import CancelExecution
-from hourglass.chain.execution_events import block_at
+from hourglass.chain.execution_events import find_block_at_time
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
 from hourglass.records.event_log import EventLog
 from hourglass.records.executions import ExecutionFilter, list_executions
-from hourglass.testing.chain_under_test import TWO_PHASES, ChainUnderTest, chain_in_memory
+from hourglass.testing.chain_under_test import TWO_PHASES, ChainUnderTest, open_memory_chain
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId
@@ -27,16 +27,16 @@ class OldChain:
 @asynccontextmanager
 async def old_chain(before: int = 1) -> AsyncIterator[OldChain]:
     """Ten executions, of which the first is cancelled at last. `before`: how many blocks are older."""
-    async with chain_in_memory(LongLedger) as world:
+    async with open_memory_chain(LongLedger) as world:
         assert isinstance(world.chain, MemoryChain)
         ledger = world.chain.ledger
         assert isinstance(ledger, LongLedger)
         workflow = await world.register_workflow(TWO_PHASES)
         old = OldChain(world, CountingChain(ledger))
-        ledger.skip(before)
+        ledger.skip_empty_blocks(before)
         for number in range(10):
             old.executed.append(await world.execute(workflow, b"%d" % number))
-            ledger.skip(BLOCKS // 10)
+            ledger.skip_empty_blocks(BLOCKS // 10)
         await world.send(CancelExecution(old.executed[0]))
         yield old
 
@@ -91,7 +91,7 @@ async def test_what_changed_since_is_read_with_all_that_went_before_in_its_execu
         whole, log = EventLog(old.endpoint), EventLog(old.endpoint)
         await whole.read()
         head = await old.endpoint.head()
-        since = await block_at(old.endpoint, ChainTime(head.timestamp - BLOCKS // 4))
+        since = await find_block_at_time(old.endpoint, ChainTime(head.timestamp - BLOCKS // 4))
         assert BlockNumber(int(0.8 * BLOCKS)) < since < head.number
         await log.read_since(since)
         assert log.events == whole.for_executions({old.executed[0], old.executed[9]}).events

@@ -6,7 +6,7 @@ from typing import Any, cast
 from hourglass.chain.port import Block, Chain
 from hourglass.records.event_log import EventLog
 from hourglass.records.executions import ExecutionFilter, list_executions
-from hourglass.testing.chain_under_test import ONE_PHASE, chain_in_memory
+from hourglass.testing.chain_under_test import ONE_PHASE, open_memory_chain
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 MANY = 64
@@ -28,7 +28,7 @@ class Counted:
 
 
 async def test_of_thousands_of_executions_the_endpoint_is_asked_for_the_times_of_a_few() -> None:
-    async with chain_in_memory() as world:
+    async with open_memory_chain() as world:
         workflow = await world.register_workflow(ONE_PHASE)
         started, times = [], []
         for _ in range(MANY):

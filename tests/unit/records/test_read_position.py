@@ -11,7 +11,7 @@ from hourglass.records.event_log import EventLog
 from hourglass.records.executions import ExecutionFilter, list_executions, next_page
 from hourglass.records.read_position import ReadPosition, with_cursor
 from hourglass.records.timeline import TimelineEntry, end_position, entries_since, unread_entries
-from hourglass.testing.chain_under_test import ONE_PHASE, chain_in_memory
+from hourglass.testing.chain_under_test import ONE_PHASE, open_memory_chain
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 
 PHASE = PhaseIndex(0)
@@ -91,7 +91,7 @@ def test_a_cursor_that_was_cut_is_refused_and_a_time_is_none() -> None:
 
 
 async def test_executions_that_have_changed_come_once_also_if_there_are_more_than_one_page() -> None:
-    async with chain_in_memory() as world:
+    async with open_memory_chain() as world:
         workflow = await world.register_workflow(ONE_PHASE)
         log = EventLog(world.chain)
 
@@ -111,7 +111,7 @@ async def test_executions_that_have_changed_come_once_also_if_there_are_more_tha
         assert shown == new[2:]
         shown, place = await page(place, 2)
         assert shown == []
-        await world.send(await world.submission(old[0], PHASE, b"long" * 1_000))
+        await world.send(await world.build_result_submission(old[0], PHASE, b"long" * 1_000))
         assert (await page(place, 2))[0] == [old[0]], "it has ended since"
         (first,) = (
             one

@@ -64,4 +64,4 @@ def test_a_series_of_series_of_series_is_shown_as_well() -> None:
     ],
 )
 def test_within_a_sentence_a_value_is_brief(data: bytes, told: str) -> None:
-    assert decode_for_display(data).brief == told
+    assert decode_for_display(data).short_text == told

@@ -34,7 +34,12 @@ def test_a_share_is_of_the_attempts_that_count_and_by_stake_each_weighs_as_much_
         parts(ParticipationOutcome.SILENT, 1, stake=70),
         parts(ParticipationOutcome.UNDECIDED, 5),
     )
-    assert (score.asked, score.counted, score.share_bps, score.stake_share_bps) == (9, 4, 7_500, 3_000)
+    assert (score.assigned_count, score.scored_count, score.share_bps, score.stake_share_bps) == (
+        9,
+        4,
+        7_500,
+        3_000,
+    )
     assert scored(parts(ParticipationOutcome.UNKNOWN)).share_bps is None
 
 
@@ -112,8 +117,8 @@ def test_shares_add_up_and_the_order_of_attempts_does_not_matter(data: st.DataOb
     some = data.draw(st.lists(attempts(), min_size=1, max_size=4))
     found = [part for one in some for part in judged(one, data.draw(honest(one.table))).participations]
     scores = compute_scores(found)
-    assert sum(score.asked for score in scores) == len(found)
+    assert sum(score.assigned_count for score in scores) == len(found)
     for score in scores:
-        assert sum(score.standings.values()) == score.asked >= score.counted
+        assert sum(score.standings.values()) == score.assigned_count >= score.scored_count
         assert 0 <= score.stake_in_time <= score.stake_counted
     assert compute_scores(data.draw(st.permutations(found))) == scores

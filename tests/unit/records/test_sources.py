@@ -45,7 +45,7 @@ from messages.subjects import (
     PHASES,
     RESPONSES,
     STREAMS,
-    agent_consumer,
+    agent_consumer_name,
     requests_filter,
     subject_of,
 )
@@ -57,7 +57,7 @@ OPEN = samples.attempt(phase=phase(name="agree"))
 
 async def explained(url: str, token: str = "") -> Verdict:
     """Of an open attempt, by what is at this address."""
-    return await Sources([url], token).verdict(OPEN)
+    return await Sources([url], token).build_verdict(OPEN)
 
 
 async def test_a_proxy_that_answers_for_an_aggregator_is_nobody_who_knows() -> None:
@@ -126,7 +126,7 @@ def heard_later(
         bus = MemoryBus(hub)
         await asyncio.sleep(STARTED_AT - 1)
         await bus.ensure_streams(STREAMS)
-        consumer = agent_consumer(OPERATORS[0])
+        consumer = agent_consumer_name(OPERATORS[0])
         async with bus.subscribe(PHASES.name, consumer, requests_filter((SET,))) as requests:
             listening = asyncio.ensure_future(anext(requests))
             await asyncio.sleep(2 + outage_s)
@@ -138,7 +138,7 @@ def heard_later(
             hub.streams[full].messages.clear()
             hub.streams[full].since = asyncio.get_running_loop().time()
         end = None if bn254_end is None else ChainTime(bn254_end)
-        return await Sources(bus=bus, bn254_end=end).verdict(ended)
+        return await Sources(bus=bus, bn254_end=end).build_verdict(ended)
 
     return run_simulated(ask, 0)
 
@@ -167,7 +167,7 @@ def test_after_an_outage_of_the_aggregators_no_operator_is_blamed() -> None:
     back = refusal(0, Reason.DEADLINE_PASSED.code)
     verdict = heard_later(answers=(back,), outage_s=length_s + 33, as_of=DEADLINE + 60)
     assert (verdict.cause, verdict.misses) == (Reason.NOT_ASKED, ())
-    assert "34 s after the deadline" in VerdictText(verdict, {}).sentence()
+    assert "34 s after the deadline" in VerdictText(verdict, {}).summary_sentence()
 
 
 def test_who_was_asked_again_while_it_worked_and_then_observed_is_not_missing() -> None:
@@ -193,7 +193,9 @@ async def test_a_node_s_log_gives_a_reason_for_the_attempt_in_which_it_was_writt
     said = {"execution": EXECUTION.hex(), "phase": 0, "reason": Reason.HANDLER_FAILED.code}
     log = tmp_path / "operator-1.jsonl"
     log.write_text(json.dumps({"event": "failed", "timestamp": when, **said}) + "\n")
-    verdict = await Sources(names={str(OPERATORS[0]): "operator-1"}, logs=read_logs([log])).verdict(OPEN)
+    verdict = await Sources(names={str(OPERATORS[0]): "operator-1"}, logs=read_logs([log])).build_verdict(
+        OPEN
+    )
     assert [one.problem.code for one in verdict.misses] == ([said["reason"]] if seconds > 0 else [])
 
 
@@ -215,7 +217,7 @@ async def test_that_a_phase_was_over_by_then_hides_no_reason_in_a_node_s_log(tmp
         log.write_text("\n".join(lines) + "\n")
     names = {str(who): log.stem for who, log in zip(OPERATORS[:2], logs, strict=True)}
     ended = replace(OPEN, status=PhaseStatus.TIMED_OUT, as_of=ChainTime(DEADLINE + 2))
-    verdict = await Sources(names=names, logs=read_logs(logs)).verdict(ended)
+    verdict = await Sources(names=names, logs=read_logs(logs)).build_verdict(ended)
     assert [one.problem.code for one in verdict.misses] == [failed["reason"], cut_off["reason"]]
 
 
@@ -229,7 +231,7 @@ async def test_of_a_long_log_a_reader_keeps_what_tells_of_the_execution(tmp_path
             for one in said:
                 when = datetime.fromtimestamp(STARTED_AT + 1, UTC).isoformat()
                 file.write(json.dumps(one | {"timestamp": when}) + "\n")
-        verdict = await Sources(names=names, logs=reader.lines()).verdict(OPEN)
+        verdict = await Sources(names=names, logs=reader.lines()).build_verdict(OPEN)
         return [one.problem.code for one in verdict.misses]
 
     log.touch()
@@ -264,7 +266,7 @@ def test_a_bus_that_fails_is_reported_and_not_waited_for_again() -> None:
     async def ask() -> None:
         sources = Sources(bus=Failing(MemoryHub()), on_bus_failure=failures.append)
         for _ in range(2):
-            await sources.verdict(OPEN)
+            await sources.build_verdict(OPEN)
 
     run_simulated(ask, 0)
     assert len(failures) == 1

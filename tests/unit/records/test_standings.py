@@ -34,7 +34,7 @@ from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.bus_answers import MAX_DIGESTS_PER_OPERATOR
 from hourglass.records.participation_record import strip_message
 from hourglass.records.scores import compute_scores
-from hourglass.records.standings import Latency, ParticipationOutcome, judge, judge_all
+from hourglass.records.standings import Latency, ParticipationOutcome, classify_attempt, classify_attempts
 from hourglass.workflow.identifiers import InputsHash, ReferenceTimestamp, Round, Tick
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import Series, TickValue, encode_series
@@ -148,7 +148,7 @@ def test_of_what_was_signed_ahead_of_its_start_silence_counts_for_those_who_have
     again = attempt((3,), round=FIRST_SPECULATIVE_ROUND)
     first, second, third = (
         [part.standing.value for part in one.participations]
-        for one in judge_all([ahead, again, ahead], {}, entropy)
+        for one in classify_attempts([ahead, again, ahead], {}, entropy)
     )
     assert first == ["in_time", "in_time", "ahead", "ahead", "ahead"]
     assert second == ["absent", "absent", "ahead", "in_time", "ahead"]
@@ -160,7 +160,7 @@ def test_who_has_signed_ahead_for_inputs_that_did_not_come_can_t_sign_again_and_
     digest = samples.TABLE.digest(message_hash(AHEAD, samples.SET, other, RESULT))
     signature = sign(samples.KEYS[2], digest, samples.BACKEND).to_bytes()
     in_vain = replace(answer(2, slot=AHEAD), inputs_hash=other, signature=signature)
-    found = judge(ahead, {in_vain: BEFORE_START}, entropy, able=samples.OPERATORS)
+    found = classify_attempt(ahead, {in_vain: BEFORE_START}, entropy, able=samples.OPERATORS)
     assert [one.standing.value for one in found.participations[2:]] == ["ahead", "absent", "absent"]
 
 
@@ -255,7 +255,7 @@ def test_unauthenticated_messages_do_not_change_reward_shares(data: st.DataObjec
     real = data.draw(honest(one.table))
     claims = {refused(data.draw(members), one.table): data.draw(times), REQUEST: data.draw(times)}
     before, after = (compute_scores(judged(one, said).participations) for said in (real, {**claims, **real}))
-    assert [(s.counted, s.share_bps) for s in before] == [(s.counted, s.share_bps) for s in after]
+    assert [(s.scored_count, s.share_bps) for s in before] == [(s.scored_count, s.share_bps) for s in after]
 
 
 @given(st.data(), attempts())

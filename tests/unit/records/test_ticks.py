@@ -10,19 +10,21 @@ from samples import DEADLINE, EXECUTION, OPERATORS, STARTED_AT, WEIGHTS, phase
 from hourglass.reasons import Reason
 from hourglass.records.answers import NOTHING_KNOWN
 from hourglass.records.attempt import CertifiedResult, PhaseAttempt
-from hourglass.records.status_answers import answers_of, ticks_of
-from hourglass.records.verdict import Verdict, explain, with_ticks
+from hourglass.records.status_answers import known_ticks, merge_attempt_responses
+from hourglass.records.verdict import Verdict, add_tick_verdicts, explain
 from hourglass.records.verdict_text import VerdictText, format_tick_numbers
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import Series, TickValue, encode_continuous, encode_series
+from hourglass.workflow.series import Series, TickValue, encode_continuous_metadata, encode_series
 from hourglass.workflow.value_codecs import INT
 
 NAMES = {str(who): f"operator-{number}" for number, who in enumerate(OPERATORS, start=1)}
 INTERVAL_S = 60
 RUNNING = samples.attempt(
-    phase=phase(PhaseType.CONTINUOUS, name="feed", metadata=encode_continuous(INTERVAL_S, 4, "median")),
+    phase=phase(
+        PhaseType.CONTINUOUS, name="feed", metadata=encode_continuous_metadata(INTERVAL_S, 4, "median")
+    ),
     as_of=ChainTime(STARTED_AT + 2 * INTERVAL_S),
 )
 SERIES = encode_series(Series(4, {Tick(1): b"\1", Tick(3): b"\3", Tick(4): b"\4"}))
@@ -60,8 +62,8 @@ def snapshot(*ticks: dict[str, Any], tick: int = 0, **changes: Any) -> dict[str,
 
 
 def verdict_of(attempt: PhaseAttempt, *snapshots: dict[str, Any]) -> Verdict:
-    ticks = [explain(one, answers_of(snapshots, one)) for one in ticks_of(attempt, snapshots)]
-    return with_ticks(explain(attempt, answers_of(snapshots, attempt)), ticks)
+    ticks = [explain(one, merge_attempt_responses(snapshots, one)) for one in known_ticks(attempt, snapshots)]
+    return add_tick_verdicts(explain(attempt, merge_attempt_responses(snapshots, attempt)), ticks)
 
 
 def missing(verdict: Verdict) -> dict[int, dict[int, str]]:
@@ -120,7 +122,7 @@ def test_who_signed_another_value_at_a_tick_is_told_with_both_values(cut_short: 
 
 def test_ticks_that_were_certified_since_the_newest_block_are_told() -> None:
     told = snapshot(*(known(tick, EVERYBODY) for tick in (1, 2, 3, 4)))
-    assert [one.slot.tick for one in ticks_of(RUNNING, [told])] == [1, 2, 3, 4]
+    assert [one.slot.tick for one in known_ticks(RUNNING, [told])] == [1, 2, 3, 4]
 
 
 def test_whoever_was_too_late_for_a_certified_tick_has_not_missed_it() -> None:
@@ -163,7 +165,7 @@ def test_a_phase_that_ran_out_of_time_in_a_tick_failed_with_that_tick() -> None:
 
 
 def test_without_any_witness_a_running_series_has_no_ticks_to_tell_of() -> None:
-    verdict = with_ticks(explain(RUNNING, NOTHING_KNOWN), [])
+    verdict = add_tick_verdicts(explain(RUNNING, NOTHING_KNOWN), [])
     assert verdict.cause is Reason.FORGOTTEN
 
 

@@ -30,12 +30,12 @@ from hourglass.records.node_logs import parse_line
 from hourglass.records.timeline import (
     TimelineEntry,
     deduplicate,
-    entries_of_snapshots,
-    entry_of_event,
-    entry_of_line,
-    entry_of_message,
+    event_to_entry,
+    log_line_to_entry,
     matches_filter,
     merge_timeline,
+    message_to_entry,
+    snapshots_to_entries,
 )
 from hourglass.workflow.events import LoggedEvent, PhaseCompleted, PhaseTimedOut, WorkflowRegistered
 from hourglass.workflow.identifiers import (
@@ -59,7 +59,7 @@ PHASE = PhaseIndex(0)
 
 def event(what: Any, at: int = 1_700_000_100) -> TimelineEntry:
     logged = LoggedEvent(BlockNumber(7), b"\x01" * 32, 0, TxHash(b"\x02" * 32), what)
-    return entry_of_event(logged, at, NAMES)
+    return event_to_entry(logged, at, NAMES)
 
 
 def line(**said: Any) -> str:
@@ -76,7 +76,7 @@ TIMED_OUT = event(PhaseTimedOut(EXECUTION, PHASE, Attempt(1), DEADLINE), 1_700_0
 
 
 def test_an_event_says_what_when_where_and_in_which_transaction() -> None:
-    row = event(STARTED).row()
+    row = event(STARTED).to_row()
     assert row["time"] == "2023-11-14T22:15:00Z"
     assert (row["what"], row["phase"], row["attempt"], row["block"]) == ("PhaseStarted", 0, 1, 7)
     assert row["execution"] == "0x" + EXECUTION.hex()
@@ -98,7 +98,7 @@ def test_every_answer_of_an_operator_is_an_entry_of_its_own() -> None:
     operator = {"operator": str(OPERATORS[0]), "observed": "0x05", "signed": ["0xaa"], "reason": "late"}
     signed = {"digest": "0xaa", "round": 0, "result": "0x05"}
     phases = [{"phase": 0, "attempt": 1, "operators": [operator], "digests": [signed]}]
-    said = entries_of_snapshots(EXECUTION, phases, NAMES)
+    said = snapshots_to_entries(EXECUTION, phases, NAMES)
     assert [one.what for one in said] == ["Observed", "Attested", "NotCounted"]
     assert {one.who for one in said} == {"operator-1"}
     assert said[2].detail.startswith("late: " + Reason.LATE.summary)
@@ -108,7 +108,7 @@ def test_every_answer_of_an_operator_is_an_entry_of_its_own() -> None:
 def test_a_line_of_a_log_is_an_entry_if_it_is_about_an_execution() -> None:
     parsed = parse_line(line(reason="handler_failed", detail="boom", phase=0), "operator-5")
     assert parsed is not None
-    entry = entry_of_line(parsed)
+    entry = log_line_to_entry(parsed)
     assert (entry.execution_id, entry.phase, entry.who) == (EXECUTION, 0, "operator-5")
     assert (entry.reason, entry.detail) == ("handler_failed", "handler_failed: boom")
     assert entry.time == "2023-11-14T22:15:01.250Z"
@@ -206,8 +206,11 @@ def test_a_line_for_people_keeps_its_columns_apart_and_an_execution_s_id_whole()
     late = TimelineEntry(
         1_700_000_000.25, Source.LOG, execution, PhaseIndex(2), None, "too late", "operator-1", "late"
     )
-    assert start.line() == f"2023-11-14T22:13:20Z     chain      0x{'5a' * 32}  WorkflowCompleted"
-    assert late.line() == "2023-11-14T22:13:20.250Z log        0x5a5a5a5a phase 2  too late operator-1: late"
+    assert start.format_line() == f"2023-11-14T22:13:20Z     chain      0x{'5a' * 32}  WorkflowCompleted"
+    assert (
+        late.format_line()
+        == "2023-11-14T22:13:20.250Z log        0x5a5a5a5a phase 2  too late operator-1: late"
+    )
 
 
 def test_what_was_said_at_a_tick_is_told_as_its_value() -> None:
@@ -217,7 +220,7 @@ def test_what_was_said_at_a_tick_is_told_as_its_value() -> None:
         observation_message(0, 0, slot=slot, observation=replace(observation(0, 0), value=value)),
         attestation(0, value, slot.in_round(Round(0))),
     )
-    assert [entry_of_message(one, 0.0, {}).detail for one in said] == ["tick 2, 5001", "tick 2, 5001"]
+    assert [message_to_entry(one, 0.0, {}).detail for one in said] == ["tick 2, 5001", "tick 2, 5001"]
 
 
 def test_what_was_said_ahead_of_a_phase_s_start_is_called_so_and_stands_before_it() -> None:
@@ -229,7 +232,7 @@ def test_what_was_said_ahead_of_a_phase_s_start_is_called_so_and_stands_before_i
         attestation(0, INT.encode(5), ahead),
         refusal(1, "not_ahead"),
     )
-    heard = [entry_of_message(one, 1_699_999_990.0 + place, {}) for place, one in enumerate(said)]
+    heard = [message_to_entry(one, 1_699_999_990.0 + place, {}) for place, one in enumerate(said)]
     assert [one.detail for one in heard[:4]] == [
         "ahead of its start",
         "ahead of its start, 5",
@@ -268,5 +271,5 @@ def test_what_an_operator_says_looks_like_no_other_entry() -> None:
         refused = TimelineEntry(
             None, Source.BUS, None, None, None, "Refused", "operator-1", f"no{end}{forged}"
         )
-        _, second = refused.line().splitlines()
+        _, second = refused.format_line().splitlines()
         assert second == " " * 36 + forged

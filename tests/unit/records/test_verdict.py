@@ -13,22 +13,22 @@ from hourglass.certificate.stake_tally import missing_stake, quorum_reached
 from hourglass.reasons import Reason
 from hourglass.records.answers import (
     NOTHING_KNOWN,
-    Answer,
-    Answers,
+    OperatorResponse,
+    OperatorResponses,
     Problem,
     SignedResult,
     Source,
-    answers_from_problems,
-    merge_answers,
+    merge_responses,
+    responses_from_problems,
 )
 from hourglass.records.attempt import CertifiedResult, PhaseAttempt
-from hourglass.records.status_answers import answers_of
+from hourglass.records.status_answers import merge_attempt_responses
 from hourglass.records.verdict import Verdict, explain
 from hourglass.records.verdict_text import VerdictText
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, BasisPoints, ChainTime, Digest, Round, StakeWeight
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous
+from hourglass.workflow.series import encode_continuous_metadata
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.trigger_conditions import Always
 from hourglass.workflow.trigger_encoding import encode
@@ -37,7 +37,7 @@ from hourglass.workflow.value_codecs import INT
 NAMES = {str(who): f"operator-{number}" for number, who in enumerate(OPERATORS, start=1)}
 A, B = "0x" + "aa" * 32, "0x" + "bb" * 32
 RESULTS = {A: INT.encode(5_001), B: INT.encode(4_998)}
-TICKS = phase(PhaseType.CONTINUOUS, name="agree", metadata=encode_continuous(60, 4, "median"))
+TICKS = phase(PhaseType.CONTINUOUS, name="agree", metadata=encode_continuous_metadata(60, 4, "median"))
 STRANGER = Address(b"\x99" * 20)
 
 
@@ -52,12 +52,12 @@ def result(digest: str, round: int = 0) -> SignedResult:
 
 def answers(
     signed: dict[str, list[int]], reasons: dict[int, Reason] | None = None, troubles: tuple[Reason, ...] = ()
-) -> Answers:
+) -> OperatorResponses:
     problems = {number: Problem(one.code, Source.AGGREGATOR) for number, one in (reasons or {}).items()}
     whom = sorted({*problems, *(number for those in signed.values() for number in those)})
-    return Answers(
+    return OperatorResponses(
         {
-            OPERATORS[number]: Answer(
+            OPERATORS[number]: OperatorResponse(
                 signed=tuple(result(digest) for digest, those in signed.items() if number in those),
                 problem=problems.get(number),
             )
@@ -73,7 +73,7 @@ def problems(verdict: Verdict) -> dict[Address, str]:
 
 
 def sentence(verdict: Verdict) -> str:
-    return VerdictText(verdict, NAMES).sentence()
+    return VerdictText(verdict, NAMES).summary_sentence()
 
 
 def test_one_sentence_names_the_stake_that_was_short_and_everybody_who_was_missing() -> None:
@@ -101,8 +101,11 @@ def test_who_signs_the_result_ahead_of_the_start_or_after_it_has_said_the_same()
     ahead = SignedResult(Digest(b"\x0c" * 32), FIRST_SPECULATIVE_ROUND, RESULTS[A])
     other = replace(ahead, result=RESULTS[B])
     by_operator = dict(heard.by_operator)
-    by_operator |= {OPERATORS[0]: Answer(signed=(*by_operator[OPERATORS[0]].signed, ahead))}
-    by_operator |= {OPERATORS[3]: Answer(signed=(ahead,)), OPERATORS[4]: Answer(signed=(other,))}
+    by_operator |= {OPERATORS[0]: OperatorResponse(signed=(*by_operator[OPERATORS[0]].signed, ahead))}
+    by_operator |= {
+        OPERATORS[3]: OperatorResponse(signed=(ahead,)),
+        OPERATORS[4]: OperatorResponse(signed=(other,)),
+    }
     verdict = explain(attempt(status=PhaseStatus.COMPLETED), replace(heard, by_operator=by_operator))
     assert problems(verdict) == {OPERATORS[4]: "no_answer"}
     assert verdict.misses[0].problem.detail == "It signed only in the round ahead of its start."
@@ -148,13 +151,13 @@ def test_whoever_is_cut_off_like_the_aggregators_leaves_the_cause_with_them() ->
 
 
 def test_observers_without_a_proposal_wait_for_an_aggregator() -> None:
-    observed = dict.fromkeys(OPERATORS, Answer(b""))
-    assert explain(attempt(), Answers(observed)).cause is Reason.NOT_PROPOSED
+    observed = dict.fromkeys(OPERATORS, OperatorResponse(b""))
+    assert explain(attempt(), OperatorResponses(observed)).cause is Reason.NOT_PROPOSED
     is_open = attempt(status=PhaseStatus.ACTIVE, as_of=STARTED_AT)
-    proposed = explain(is_open, Answers(observed, from_aggregator=True))
+    proposed = explain(is_open, OperatorResponses(observed, from_aggregator=True))
     assert "a proposal is on its way" in sentence(proposed)
     full = (Problem(Reason.BUS_FULL.code, Source.AGGREGATOR),)
-    unproposed = explain(is_open, Answers(observed, full, from_aggregator=True))
+    unproposed = explain(is_open, OperatorResponses(observed, full, from_aggregator=True))
     assert unproposed.cause is Reason.BUS_FULL
     assert "which is enough: the bus has run out of storage" in sentence(unproposed)
 
@@ -169,7 +172,7 @@ def test_operators_are_not_blamed_for_answers_that_the_bus_does_not_store_now() 
 
 def test_a_signed_tick_is_no_signed_series() -> None:
     everybody: dict[str, Any] = {f"o{number}": {"signed": [A]} for number in range(5)}
-    heard = answers_of([snapshot(**everybody) | {"tick": 3}], attempt())
+    heard = merge_attempt_responses([snapshot(**everybody) | {"tick": 3}], attempt())
     running = explain(attempt(status=PhaseStatus.ACTIVE, as_of=STARTED_AT, phase=TICKS), heard)
     assert running.cause is None
     assert sentence(running) == "Phase 0 (agree) is open and running tick by tick, with 10 min left."
@@ -188,14 +191,16 @@ def test_an_operator_that_was_away_until_the_phase_was_over_never_answered(
     ended = attempt(status=status, certified=certified if status is PhaseStatus.COMPLETED else None)
     heard = answers({A: [1, 2]})
     back = Problem(Reason.PHASE_NOT_OPEN.code, Source.BUS, f"The phase is {status.name}.", ended_at + 40.0)
-    verdict = explain(ended, merge_answers((heard, answers_from_problems({OPERATORS[0]: back}))))
+    verdict = explain(ended, merge_responses((heard, responses_from_problems({OPERATORS[0]: back}))))
     assert verdict.misses_by_code.keys() == {Reason.NO_ANSWER.code}
     assert "received the request after the phase had ended" in verdict.misses[0].problem.detail
     assert verdict.cause is (None if status is PhaseStatus.COMPLETED else Reason.NO_ANSWER)
     # It waited for blocks to stand on the phase's start, and says so.
     early = replace(back, detail="12 must stand on it.", at=STARTED_AT + 1.0)
     assert (
-        explain(ended, merge_answers((heard, answers_from_problems({OPERATORS[0]: early})))).misses[0].problem
+        explain(ended, merge_responses((heard, responses_from_problems({OPERATORS[0]: early}))))
+        .misses[0]
+        .problem
         == early
     )
 
@@ -205,14 +210,14 @@ def test_nobody_is_blamed_who_was_first_asked_after_the_deadline() -> None:
         who: Problem(Reason.DEADLINE_PASSED.code, Source.BUS, "", DEADLINE + 35.0) for who in OPERATORS[:3]
     }
     late = explain(
-        attempt(), replace(answers_from_problems(back), is_complete=True, asked_at=DEADLINE + 34.0)
+        attempt(), replace(responses_from_problems(back), is_complete=True, asked_at=DEADLINE + 34.0)
     )
     assert (late.cause, late.misses) == (Reason.NOT_ASKED, ())
     assert sentence(late).startswith(
         "Phase 0 (agree) timed out at 0.0 % of the 66.67 % it needed: no aggregator sent the operators a request "
         "for the phase (the first request came 34 s after the deadline"
     )
-    one_was_there = merge_answers((late.answers, Answers(asked_at=STARTED_AT + 1.0)))
+    one_was_there = merge_responses((late.answers, OperatorResponses(asked_at=STARTED_AT + 1.0)))
     in_time = explain(attempt(), one_was_there)
     assert in_time.cause is Reason.NO_ANSWER
     assert len(in_time.misses) == len(OPERATORS)
@@ -220,8 +225,8 @@ def test_nobody_is_blamed_who_was_first_asked_after_the_deadline() -> None:
 
 def test_an_aggregator_says_when_it_asked() -> None:
     known = snapshot(o1={}) | {"opened_by": DEADLINE + 34}
-    assert answers_of([known], attempt()).asked_at == DEADLINE + 34
-    assert explain(attempt(), answers_of([known], attempt())).cause is Reason.NOT_ASKED
+    assert merge_attempt_responses([known], attempt()).asked_at == DEADLINE + 34
+    assert explain(attempt(), merge_attempt_responses([known], attempt())).cause is Reason.NOT_ASKED
 
 
 def test_a_completed_phase_needs_no_cause_even_if_nobody_remembers_it() -> None:
@@ -243,22 +248,22 @@ def test_a_gate_that_stayed_shut_is_no_operators_fault() -> None:
 
 
 def test_where_nobody_remembers_nothing_is_said_of_anybody_else() -> None:
-    own_log = answers_from_problems({OPERATORS[4]: Problem("handler_failed", Source.LOG)})
-    verdict = explain(attempt(), merge_answers((NOTHING_KNOWN, own_log)))
+    own_log = responses_from_problems({OPERATORS[4]: Problem("handler_failed", Source.LOG)})
+    verdict = explain(attempt(), merge_responses((NOTHING_KNOWN, own_log)))
     assert verdict.cause is Reason.FORGOTTEN
     assert [one.operator for one in verdict.misses] == [OPERATORS[4]], "its own log says so"
     assert "the cause is unknown" in sentence(verdict)
 
 
 def test_a_signature_stands_above_any_word_and_an_earlier_witness_above_a_later_one() -> None:
-    logged = answers_from_problems(
+    logged = responses_from_problems(
         {
             OPERATORS[0]: Problem("performer_crashed", Source.LOG),
             OPERATORS[1]: Problem("handler_failed", Source.LOG),
             STRANGER: Problem("handler_failed", Source.LOG),
         }
     )
-    verdict = explain(attempt(), merge_answers((answers({A: [1]}, {0: Reason.HANDLER_TIMED_OUT}), logged)))
+    verdict = explain(attempt(), merge_responses((answers({A: [1]}, {0: Reason.HANDLER_TIMED_OUT}), logged)))
     assert verdict.signed == (OPERATORS[1],)
     assert problems(verdict)[OPERATORS[0]] == "handler_timed_out"
     assert STRANGER not in problems(verdict)
@@ -270,9 +275,9 @@ def test_who_does_not_know_what_the_chain_has_reads_an_endpoint_that_is_behind()
 
 
 def test_a_signature_in_a_lost_round_is_no_other_opinion() -> None:
-    later, lost = Answer(signed=(result(A, 1),)), Answer(signed=(result(B),))
+    later, lost = OperatorResponse(signed=(result(A, 1),)), OperatorResponse(signed=(result(B),))
     signed = {OPERATORS[1]: later, OPERATORS[2]: later, OPERATORS[3]: lost}
-    assert problems(explain(attempt(), Answers(signed)))[OPERATORS[3]] == Reason.NO_ANSWER.code
+    assert problems(explain(attempt(), OperatorResponses(signed)))[OPERATORS[3]] == Reason.NO_ANSWER.code
 
 
 def test_stake_is_of_the_column_that_was_furthest_from_its_threshold() -> None:
@@ -314,13 +319,13 @@ def test_whoever_is_in_the_set_is_accounted_for_once_and_stake_adds_up(
 @pytest.mark.parametrize("reason", [one for one in Reason if one is not Reason.NO_ANSWER])
 def test_every_reason_makes_a_sentence_and_a_line_of_proof(reason: Reason) -> None:
     teller = VerdictText(explain(attempt(), answers({A: [1]}, {0: reason})), NAMES)
-    assert "operator-1 (40.0 %)" in teller.sentence()
+    assert "operator-1 (40.0 %)" in teller.summary_sentence()
     assert all(row["reason"] for row in teller.detail_rows())
 
 
 def test_a_reason_of_a_later_release_is_told_by_its_code() -> None:
     newer = replace(
-        answers_from_problems({OPERATORS[0]: Problem("moon_phase", Source.AGGREGATOR)}), is_complete=True
+        responses_from_problems({OPERATORS[0]: Problem("moon_phase", Source.AGGREGATOR)}), is_complete=True
     )
     verdict = explain(attempt(phase=phase(consensus_threshold=BasisPoints(10_000))), newer)
     assert "moon_phase, a reason that this release does not know" in sentence(verdict)
@@ -350,16 +355,18 @@ def snapshot(attempt: int = 1, phase: int = 0, **operators: Any) -> dict[str, An
 
 
 def test_another_attempt_phase_or_execution_says_nothing_of_this_one() -> None:
-    assert answers_of([snapshot(attempt=2), snapshot(phase=1)], attempt()) == NOTHING_KNOWN
-    assert answers_of([{**snapshot(), "execution": "0x" + "00" * 32}], attempt()) == NOTHING_KNOWN
-    assert answers_of([], attempt()) == NOTHING_KNOWN
+    assert merge_attempt_responses([snapshot(attempt=2), snapshot(phase=1)], attempt()) == NOTHING_KNOWN
+    assert (
+        merge_attempt_responses([{**snapshot(), "execution": "0x" + "00" * 32}], attempt()) == NOTHING_KNOWN
+    )
+    assert merge_attempt_responses([], attempt()) == NOTHING_KNOWN
 
 
 def test_aggregators_that_heard_different_operators_are_joined() -> None:
     first = snapshot(o0={"signed": [A]}, o1={"reason": "handler_failed"})
     second = snapshot(o1={"signed": [A]}, o2={"reason": "handler_failed"}, o3={"reason": "no_answer"})
     second["journey"] = {"first attestation": 1.0}
-    both = answers_of([first, second], attempt())
+    both = merge_attempt_responses([first, second], attempt())
     assert both.signers == {result(A): frozenset(OPERATORS[:2])}
     assert OPERATORS[3] not in both.by_operator, "somebody else may know more"
     assert (both.first_signature_s, both.last_signature_s) == (1.0, 4.0)
@@ -370,7 +377,7 @@ def test_aggregators_that_heard_different_operators_are_joined() -> None:
 def test_an_aggregator_of_an_earlier_release_keeps_no_times_and_no_troubles() -> None:
     bare = snapshot(o0={"signed": [A]})
     del bare["journey"]
-    known = answers_of([bare], attempt())
+    known = merge_attempt_responses([bare], attempt())
     assert (known.first_signature_s, known.aggregator_problems) == (None, ())
 
 
@@ -379,7 +386,7 @@ def test_an_aggregator_that_restarted_does_not_hide_what_the_bus_still_knows_of_
         answers({}, {0: reason}) for reason in (Reason.HANDLER_TIMED_OUT, Reason.HANDLER_WRONG_TYPE)
     )
     for parts in ((later, first), (first, later)):
-        assert merge_answers(parts).problems[OPERATORS[0]].reason is Reason.HANDLER_WRONG_TYPE
+        assert merge_responses(parts).problems[OPERATORS[0]].reason is Reason.HANDLER_WRONG_TYPE
 
 
 def test_a_phase_that_an_older_contract_skipped_though_results_met_its_condition_tells_who_was_missing() -> (
@@ -391,6 +398,6 @@ def test_a_phase_that_an_older_contract_skipped_though_results_met_its_condition
     assert verdict.cause is Reason.HANDLER_TIMED_OUT
     assert (
         "was skipped, although its condition holds, at 40.0 % of the"
-        in VerdictText(verdict, NAMES).sentence()
+        in VerdictText(verdict, NAMES).summary_sentence()
     )
     assert explain(attempt(status=PhaseStatus.SKIPPED), NOTHING_KNOWN).cause is Reason.CONDITION_UNMET

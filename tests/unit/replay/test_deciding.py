@@ -9,7 +9,7 @@ from aggregator.attempt.events import Effect, Event
 from aggregator.attempt.session import PhaseSession
 from hourglass.bls.signatures import default_backend
 from hourglass.replay.aggregator_decision import replay_decision
-from hourglass.replay.attempts import RecordedAttempt, attempts_of
+from hourglass.replay.attempts import RecordedAttempt, recorded_attempts
 from hourglass.replay.recording import RecordedMessage
 from hourglass.replay.recording_file import decode_recording
 from messages.types import Attestation
@@ -34,7 +34,7 @@ def heard(monkeypatch: pytest.MonkeyPatch) -> list[Event]:
 
 def repeating(times: int) -> RecordedAttempt:
     """One operator says the same so often, an hour apart, and nobody else says anything."""
-    (attempt, *_) = attempts_of(decode_recording(RECORDING.read_bytes()))
+    (attempt, *_) = recorded_attempts(decode_recording(RECORDING.read_bytes()))
     first = next(one for one in attempt.messages if isinstance(one.message, Attestation))
     messages = tuple(RecordedMessage(first.at_ms + HOUR_MS * count, first.message) for count in range(times))
     return replace(attempt, messages=messages)

@@ -9,8 +9,13 @@ import pytest
 import samples
 
 from hourglass.bls.signatures import sign
-from hourglass.certificate.certification import AnyCertificate, BadSignatures, certify_batch, verify_any
-from hourglass.certificate.ticks import are_all_signed
+from hourglass.certificate.certification import (
+    AnyCertificate,
+    BadSignatures,
+    certify_batch,
+    verify_certificate_for_curve,
+)
+from hourglass.certificate.ticks import verify_ticks_across_scopes
 from hourglass.runtime import batch_verifier as shared_pairings
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import MessageHash
@@ -50,14 +55,14 @@ async def test_what_is_ready_together_is_checked_together(sizes: list[int]) -> N
     for number, certificate in enumerate(made):
         assert not isinstance(certificate, BadSignatures)
         assert certificate.message_hash == bytes([number]) * 32
-        assert verify_any(certificate, samples.TABLE, samples.BACKEND)
+        assert verify_certificate_for_curve(certificate, samples.TABLE, samples.BACKEND)
 
 
 async def test_a_liar_is_named_and_the_other_phases_have_their_certificates(sizes: list[int]) -> None:
     checks = BatchVerifier()
     honest, spoilt = await asyncio.gather(certified(checks, 1), certified(checks, 2, liar=3))
     assert not isinstance(honest, BadSignatures)
-    assert verify_any(honest, samples.TABLE, samples.BACKEND)
+    assert verify_certificate_for_curve(honest, samples.TABLE, samples.BACKEND)
     assert spoilt == BadSignatures((samples.OPERATORS[3],))
     assert sizes == [2]
 
@@ -77,16 +82,16 @@ async def test_ticks_share_a_check_and_a_forged_one_fails_alone(monkeypatch: pyt
 
     def counted(ticks: Sequence[Any], *rest: Any) -> bool:
         sizes.append(len(ticks))
-        return are_all_signed(ticks, *rest)
+        return verify_ticks_across_scopes(ticks, *rest)
 
-    monkeypatch.setattr(shared_pairings, "are_all_signed", counted)
+    monkeypatch.setattr(shared_pairings, "verify_ticks_across_scopes", counted)
     checks = BatchVerifier()
     one, two = samples.streamed_tick(1, 7), samples.streamed_tick(2, 7, signers=range(4))
     elsewhere = replace(samples.SCOPE, slot=samples.OBSERVATION_SLOT._replace(phase_index=1))
 
     async def are_signed(*asked: Any) -> list[bool]:
         return await asyncio.gather(
-            *(checks.are_signed([tick], scope, samples.BACKEND) for tick, scope in asked)
+            *(checks.verify_tick_signatures([tick], scope, samples.BACKEND) for tick, scope in asked)
         )
 
     assert await are_signed((one, samples.SCOPE), (two, samples.SCOPE)) == [True, True]

@@ -13,9 +13,20 @@ from hypothesis import strategies as st
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.secrets.files import read_headers, read_password, read_plaintext_secret, remember_environment
+from hourglass.secrets.files import (
+    read_headers,
+    read_password,
+    read_plaintext_secret,
+    register_environment_secrets,
+)
 from hourglass.secrets.known import KNOWN, Secret
-from hourglass.secrets.redaction import redact, redact_json, require_no_secret, truncate, without_secrets
+from hourglass.secrets.redaction import (
+    redact,
+    redact_for_publication,
+    redact_json,
+    require_no_secret,
+    truncate,
+)
 from hourglass.secrets.settings import secrets_in_command
 
 KEY, OTHER_KEY = "7be04d1a93c6f258", "Zk3Qw9Lm2Xv8Rt5Y"
@@ -60,7 +71,7 @@ def is_blocked(result: bytes, *inputs: bytes) -> bool:
 @pytest.mark.parametrize("encoding", ENCODINGS)
 @given(password=passwords, prefix=st.sampled_from(["", ":", "u:", "me:"]))
 def test_a_secret_is_found_in_each_encoding_at_any_offset(encoding: str, password: str, prefix: str) -> None:
-    KNOWN.remember("password", [Secret(password)])
+    KNOWN.register("password", [Secret(password)])
     encode = ENCODINGS[encoding]
     encoded = encode(f"{prefix}{password}\n")
     # Base64 leaves a character at each end that has bits of the neighbours.
@@ -70,7 +81,7 @@ def test_a_secret_is_found_in_each_encoding_at_any_offset(encoding: str, passwor
 
 
 def test_a_private_key_is_found_as_bytes_and_as_a_number() -> None:
-    KNOWN.remember("key", [Secret(PRIVATE_KEY)])
+    KNOWN.register("key", [Secret(PRIVATE_KEY)])
     number = int.from_bytes(PRIVATE_KEY, "big")
     forms = (PRIVATE_KEY.hex(), PRIVATE_KEY.hex().upper(), hex(number), str(number), repr(PRIVATE_KEY))
     assert [redact(form) for form in forms] == ["…", "…", "0x…", "…", 'b"…"']
@@ -106,7 +117,7 @@ def test_a_private_key_is_found_as_bytes_and_as_a_number() -> None:
 def test_a_secret_in_the_environment_is_redacted_and_blocks_results(
     name: str, value: str, secret: str
 ) -> None:
-    remember_environment("environment", {name: value})
+    register_environment_secrets("environment", {name: value})
     assert redact(f"refused <{secret}>") == "refused <…>"
     with pytest.raises(HandlerError, match=f"`environment.{name}`"):
         require_no_secret(f"got {secret}".encode())
@@ -138,7 +149,7 @@ def test_a_secret_in_the_environment_is_redacted_and_blocks_results(
     ],
 )
 def test_an_ordinary_value_stays_in_messages_and_results(name: str, value: str) -> None:
-    remember_environment("environment", {name: value})
+    register_environment_secrets("environment", {name: value})
     assert redact(f"no price for {value}") == f"no price for {value}"
     assert not is_blocked(value.encode())
     assert not is_blocked((1).to_bytes(32, "big"))
@@ -146,19 +157,19 @@ def test_an_ordinary_value_stays_in_messages_and_results(name: str, value: str) 
 
 @pytest.mark.parametrize("value", ["correct horse battery", "ETH/USD,BTC/USD", "gpt-4o-2024-08-06", FEED_ID])
 def test_a_long_value_that_may_be_either_is_redacted_but_allowed_in_results(value: str) -> None:
-    remember_environment("environment", {"SOURCE": value})
+    register_environment_secrets("environment", {"SOURCE": value})
     assert redact(f"<{value}>") == "<…>"
     assert not is_blocked(value.encode())
 
 
 def test_a_public_variable_releases_its_value_in_other_variables() -> None:
     url = f"https://api.example.com/pools/{KEY}?apikey={OTHER_KEY}"
-    remember_environment("environment", {"POOL": KEY, "FEED": url, "PUBLIC_POOL": KEY})
+    register_environment_secrets("environment", {"POOL": KEY, "FEED": url, "PUBLIC_POOL": KEY})
     assert redact(url) == url.replace(OTHER_KEY, "…")
 
 
 def test_a_secret_that_is_in_the_public_inputs_blocks_no_result() -> None:
-    remember_environment("environment", {"NORTH_KEY": KEY, "SOUTH_KEY": OTHER_KEY})
+    register_environment_secrets("environment", {"NORTH_KEY": KEY, "SOUTH_KEY": OTHER_KEY})
     assert not is_blocked(KEY.encode().hex().encode(), b"", f"is it {KEY}?".encode())
     assert is_blocked(f"{KEY} {OTHER_KEY}".encode(), KEY.encode())
 
@@ -176,7 +187,7 @@ def test_secret_files_and_variables_are_known_once_read(
     read_password(None, "KNOWN_SECRETS_PASSWORD")
     read_headers(tmp_path / "headers", None)
     files = {"SOURCE_KEY_FILE": "source.pem", "PAIRS_FILE": "pairs", "TOKEN_FILE": "missing"}
-    remember_environment("environment", {name: str(tmp_path / file) for name, file in files.items()})
+    register_environment_secrets("environment", {name: str(tmp_path / file) for name, file in files.items()})
     assert redact(f"open sesame, moonlight, sunshine, {lines[1].rstrip('=')}") == "…, …, …, …"
     assert redact(f"prices {OTHER_KEY} {tmp_path}/source.pem") == f"prices {OTHER_KEY} {tmp_path}/source.pem"
 
@@ -190,28 +201,28 @@ def test_a_file_that_is_read_again_replaces_its_secret(tmp_path: Path) -> None:
 
 def test_a_command_s_secret_options_are_known() -> None:
     command = ("performer", "--api-key", "sunshine", "--password=moonlight", "--network", "ethereum")
-    KNOWN.remember("command", secrets_in_command(command))
+    KNOWN.register("command", secrets_in_command(command))
     assert redact(" ".join(command)) == "performer --api-key … --password=… --network ethereum"
 
 
 @pytest.mark.parametrize("limit", range(5, 22))
 def test_truncation_leaves_no_part_of_a_secret(limit: int) -> None:
-    KNOWN.remember("key", [Secret(KEY)])
+    KNOWN.register("key", [Secret(KEY)])
     assert truncate(f"key {KEY} was refused", limit).rstrip() == "key …"
 
 
 def test_overlapping_secrets_are_removed_whole() -> None:
-    KNOWN.remember("keys", [Secret("abcdefgh"), Secret("efghijkl")])
+    KNOWN.register("keys", [Secret("abcdefgh"), Secret("efghijkl")])
     assert redact("<abcdefghijkl>") == "<…>"
 
 
 def test_known_values_are_removed_before_patterns_can_split_them() -> None:
-    KNOWN.remember("password", [Secret("open sesame, please")])
-    assert without_secrets("password=open sesame, please") == "password=…"
+    KNOWN.register("password", [Secret("open sesame, please")])
+    assert redact_for_publication("password=open sesame, please") == "password=…"
 
 
 def test_redacted_json_keeps_its_keys_and_numbers() -> None:
-    KNOWN.remember("passwords", [Secret("operator"), Secret("12345678"), Secret('sun"shine')])
+    KNOWN.register("passwords", [Secret("operator"), Secret("12345678"), Secret('sun"shine')])
     document = {"operator": ['an operator said "sun"shine"', 12345678], "code": "12345678"}
     assert json.loads(redact_json(json.dumps(document))) == {
         "operator": ['an … said "…"', 12345678],

@@ -3,7 +3,7 @@
 import pytest
 
 from hourglass.chain.decoding import format_contract_error
-from hourglass.secrets.redaction import without_secrets
+from hourglass.secrets.redaction import redact_for_publication
 
 
 @pytest.mark.parametrize(
@@ -46,20 +46,20 @@ from hourglass.secrets.redaction import without_secrets
     ],
 )
 def test_secrets_go_and_the_cause_stays(said: str, told: str) -> None:
-    assert without_secrets(said) == told
+    assert redact_for_publication(said) == told
 
 
 @pytest.mark.parametrize("piece", ["a", "a-", "a1", "?a", "token ", "key", "a://", " "])
 def test_a_third_partys_long_text_is_cut_before_the_patterns_run(piece):
     """Each took hours when the patterns were quadratic."""
-    redacted = without_secrets(f"begin {piece * 1_000_000} (workflow.py, line 9)")
+    redacted = redact_for_publication(f"begin {piece * 1_000_000} (workflow.py, line 9)")
     assert redacted.startswith("begin ")
     assert redacted.endswith(" (workflow.py, line 9)")
     assert len(redacted) < 10_000
 
 
 def test_the_end_of_a_very_long_url_is_not_left_without_its_context():
-    assert "hunter" not in without_secrets(f"https://a.com/?q={'x' * 10_000}&k=hunter")
+    assert "hunter" not in redact_for_publication(f"https://a.com/?q={'x' * 10_000}&k=hunter")
 
 
 def test_a_contracts_revert_text_is_cut_short():

@@ -10,7 +10,7 @@ from eth_abi.abi import encode as reference
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from hourglass.workflow.abi import MAX_DECODED_BYTES, decode, decode_loosely, encode
+from hourglass.workflow.abi import MAX_DECODED_BYTES, decode, decode_leniently, encode
 from hourglass.workflow.identifiers import Address
 
 SINGLE: dict[str, st.SearchStrategy[Any]] = {
@@ -59,7 +59,7 @@ def test_values_are_encoded_as_solidity_does_and_decoded_again(case: tuple[list[
     types, values = case
     encoded = encode(types, values)
     assert encoded == reference(types, values)
-    assert decode(types, encoded) == decode_loosely(types, encoded) == values
+    assert decode(types, encoded) == decode_leniently(types, encoded) == values
 
 
 @given(written(), st.data())
@@ -73,7 +73,7 @@ def test_the_strict_decoder_refuses_all_other_bytes(
         assert encode(types, decode(types, bytes(data))) == bytes(data)
 
 
-@pytest.mark.parametrize("decoder", [decode, decode_loosely])
+@pytest.mark.parametrize("decoder", [decode, decode_leniently])
 @given(written(), st.binary(max_size=300))
 def test_garbage_raises_nothing_but_value_errors(
     decoder: Decoder, case: tuple[list[str], Any], data: bytes
@@ -85,14 +85,14 @@ def test_garbage_raises_nothing_but_value_errors(
 def test_only_contracts_may_order_parts_freely_and_append_bytes() -> None:
     swapped = b"".join(word.to_bytes(32, "big") for word in (128, 64, 1, 7 << 248, 1, 8 << 248, 0))
     types = ["bytes", "bytes"]
-    assert decode_loosely(types, swapped) == reference_decode(types, swapped) == (b"\x08", b"\x07")
-    assert decode_loosely(["uint256"], bytes(64)) == (0,)
+    assert decode_leniently(types, swapped) == reference_decode(types, swapped) == (b"\x08", b"\x07")
+    assert decode_leniently(["uint256"], bytes(64)) == (0,)
     for kinds, data in ((types, swapped), (["uint256"], bytes(64))):
         with pytest.raises(ValueError, match="not a canonical ABI encoding"):
             decode(kinds, data)
 
 
-@pytest.mark.parametrize("decoder", [decode, decode_loosely])
+@pytest.mark.parametrize("decoder", [decode, decode_leniently])
 def test_parts_that_share_their_bytes_are_refused_before_they_fill_the_memory(decoder: Decoder) -> None:
     """128 kB would otherwise become 100 MB."""
     words = [32, 1_024, *[1_024 * 32] * 1_024, 98_000]
@@ -106,12 +106,12 @@ def test_every_part_counts_that_is_read_again() -> None:
     words = [32, 1_000, *[1_000 * 32] * 1_000, *[7] * 100, 101 * 32, 0]
     data = b"".join(word.to_bytes(32, "big") for word in words)
     with pytest.raises(ValueError, match="expands too much"):
-        decode_loosely(["(uint256[100],bytes)[]"], data)
+        decode_leniently(["(uint256[100],bytes)[]"], data)
 
 
 def test_an_honest_answer_may_have_any_size() -> None:
     text = bytes(MAX_DECODED_BYTES + 1)
-    assert decode_loosely(["bytes"], encode(["bytes"], [text])) == (text,)
+    assert decode_leniently(["bytes"], encode(["bytes"], [text])) == (text,)
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from eth_hash.auto import keccak
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.workflow.abi_signatures import describe_revert, event, function
+from hourglass.workflow.abi_signatures import describe_revert, parse_event_signature, parse_function_signature
 from hourglass.workflow.identifiers import Address
 
 HOLDER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"
@@ -46,15 +46,17 @@ VALUES = st.recursive(
 def test_values_are_encoded_as_others_do_and_come_back(written: list[tuple[str, Any]]) -> None:
     kinds, values = [kind for kind, _ in written], [value for _, value in written]
     listed = ", ".join(kinds)
-    known = function(f"any({listed})({listed})")
-    data = known.calldata(values)
+    known = parse_function_signature(f"any({listed})({listed})")
+    data = known.encode_calldata(values)
     assert data == keccak(f"any({','.join(kinds)})".encode())[:4] + encode(kinds, values)
-    assert known.arguments(data) == tuple(values)
+    assert known.decode_arguments(data) == tuple(values)
     assert known.decode_return_data(data[4:]) == (values[0] if len(values) == 1 else tuple(values))
 
 
 def test_an_address_equals_every_way_to_write_it() -> None:
-    found = function("owner()(address)").decode_return_data(bytes(12) + bytes.fromhex(HOLDER[2:]))
+    found = parse_function_signature("owner()(address)").decode_return_data(
+        bytes(12) + bytes.fromhex(HOLDER[2:])
+    )
     assert found == HOLDER
     assert found == HOLDER.lower()
     assert found != "0x" + "00" * 20
@@ -73,7 +75,7 @@ def test_an_address_equals_every_way_to_write_it() -> None:
 )
 def test_what_is_no_function_is_refused_with_the_reason(written: str, said: str) -> None:
     with pytest.raises(ValueError, match=said):
-        function(written)
+        parse_function_signature(written)
 
 
 @pytest.mark.parametrize(
@@ -86,18 +88,18 @@ def test_what_is_no_function_is_refused_with_the_reason(written: str, said: str)
 )
 def test_what_is_no_argument_is_refused_with_the_reason(arguments: tuple[Any, ...], said: str) -> None:
     with pytest.raises(ValueError, match=rf"balanceOf\(address\): .*{said}"):
-        function("balanceOf(address)(uint256)").calldata(arguments)
+        parse_function_signature("balanceOf(address)(uint256)").encode_calldata(arguments)
 
 
 def test_events_are_found_by_their_indexed_arguments_and_read_back() -> None:
-    transfer = event("Transfer(address indexed from, address indexed to, uint value)")
+    transfer = parse_event_signature("Transfer(address indexed from, address indexed to, uint value)")
     assert transfer.topic == keccak(b"Transfer(address,address,uint256)")
-    topics, data = transfer.log([HOLDER, HOLDER, 5])
-    assert transfer.topics([None, HOLDER]) == (topics[0], None, topics[2])
-    assert transfer.args(topics, data) == (HOLDER, HOLDER, 5)
-    assert event("Named(string)").topics(["x"])[1] == keccak(b"x")
+    topics, data = transfer.encode_log([HOLDER, HOLDER, 5])
+    assert transfer.build_topic_filter([None, HOLDER]) == (topics[0], None, topics[2])
+    assert transfer.decode_args(topics, data) == (HOLDER, HOLDER, 5)
+    assert parse_event_signature("Named(string)").build_topic_filter(["x"])[1] == keccak(b"x")
     with pytest.raises(ValueError, match="2 arguments to filter by"):
-        transfer.topics([None, None, 5])
+        transfer.build_topic_filter([None, None, 5])
 
 
 @pytest.mark.parametrize(
@@ -114,10 +116,10 @@ def test_events_are_found_by_their_indexed_arguments_and_read_back() -> None:
 def test_which_arguments_are_indexed_is_not_guessed_where_the_first_ones_hardly_are(
     marked: str, values: tuple[Any, ...]
 ) -> None:
-    logged = event(marked).log(values)
-    assert event(marked).args(*logged) == values
+    logged = parse_event_signature(marked).encode_log(values)
+    assert parse_event_signature(marked).decode_args(*logged) == values
     with pytest.raises(ValueError, match="does not say which: write `indexed`"):
-        event(marked.replace(" indexed", "")).args(*logged)
+        parse_event_signature(marked.replace(" indexed", "")).decode_args(*logged)
 
 
 @pytest.mark.parametrize(
@@ -125,10 +127,18 @@ def test_which_arguments_are_indexed_is_not_guessed_where_the_first_ones_hardly_
     [("Moved(address indexed,uint256)", (HOLDER, 10)), ("Put(uint256 indexed,uint256,bytes)", (1, 2, b"x"))],
 )
 def test_other_signatures_without_marks_are_read_as_ever(marked: str, values: tuple[Any, ...]) -> None:
-    assert event(marked.replace(" indexed", "")).args(*event(marked).log(values)) == values
+    assert (
+        parse_event_signature(marked.replace(" indexed", "")).decode_args(
+            *parse_event_signature(marked).encode_log(values)
+        )
+        == values
+    )
 
 
 def test_a_refusal_is_told_in_the_contract_s_own_words() -> None:
-    assert describe_revert(function("Error(string)").calldata(["paused"])) == "the call reverted: paused"
+    assert (
+        describe_revert(parse_function_signature("Error(string)").encode_calldata(["paused"]))
+        == "the call reverted: paused"
+    )
     assert describe_revert(b"\x01\x02") == "the call reverted with 0x0102"
     assert describe_revert(b"") == "the call reverted"

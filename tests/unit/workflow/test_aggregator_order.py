@@ -5,7 +5,7 @@ import samples
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.workflow.aggregator_order import proposer, round_at, round_timeout_s, submission_order
+from hourglass.workflow.aggregator_order import round_at, round_leader, round_timeout_s, submission_order
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round, Tick
 
 addresses = st.lists(st.binary(min_size=20, max_size=20).map(Address), min_size=1, max_size=6, unique=True)
@@ -25,7 +25,7 @@ def test_the_order_is_a_permutation_and_does_not_depend_on_how_the_list_is_given
 
 @given(addresses, executions)
 def test_every_aggregator_gets_its_round(listed: list[Address], execution: ExecutionId) -> None:
-    turns = {proposer(listed, execution, PhaseIndex(0), Round(r)) for r in range(len(listed))}
+    turns = {round_leader(listed, execution, PhaseIndex(0), Round(r)) for r in range(len(listed))}
     assert turns == set(listed)
 
 
@@ -37,7 +37,7 @@ def test_different_executions_begin_with_different_aggregators() -> None:
 
 def test_without_aggregators_nobody_proposes() -> None:
     with pytest.raises(ValueError, match="no aggregator"):
-        proposer([], samples.EXECUTION, PhaseIndex(0), Round(0))
+        round_leader([], samples.EXECUTION, PhaseIndex(0), Round(0))
 
 
 @given(st.integers(1, 7 * 24 * 3600), st.floats(-10, 10**6))
@@ -52,7 +52,7 @@ def test_each_tick_begins_with_another_aggregator_and_rounds_go_on_from_there(
     listed: list[Address], execution: ExecutionId, round: int, tick: int
 ) -> None:
     def whose(round: int, tick: int) -> Address:
-        return proposer(listed, execution, PhaseIndex(0), Round(round), Tick(tick))
+        return round_leader(listed, execution, PhaseIndex(0), Round(round), Tick(tick))
 
     assert {whose(0, tick + step) for step in range(len(listed))} == set(listed)
     assert whose(round, tick) == whose(round + tick, 0)

@@ -33,8 +33,8 @@ from hourglass.testing.handlers import context_for
 from hourglass.workflow.definition import FailurePolicy, PhaseOptions, TriggerMode
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import Series, decode_continuous, max_series_value_bytes
-from hourglass.workflow.trigger_conditions import DecidedByCode
+from hourglass.workflow.series import Series, decode_continuous_metadata, max_series_value_bytes
+from hourglass.workflow.trigger_conditions import DynamicCondition
 from hourglass.workflow.trigger_encoding import decode, encode
 
 SEED = json.loads(
@@ -99,7 +99,7 @@ def test_a_continuous_phase_gives_a_series_and_names_its_reducer_unless_it_is_th
     async def watch(ctx: Context) -> int:
         return 0
 
-    assert decode_continuous(workflow.compile().phases[0].metadata).reducer == "median"
+    assert decode_continuous_metadata(workflow.compile().phases[0].metadata).reducer == "median"
     assert watch.result_type.decode(watch.result_type.encode(Series(2, {2: 7}))) == Series(2, {2: 7})  # type: ignore[dict-item]
 
 
@@ -373,7 +373,7 @@ def test_a_function_that_gives_the_condition_leaves_a_mark_in_the_definition() -
 
     phase = workflow.conditional(**COMMON, when=lambda ctx: at_time(int(ctx.payload)))(act)
     (compiled,) = workflow.compile().phases
-    assert decode(compiled.trigger_condition, ()) == DecidedByCode()
+    assert decode(compiled.trigger_condition, ()) == DynamicCondition()
     assert phase.when is not None
     assert phase.when(context_for(phase, b"5")) == at_time(5)
     with pytest.raises(DefinitionError, match="only operators can run that function"):

@@ -9,7 +9,7 @@ from hourglass.workflow.critical_path import max_duration_s, min_duration_s, wor
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, PhaseOptions, WorkflowDefinition
 from hourglass.workflow.identifiers import BasisPoints, PhaseIndex
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous
+from hourglass.workflow.series import encode_continuous_metadata
 from hourglass.workflow.validation import validate
 
 
@@ -40,7 +40,7 @@ def ticking(timeout_s: int, interval_s: int, updates: int, *after: int) -> Phase
         tuple(map(PhaseIndex, after)),
         b"",
         1,
-        encode_continuous(interval_s, updates, "median"),
+        encode_continuous_metadata(interval_s, updates, "median"),
         0,
         BasisPoints(6_667),
     )

@@ -22,7 +22,7 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow.definition import FailurePolicy, PhaseOptions, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import ContinuousPlan, decode_continuous
+from hourglass.workflow.series import ContinuousPlan, decode_continuous_metadata
 from hourglass.workflow.trigger_encoding import decode
 
 
@@ -219,7 +219,7 @@ def test_each_kind_of_phase_compiles_to_what_its_type_needs() -> None:
     assert [phase.phase_type for phase in definition.phases] == list(PhaseType)
     assert definition.has_default_options
     _, _, continuous, conditional, aggregation = definition.phases
-    assert decode_continuous(continuous.metadata) == ContinuousPlan(20, 3, "stake_weighted_median")
+    assert decode_continuous_metadata(continuous.metadata) == ContinuousPlan(20, 3, "stake_weighted_median")
     assert decode(conditional.trigger_condition, ()) == price_above(5)
     assert aggregation.dependencies == (0, 2)
 
@@ -239,7 +239,7 @@ def test_what_is_said_of_failures_and_triggers_compiles_to_options() -> None:
         PhaseOptions(),
         PhaseOptions(trigger_mode=TriggerMode.SOURCE, skip_if_unmet=True),
     ]
-    assert [phase.options.attempts for phase in definition.phases] == [3, 1, 1, 1]
+    assert [phase.options.effective_max_attempts for phase in definition.phases] == [3, 1, 1, 1]
     assert definition.execution_timeout_s == 3_600
     assert definition.fallbacks == {PhaseIndex(2)}
 
@@ -305,4 +305,4 @@ def test_a_condition_that_operators_watch_needs_a_value_from_somewhere() -> None
 )
 def test_a_sequence_never_has_two_phases_open(dependencies: list[tuple[int, ...]], is_sequence: bool) -> None:
     phases = (samples.phase(dependencies=tuple(map(PhaseIndex, before))) for before in dependencies)
-    assert WorkflowDefinition("w", tuple(phases)).is_sequence is is_sequence
+    assert WorkflowDefinition("w", tuple(phases)).is_linear is is_sequence

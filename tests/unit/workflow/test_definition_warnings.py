@@ -38,7 +38,7 @@ from hourglass import (
 )
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.context import NoResultError
-from hourglass.workflow.definition_warnings import Finding, Severity, review
+from hourglass.workflow.definition_warnings import Finding, Severity, find_definition_warnings
 from hourglass.workflow.identifiers import Address
 
 ALICE = "0x" + "a1" * 20
@@ -46,13 +46,13 @@ ALICE = "0x" + "a1" * 20
 
 def warnings(workflow: Workflow) -> list[tuple[str, str | None]]:
     """Rules and the phases that they are about."""
-    found = review(workflow, workflow.compile())
+    found = find_definition_warnings(workflow, workflow.compile())
     assert all(one.severity is Severity.WARNING for one in found)
     return [(one.rule, None if one.phase is None else workflow.phases[one.phase].name) for one in found]
 
 
 def text_of(workflow: Workflow, rule: str) -> str:
-    (found,) = [one for one in review(workflow, workflow.compile()) if one.rule == rule]
+    (found,) = [one for one in find_definition_warnings(workflow, workflow.compile()) if one.rule == rule]
     return found.text
 
 
@@ -445,7 +445,7 @@ def test_a_finding_says_which_phase_it_is_about() -> None:
     workflow = Workflow("w")
     number(workflow)
     number(workflow, "hasty", timeout=1)
-    (found,) = review(workflow, workflow.compile())
+    (found,) = find_definition_warnings(workflow, workflow.compile())
     assert found == Finding(Severity.WARNING, "little_time", found.text, workflow.phases[1].index)
 
 

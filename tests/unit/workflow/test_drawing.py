@@ -17,12 +17,17 @@ from hourglass.workflow.definition import (
     TriggerMode,
     WorkflowDefinition,
 )
-from hourglass.workflow.drawing.diagram import build_drawing, format_duration, format_threshold, mermaid
+from hourglass.workflow.drawing.diagram import (
+    build_drawing,
+    format_duration,
+    format_threshold,
+    render_mermaid,
+)
 from hourglass.workflow.drawing.layout import Box, Layout, assign_layers, lay_out
-from hourglass.workflow.drawing.svg import MAX_CELLS, svg
+from hourglass.workflow.drawing.svg import MAX_CELLS, render_svg
 from hourglass.workflow.identifiers import Address, BasisPoints, PhaseIndex
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import encode_continuous
+from hourglass.workflow.series import encode_continuous_metadata
 from hourglass.workflow.trigger_encoding import encode
 from hourglass.workflow.triggers import approved_by, price_above
 from hourglass.workflow.validation import validate
@@ -62,7 +67,7 @@ def watching() -> WorkflowDefinition:
                 "prices",
                 kind=PhaseType.CONTINUOUS,
                 timeout_s=3_600,
-                metadata=encode_continuous(300, 12, "median"),
+                metadata=encode_continuous_metadata(300, 12, "median"),
                 consensus_threshold=BasisPoints(0),
             ),
             phase("agree", 0, kind=PhaseType.COORDINATION, options=standing_in(2, max_attempts=3)),
@@ -177,7 +182,7 @@ def test_a_share_of_stake_has_no_more_decimals_than_it_needs(points: int, said: 
 
 
 def test_the_flowchart_of_a_workflow() -> None:
-    assert mermaid(watching()) == (
+    assert render_mermaid(watching()) == (
         '---\ntitle: "watch \\u0028at most 2 h\\u0029"\n---\nflowchart TD\n'
         '    p0["<b>prices</b><br/>CONTINUOUS, set 1<br/>any stake, 1 h<br/>12 ticks, each 5 min"]\n'
         '    p1["<b>agree</b><br/>COORDINATION, set 1<br/>66.67 #37; of stake, 1 min<br/>up to 3 attempts"]\n'
@@ -201,7 +206,7 @@ TITLE = re.compile(r'title: "((?:[A-Za-z0-9 .,\-_/+=]|\\u[0-9a-f]{4})*)"')
 def test_whatever_a_name_holds_the_notation_stays_the_notation_and_the_name_is_read_back(
     definition: WorkflowDefinition,
 ) -> None:
-    first, title, second, chart, *lines = mermaid(definition).splitlines()
+    first, title, second, chart, *lines = render_mermaid(definition).splitlines()
     assert (first, second, chart) == ("---", "---", "flowchart TD")
     named = TITLE.fullmatch(title)
     assert named is not None
@@ -250,7 +255,7 @@ def drawn(text: str) -> Drawn:
 
 
 def test_the_svg_shows_every_phase_with_all_that_is_said_and_every_way() -> None:
-    found = drawn(svg(watching()))
+    found = drawn(render_svg(watching()))
     nodes = build_drawing(watching()).nodes
     assert {index: " ".join(lines) for index, lines in found.texts.items()} == {
         index: " ".join((node.name, *node.lines)) for index, node in enumerate(nodes)
@@ -259,7 +264,7 @@ def test_the_svg_shows_every_phase_with_all_that_is_said_and_every_way() -> None
 
 
 def test_the_svg_needs_nothing_from_anywhere_and_knows_light_and_dark() -> None:
-    text = svg(watching())
+    text = render_svg(watching())
     addresses = re.findall(r"[a-z]+://[^\"' ]*", text)
     assert addresses == ["http://www.w3.org/2000/svg"], "a name space, which nobody fetches"
     assert "prefers-color-scheme: dark" in text
@@ -270,7 +275,7 @@ def test_the_svg_needs_nothing_from_anywhere_and_knows_light_and_dark() -> None:
 def test_whatever_a_name_holds_the_svg_is_well_formed_and_says_the_name(
     definition: WorkflowDefinition,
 ) -> None:
-    found = drawn(svg(definition))
+    found = drawn(render_svg(definition))
     assert found.titles[0] == _visible(definition.name)
     for index, one in enumerate(definition.phases):
         assert found.titles[index + 1].startswith(_visible(one.name) + "; ")
@@ -285,20 +290,20 @@ def _visible(name: str) -> str:
 
 @pytest.mark.parametrize("odd", ["\x00", "\x1f", "\ud800", "\ufffe", "\uffff"], ids=ascii)
 def test_what_xml_can_not_hold_has_a_stand_in(odd: str) -> None:
-    found = drawn(svg(WorkflowDefinition(f"a{odd}b", (phase("only"),))))
+    found = drawn(render_svg(WorkflowDefinition(f"a{odd}b", (phase("only"),))))
     assert found.titles[0] == "a\N{REPLACEMENT CHARACTER}b"
 
 
 @given(st.text(st.sampled_from("abc 界"), min_size=1, max_size=64).map(lambda text: f"x{text}x"))
 def test_a_long_name_is_broken_into_lines_that_fit_and_loses_no_letter(name: str) -> None:
-    lines = drawn(svg(WorkflowDefinition("w", (phase(name),)))).texts[0][:-2]
+    lines = drawn(render_svg(WorkflowDefinition("w", (phase(name),)))).texts[0][:-2]
     assert "".join(lines).replace(" ", "") == name.replace(" ", "")
     assert all(len(line) + line.count("界") <= MAX_CELLS for line in lines)
 
 
 def test_a_name_s_mark_up_is_text() -> None:
     name = '</text><script>alert("&amp;")</script>'
-    found = svg(WorkflowDefinition(name, (phase(name),)))
+    found = render_svg(WorkflowDefinition(name, (phase(name),)))
     assert "<script" not in found
     assert drawn(found).titles == [name, f"{name}; IMMEDIATE, set 1; 66.67 % of stake, 1 min"]
     assert html.escape(name, quote=False) in found
@@ -307,7 +312,7 @@ def test_a_name_s_mark_up_is_text() -> None:
 def test_a_long_condition_is_cut_in_the_picture_and_whole_in_its_tooltip() -> None:
     signers = [Address(bytes([number]) * 20) for number in range(1, 33)]
     gated = phase("gate", kind=PhaseType.CONDITIONAL, trigger_condition=encode(approved_by(*signers)))
-    found = drawn(svg(WorkflowDefinition("w", (gated,))))
+    found = drawn(render_svg(WorkflowDefinition("w", (gated,))))
     assert found.texts[0][-1].endswith("…")
     assert len(found.texts[0]) <= 8
     assert str(signers[-1]) in found.titles[1]

@@ -20,11 +20,11 @@ from hourglass.errors import ConfigError, DefinitionError
 from hourglass.monitoring.alerts.rules import RULES
 from hourglass.monitoring.config import AlertsConfig
 from hourglass.workflow.durations import parse_duration
-from hourglass.workflow.schedules import schedule
+from hourglass.workflow.schedules import build_schedule
 
 READERS: dict[str, Any] = {
     "decorator": lambda text: moved_by("1%", or_older_than=text).heartbeat_s,
-    "schedule": lambda text: schedule(text).interval_s,
+    "schedule": lambda text: build_schedule(text).interval_s,
     "text flag": lambda text: parse_duration_option(text, "--heartbeat"),
     "number flag": parse_seconds,
     "setting": lambda text: PaceConfig(turn_s=text).turn_s,

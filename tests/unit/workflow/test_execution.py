@@ -32,7 +32,7 @@ from hourglass.workflow.execution import (
     ExecutionStatus,
     IllegalTransitionError,
     PhaseStatus,
-    apply,
+    apply_event,
     startable_phases,
     status_at,
 )
@@ -150,7 +150,7 @@ def test_dependents_become_startable_when_all_they_depend_on_has_completed() -> 
     assert startable_phases(execution, definition) == (0, 1)
     execution = folded(began(), opened(0), opened(1), completed(0)).executions[samples.EXECUTION]
     assert startable_phases(execution, definition) == ()
-    execution = apply(execution, completed(1))
+    execution = apply_event(execution, completed(1))
     assert startable_phases(execution, definition) == (2,)
 
 
@@ -168,8 +168,8 @@ def test_a_phase_that_waits_takes_no_result_until_it_is_triggered() -> None:
     assert before.phase(A).status is PhaseStatus.CONDITIONAL_WAITING
     assert before.open_phases == (A,), "its deadline runs all the same"
     with pytest.raises(IllegalTransitionError):
-        apply(before, completed(0))
-    after = apply(before, triggered(0)).phase(A)
+        apply_event(before, completed(0))
+    after = apply_event(before, triggered(0)).phase(A)
     assert (after.status, after.trigger_data) == (PhaseStatus.ACTIVE, b"data")
     assert after.started == replace(opened(0), inputs_hash=TRIGGERED)
 
@@ -259,7 +259,7 @@ def test_of_an_execution_that_has_ended_nothing_is_open_or_startable() -> None:
         assert (execution.status, execution.open_phases) == (status, ())
         assert startable_phases(execution, definition) == ()
         with pytest.raises(IllegalTransitionError):
-            apply(execution, end)
+            apply_event(execution, end)
 
 
 # ── Order ─────────────────────────────────────────────────────────────────────────────────────────────

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 import samples
 
-from agent.performers.reducing import reduce_as_defined
+from agent.performers.reducing import apply_builtin_reducer
 from aggregator.attempt.events import ChainTimeAdvanced, ObservationReceived, RecordProblem
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
@@ -82,6 +82,6 @@ def test_existing_definitions_are_unchanged_and_built_in_reducers_ignore_the_opt
         return ""
 
     assert text.metadata == SMALL.metadata
-    assert reduce_as_defined(LARGE, [(bytes(9_000), StakeWeight(1))]) == bytes(9_000)
+    assert apply_builtin_reducer(LARGE, [(bytes(9_000), StakeWeight(1))]) == bytes(9_000)
     with pytest.raises(DefinitionError, match="can't begin with"):
         encode_coordination(LARGE_PREFIX + "mine", False)

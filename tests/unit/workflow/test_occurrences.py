@@ -10,7 +10,7 @@ import pytest
 from cronsim import CronSim
 
 from hourglass.workflow.occurrences import NextOccurrence, find_due_occurrence, next_occurrence_after
-from hourglass.workflow.schedules import UNLIMITED_RUNS, Cron, Schedule, schedule
+from hourglass.workflow.schedules import UNLIMITED_RUNS, Cron, Schedule, build_schedule
 
 HOUR = 3_600
 START = 1_700_000_000
@@ -28,7 +28,7 @@ def test_cron_expressions_come_round_as_cron_has_it() -> None:
         for _ in range(60)
     ]
     for expression in ("0 0 29 2 *", "0 12 1-7 * 1", "30 4 */2 * 0", "59 23 31 12 *", "30 8 L * *", *drawn):
-        one, at = schedule(expression), START
+        one, at = build_schedule(expression), START
         expected = [
             int(when.timestamp()) for when in islice(CronSim(expression, datetime.fromtimestamp(at, UTC)), 9)
         ]
@@ -46,7 +46,7 @@ def test_a_day_that_does_not_exist_never_comes() -> None:
     assert next_occurrence_after(Schedule("", 0, thirtieth_of_february), START) is None
 
 
-HOURLY = replace(schedule("1h"), first_at=START + HOUR)
+HOURLY = replace(build_schedule("1h"), first_at=START + HOUR)
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from hourglass.workflow.phase_payload import (
     PAYLOAD_ABI,
     PhasePayload,
     UnsupportedVersionError,
-    is_phase,
+    is_phase_payload,
     task_id_of_phase,
 )
 from hourglass.workflow.phases import PhaseType
@@ -115,8 +115,8 @@ def test_data_without_a_trigger_is_refused() -> None:
 
 @given(st.text(), st.dictionaries(st.text(), st.integers()))
 def test_no_text_is_a_phase(text: str, fields: dict[str, int]) -> None:
-    assert not is_phase(text.encode())
-    assert not is_phase(repr(fields).encode())
+    assert not is_phase_payload(text.encode())
+    assert not is_phase_payload(repr(fields).encode())
     assert len(MAGIC) == 8
 
 

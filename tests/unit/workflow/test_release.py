@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.performers.reducing import reduce_as_defined
+from agent.performers.reducing import apply_builtin_reducer
 from hourglass import Context, Workflow
 from hourglass.certificate.digests import definition_hash
 from hourglass.errors import DefinitionError, HandlerError
@@ -13,7 +13,7 @@ from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import BasisPoints
 from hourglass.workflow.phases import PLANS, PhaseType
 from hourglass.workflow.release import release_of, with_release
-from hourglass.workflow.series import decode_continuous, encode_continuous, tick_schedule_of
+from hourglass.workflow.series import decode_continuous_metadata, encode_continuous_metadata, tick_schedule_of
 from hourglass.workflow.validation import validate
 
 FIRST, SECOND = bytes(range(32)), bytes(32)
@@ -24,9 +24,9 @@ METADATA = [
     (PhaseType.CONDITIONAL, b"note"),
     (PhaseType.AGGREGATION, b""),
     (PhaseType.COORDINATION, REDUCER),
-    (PhaseType.CONTINUOUS, encode_continuous(2, 3, "stake_weighted_median")),
-    (PhaseType.CONTINUOUS, encode_continuous(2, 3, "median")),
-    (PhaseType.CONTINUOUS, encode_continuous(1, 0, "stake_weighted_median", keeps_latest=True)),
+    (PhaseType.CONTINUOUS, encode_continuous_metadata(2, 3, "stake_weighted_median")),
+    (PhaseType.CONTINUOUS, encode_continuous_metadata(2, 3, "median")),
+    (PhaseType.CONTINUOUS, encode_continuous_metadata(1, 0, "stake_weighted_median", keeps_latest=True)),
 ]
 
 
@@ -47,12 +47,12 @@ def test_digest_round_trips_and_changes_the_hash(phase_type: PhaseType, metadata
         marked = first.phases[0].metadata
         validate(first)
         assert tick_schedule_of(marked, 0, 60) == tick_schedule_of(metadata, 0, 60)
-        assert replace(decode_continuous(marked), reducer="") == replace(
-            decode_continuous(metadata), reducer=""
+        assert replace(decode_continuous_metadata(marked), reducer="") == replace(
+            decode_continuous_metadata(metadata), reducer=""
         )
     if phase_type in (PhaseType.COORDINATION, PhaseType.CONTINUOUS):
         with pytest.raises(HandlerError, match="reducer"):
-            reduce_as_defined(first.phases[0], [])
+            apply_builtin_reducer(first.phases[0], [])
 
 
 def test_metadata_without_room_for_the_digest_is_rejected() -> None:

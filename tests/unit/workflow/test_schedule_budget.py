@@ -5,9 +5,9 @@ import pytest
 from hourglass.workflow.schedules import (
     DAY_S,
     RecentSpending,
+    build_schedule,
     estimate_depletion_time,
     occurrences_per_day,
-    schedule,
 )
 
 NOON = 20_000 * DAY_S + DAY_S // 2
@@ -27,7 +27,7 @@ LIMIT = 10**18
     ],
 )
 def test_a_rhythm_is_so_many_a_day(when: str, a_day: float) -> None:
-    assert occurrences_per_day(schedule(when)) == pytest.approx(a_day, rel=0.01)
+    assert occurrences_per_day(build_schedule(when)) == pytest.approx(a_day, rel=0.01)
 
 
 def test_what_was_spent_of_late_tells_how_long_the_rest_lasts() -> None:

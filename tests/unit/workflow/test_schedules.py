@@ -6,7 +6,7 @@ import pytest
 
 from hourglass import Workflow
 from hourglass.errors import DefinitionError
-from hourglass.workflow.schedules import Cron, Overlap, schedule
+from hourglass.workflow.schedules import Cron, Overlap, build_schedule
 
 
 @pytest.mark.parametrize(
@@ -14,14 +14,14 @@ from hourglass.workflow.schedules import Cron, Overlap, schedule
     [("5m", 300), ("1h30m", 5_400), ("90s", 90), (90, 90), (timedelta(days=1), 86_400), ("1w", 604_800)],
 )
 def test_intervals(written: str | int | timedelta, seconds: int) -> None:
-    assert schedule(written).interval_s == seconds
+    assert build_schedule(written).interval_s == seconds
 
 
 def test_a_cron_expression_names_minutes_in_utc() -> None:
-    made = schedule("*/15 8-10 * * MON-FRI")
+    made = build_schedule("*/15 8-10 * * MON-FRI")
     assert made.cron == Cron(1 | 1 << 15 | 1 << 30 | 1 << 45, 7 << 8, 2**32 - 2, 2**13 - 2, 0b111110, False)
     assert str(made.cron) == "0,15,30,45 8-10 * * 1-5"
-    both = schedule("0 0 13 * 5").cron
+    both = build_schedule("0 0 13 * 5").cron
     assert both is not None
     assert both.either_day, "each thirteenth, and each Friday"
 
@@ -38,7 +38,7 @@ def test_a_cron_expression_names_minutes_in_utc() -> None:
     ],
 )
 def test_names_of_cron_and_the_month_s_last_day(written: str, expression: str) -> None:
-    made = schedule(written)
+    made = build_schedule(written)
     assert (made.when, made.interval_s, str(made.cron)) == (written, 0, expression)
 
 
@@ -67,7 +67,7 @@ def test_names_of_cron_and_the_month_s_last_day(written: str, expression: str) -
 )
 def test_what_is_no_schedule_is_refused_with_the_cause(written: str | int, says: str) -> None:
     with pytest.raises(DefinitionError, match=says):
-        schedule(written)
+        build_schedule(written)
 
 
 @pytest.mark.parametrize(
@@ -85,7 +85,7 @@ def test_what_is_no_schedule_is_refused_with_the_cause(written: str | int, says:
     ],
 )
 def test_notations_of_crontab_chainlink_and_temporal(written: str, standard: str) -> None:
-    made, expected = schedule(written), schedule(standard)
+    made, expected = build_schedule(written), build_schedule(standard)
     assert (made.interval_s, made.cron) == (expected.interval_s, expected.cron)
 
 

@@ -22,9 +22,9 @@ from hourglass.workflow.series import (
     Series,
     TickSchedule,
     TickValue,
-    decode_continuous,
+    decode_continuous_metadata,
     decode_series,
-    encode_continuous,
+    encode_continuous_metadata,
     encode_series,
     series_codec,
     tick_schedule_of,
@@ -172,7 +172,7 @@ def test_altered_bytes_give_another_series_or_a_value_error(seen: Series[bytes],
 
 @given(st.binary(max_size=300))
 def test_garbage_never_raises_anything_but_valueerror(data: bytes) -> None:
-    for decode in (decode_series, decode_continuous, TickValue.decode):
+    for decode in (decode_series, decode_continuous_metadata, TickValue.decode):
         try:
             decode(data)
         except ValueError:
@@ -242,9 +242,9 @@ def test_any_other_flag_is_refused(data: bytes) -> None:
 
 def test_an_hour_of_twelve_updates() -> None:
     schedule = TickSchedule(1_000, 300, 12, 1_000 + 3_600)
-    assert schedule.ticks == 12
-    assert [schedule.due(tick) for tick in (1, 2, 12)] == [1_000, 1_300, 4_300]
-    assert [schedule.closes(tick) for tick in (1, 11, 12)] == [1_300, 4_300, 4_450]
+    assert schedule.tick_count == 12
+    assert [schedule.due_time(tick) for tick in (1, 2, 12)] == [1_000, 1_300, 4_300]
+    assert [schedule.close_time(tick) for tick in (1, 11, 12)] == [1_300, 4_300, 4_450]
     assert schedule.last_window_end == 4_450
     assert [schedule.tick_at(now) for now in (999, 1_000, 1_299, 1_300, 4_299, 4_300, 10**9)] == [
         *(0, 1, 1, 2, 11, 12, 12)
@@ -262,29 +262,29 @@ def test_the_last_tick_takes_no_longer_than_the_others() -> None:
 def test_without_a_number_of_updates_every_tick_that_is_due_before_the_deadline_counts(
     timeout: int, ticks: int
 ) -> None:
-    assert TickSchedule(50, 10, 0, 50 + timeout).ticks == ticks
+    assert TickSchedule(50, 10, 0, 50 + timeout).tick_count == ticks
 
 
 @given(SCHEDULES)
 def test_ticks_are_due_in_rising_order_from_the_start_and_before_the_deadline(schedule: TickSchedule) -> None:
-    ticks = range(1, schedule.ticks + 1)
-    due = [schedule.due(tick) for tick in ticks]
-    assert due == [schedule.started_at + index * schedule.interval_s for index in range(schedule.ticks)]
+    ticks = range(1, schedule.tick_count + 1)
+    due = [schedule.due_time(tick) for tick in ticks]
+    assert due == [schedule.started_at + index * schedule.interval_s for index in range(schedule.tick_count)]
     assert all(moment < schedule.deadline for moment in due)
     assert (
-        schedule.ticks == schedule.updates
-        or schedule.ticks == MAX_TICKS
-        or schedule.due(schedule.ticks + 1) >= schedule.deadline
+        schedule.tick_count == schedule.updates
+        or schedule.tick_count == MAX_TICKS
+        or schedule.due_time(schedule.tick_count + 1) >= schedule.deadline
     )
 
 
 @given(SCHEDULES)
 def test_windows_follow_each_other_and_end_before_the_deadline(schedule: TickSchedule) -> None:
-    for tick in range(1, schedule.ticks):
-        assert schedule.closes(tick) == schedule.due(tick + 1) > schedule.due(tick)
-    if schedule.ticks:
-        last = schedule.due(schedule.ticks)
-        assert schedule.last_window_end == schedule.closes(schedule.ticks)
+    for tick in range(1, schedule.tick_count):
+        assert schedule.close_time(tick) == schedule.due_time(tick + 1) > schedule.due_time(tick)
+    if schedule.tick_count:
+        last = schedule.due_time(schedule.tick_count)
+        assert schedule.last_window_end == schedule.close_time(schedule.tick_count)
         assert last <= schedule.last_window_end < schedule.deadline
         assert schedule.last_window_end - last <= schedule.interval_s
         if schedule.deadline - last >= 2:
@@ -301,7 +301,9 @@ def test_every_moment_until_the_end_belongs_to_exactly_one_tick(
         return
     now = data.draw(st.integers(schedule.started_at, schedule.last_window_end - 1))
     windows = [
-        tick for tick in range(1, schedule.ticks + 1) if schedule.due(tick) <= now < schedule.closes(tick)
+        tick
+        for tick in range(1, schedule.tick_count + 1)
+        if schedule.due_time(tick) <= now < schedule.close_time(tick)
     ]
     assert windows == [schedule.tick_at(now)]
 
@@ -311,12 +313,12 @@ def test_no_tick_is_due_before_the_start_and_the_last_stays_the_last(
     schedule: TickSchedule, away: int
 ) -> None:
     assert schedule.tick_at(schedule.started_at - away) == 0
-    assert schedule.tick_at(schedule.last_window_end + away + schedule.interval_s) == schedule.ticks
+    assert schedule.tick_at(schedule.last_window_end + away + schedule.interval_s) == schedule.tick_count
 
 
 def test_each_change_is_told_in_turn_until_the_last_tick_is_over() -> None:
     schedule, now, changes = TickSchedule(100, 10, 3, 200), 99.5, list[int]()
-    while (change := schedule.next_change(now)) is not None:
+    while (change := schedule.next_transition_time(now)) is not None:
         changes.append(change)
         now = float(change)
     assert changes == [100, 110, 120, 130]
@@ -324,14 +326,14 @@ def test_each_change_is_told_in_turn_until_the_last_tick_is_over() -> None:
 
 def test_without_a_tick_the_series_is_over_at_once() -> None:
     schedule = TickSchedule(100, 10, 0, 100)
-    assert (schedule.ticks, schedule.tick_at(100), schedule.last_window_end) == (0, 0, 100)
+    assert (schedule.tick_count, schedule.tick_at(100), schedule.last_window_end) == (0, 0, 100)
 
 
 def test_a_deadline_cut_short_leaves_out_the_ticks_that_are_due_from_then_on() -> None:
     schedule = TickSchedule(0, 10, 3, 15)
-    assert schedule.ticks == 2
+    assert schedule.tick_count == 2
     assert schedule.last_window_end == 12 < schedule.deadline
-    assert TickSchedule(0, 10, 3, 0).ticks == 0
+    assert TickSchedule(0, 10, 3, 0).tick_count == 0
 
 
 @pytest.mark.parametrize(("interval_s", "updates"), [(0, 1), (-5, 1), (10, -1), (10, MAX_TICKS + 1)])
@@ -347,8 +349,8 @@ def test_the_metadata_of_interval_and_updates_is_the_seed_s() -> None:
     seed = load("seed_workflow_encodings")["continuous_metadata"]
     data = raw(seed["encoded"])
     plan = ContinuousPlan(seed["updateInterval"], seed["requiredUpdates"], "stake_weighted_median")
-    assert encode_continuous(300, 12, "stake_weighted_median") == data
-    assert decode_continuous(data) == plan == ContinuousPlan(300, 12, "stake_weighted_median")
+    assert encode_continuous_metadata(300, 12, "stake_weighted_median") == data
+    assert decode_continuous_metadata(data) == plan == ContinuousPlan(300, 12, "stake_weighted_median")
 
 
 @given(
@@ -359,8 +361,8 @@ def test_the_metadata_of_interval_and_updates_is_the_seed_s() -> None:
 def test_metadata_comes_back_and_begins_with_the_same_two_words(
     interval_s: int, updates: int, rule: str
 ) -> None:
-    data = encode_continuous(interval_s, updates, rule)
-    assert decode_continuous(data) == ContinuousPlan(interval_s, updates, rule)
+    data = encode_continuous_metadata(interval_s, updates, rule)
+    assert decode_continuous_metadata(data) == ContinuousPlan(interval_s, updates, rule)
     assert data[:64] == abi_library_encode(["uint256", "uint256"], [interval_s, updates])
     if rule != "stake_weighted_median":
         assert data == abi_library_encode(["uint256", "uint256", "string"], [interval_s, updates, rule])
@@ -373,27 +375,31 @@ def test_metadata_comes_back_and_begins_with_the_same_two_words(
         bytes(63),
         bytes(65),
         bytes(96),
-        encode_continuous(300, 12, "mode") + bytes(32),
-        encode_continuous(300, 12, "mode")[:-1] + b"\x01",
+        encode_continuous_metadata(300, 12, "mode") + bytes(32),
+        encode_continuous_metadata(300, 12, "mode")[:-1] + b"\x01",
         abi_library_encode(["uint256", "uint256", "string"], [300, 12, "stake_weighted_median"]),
         abi_library_encode(["uint256", "uint256", "bytes"], [300, 12, b"\xff"]),
     ],
 )
 def test_other_metadata_is_refused(metadata: bytes) -> None:
     with pytest.raises(ValueError):
-        decode_continuous(metadata)
+        decode_continuous_metadata(metadata)
 
 
 @pytest.mark.parametrize(("interval_s", "updates"), [(-1, 1), (1, -1), (2**256, 1), (True, 1)])
 def test_what_is_no_uint256_is_not_encoded(interval_s: int, updates: int) -> None:
     with pytest.raises(ValueError):
-        encode_continuous(interval_s, updates, "mode")
+        encode_continuous_metadata(interval_s, updates, "mode")
 
 
 def test_a_schedule_is_read_from_metadata() -> None:
-    assert tick_schedule_of(encode_continuous(60, 5, "mode"), 1_000, 2_000) == TickSchedule(
+    assert tick_schedule_of(encode_continuous_metadata(60, 5, "mode"), 1_000, 2_000) == TickSchedule(
         1_000, 60, 5, 2_000
     )
-    for metadata in (encode_continuous(0, 5, "mode"), encode_continuous(60, 169, "mode"), b"mode"):
+    for metadata in (
+        encode_continuous_metadata(0, 5, "mode"),
+        encode_continuous_metadata(60, 169, "mode"),
+        b"mode",
+    ):
         with pytest.raises(ValueError):
             tick_schedule_of(metadata, 1_000, 2_000)

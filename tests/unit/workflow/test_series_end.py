@@ -9,10 +9,10 @@ from hourglass.workflow.series import (
     MAX_TICKS,
     TickSchedule,
     TickValue,
+    build_series,
     encode_series,
     final_tick,
     max_series_value_bytes,
-    series_of_ticks,
 )
 
 START, INTERVAL_S, UPDATES, TIMEOUT_S = 1_000, 10, 6, 100
@@ -50,7 +50,7 @@ def test_once_over_it_stays_over_and_never_ends_earlier_than_it_did(
     later = final_tick(SCHEDULE, values, at(after_s + 1))
     assert ends is None or ends == later
     if ends is not None:
-        series = series_of_ticks(values, ends)
+        series = build_series(values, ends)
         assert series.ticks == ends
         assert set(series.values) == {tick for tick in ticks if tick <= ends}
         assert series.stopped == bool(stops & ticks)
@@ -60,7 +60,7 @@ def test_once_over_it_stays_over_and_never_ends_earlier_than_it_did(
 def test_values_of_the_largest_size_just_fit_into_a_result(ticks: int) -> None:
     def size(length: int) -> int:
         values = {Tick(tick): TickValue(False, bytes(length)) for tick in range(1, ticks + 1)}
-        return len(encode_series(series_of_ticks(values, Tick(ticks))))
+        return len(encode_series(build_series(values, Tick(ticks))))
 
     assert size(max_series_value_bytes(ticks)) <= MAX_RESULT_BYTES < size(max_series_value_bytes(ticks) + 1)
     assert max_series_value_bytes(ticks) >= 32

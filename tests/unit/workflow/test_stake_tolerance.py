@@ -28,7 +28,7 @@ from hourglass import (
 )
 from hourglass.certificate.stake_tally import missing_stake, quorum_reached
 from hourglass.workflow.identifiers import BasisPoints, StakeWeight
-from hourglass.workflow.stake_tolerance import MovedBy, StakeTolerance, stake_tolerance
+from hourglass.workflow.stake_tolerance import ManipulationMethod, StakeTolerance, stake_tolerance
 
 ROOT = Path(__file__).parents[3]
 ETHER = 10**18
@@ -102,7 +102,7 @@ def observations(draw: st.DrawFn, stake: int, values: st.SearchStrategy[Any]) ->
 def stakes_below(draw: st.DrawFn, rule: Reducer[Any], total: int, threshold: int) -> tuple[int, int]:
     """The Byzantine stake just below the stated share, and the honest stake that an aggregator adds."""
     assert rule.tolerance is not None
-    share = rule.tolerance.of_all_stake(BasisPoints(threshold))
+    share = rule.tolerance.share_of_total_stake(BasisPoints(threshold))
     assert stated(rule, threshold).bps == math.floor(share * 10_000)
     byzantine = math.ceil(share * total) - 1
     least = quorum_of(total, threshold) - byzantine
@@ -112,7 +112,7 @@ def stakes_below(draw: st.DrawFn, rule: Reducer[Any], total: int, threshold: int
 def stake_above(rule: Reducer[Any], total: int, threshold: int) -> int:
     """The stated share and two wei, for rounding; at most a whole quorum."""
     assert rule.tolerance is not None
-    above = math.floor(rule.tolerance.of_all_stake(BasisPoints(threshold)) * total) + 2
+    above = math.floor(rule.tolerance.share_of_total_stake(BasisPoints(threshold)) * total) + 2
     return min(above, quorum_of(total, threshold))
 
 
@@ -181,7 +181,7 @@ def test_every_built_in_reducer_is_checked_here() -> None:
 @pytest.mark.parametrize("name", ATTACKS)
 def test_a_small_stake_moves_every_reducer_that_states_no_tolerance(name: str) -> None:
     rule, (values, lie) = BUILT_IN[name], ATTACKS[name]
-    assert (stated(rule, 10_000).moved_by, stated(rule, 10_000).bps) == (MovedBy.ANY_STAKE, 0)
+    assert (stated(rule, 10_000).moved_by, stated(rule, 10_000).bps) == (ManipulationMethod.ANY_STAKE, 0)
     honest = [weighed(value, ETHER) for value in values]
     # `mode` needs as much stake as one honest operator, which shrinks with their number.
     byzantine = [weighed(lie, ETHER)] if name == "mode" else [weighed(lie, 1)] * 3

@@ -6,7 +6,7 @@ from hourglass import Workflow
 from hourglass.chain.codec import load_contract
 from hourglass.errors import DefinitionError
 from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
-from hourglass.extensions.schedules.contracts.port import Limits
+from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.trigger_conditions import ChainEvent
 from hourglass.workflow.triggers import chain_event
@@ -18,7 +18,7 @@ SCHEDULES, ALICE = Address(b"\x5c" * 20), Address(b"\xa1" * 20)
 
 def called(event: ChainEvent) -> tuple[str, tuple[object, ...]]:
     """The function of `Schedules` that creates the schedule, and its arguments."""
-    made = build_create_for_events_call(SCHEDULES, ALICE, "desk", event, Limits(1, 1), 0)
+    made = build_create_for_events_call(SCHEDULES, ALICE, "desk", event, SpendingLimits(1, 1), 0)
     return load_contract("Schedules").decode_call(made.data)
 
 

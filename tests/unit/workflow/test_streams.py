@@ -13,9 +13,9 @@ from hourglass.workflow.identifiers import ChainTime, Tick
 from hourglass.workflow.series import (
     MAX_STREAM_TICKS,
     TickValue,
-    certified_value,
-    decode_continuous,
-    encode_continuous,
+    decode_certified_value,
+    decode_continuous_metadata,
+    encode_continuous_metadata,
     tick_schedule_of,
 )
 from hourglass.workflow.streams import (
@@ -23,9 +23,9 @@ from hourglass.workflow.streams import (
     HEADER_BYTES,
     MAX_STREAM_VALUE_BYTES,
     StreamValue,
-    decode_latest,
-    encode_latest,
-    latest_result,
+    decode_stream_result,
+    encode_final_stream_result,
+    encode_stream_result,
 )
 from hourglass.workflow.validation import MAX_TIMEOUT_S, validate
 
@@ -57,11 +57,11 @@ FEED, RULE = "0x" + "11" * 20, moved_by("0.5%", or_older_than="1h")
 
 def test_the_definition_tells_aggregators_when_feeds_get_a_value() -> None:
     (phase,) = ticker(deliver_to=FEED, deliver_when=RULE).compile().phases
-    plan = decode_continuous(phase.metadata)
+    plan = decode_continuous_metadata(phase.metadata)
     assert plan.deliver_when is not None
     assert (plan.deliver_when.deviation, plan.deliver_when.heartbeat_s) == (50, 3_600)
     assert (plan.reducer, plan.keeps_latest) == (
-        decode_continuous(ticker().compile().phases[0].metadata).reducer,
+        decode_continuous_metadata(ticker().compile().phases[0].metadata).reducer,
         True,
     )
     assert ticker(deliver_when=RULE).compile().phases == (phase,), "operators need not know the feed"
@@ -134,13 +134,13 @@ def test_times_may_be_written_as_text() -> None:
 def test_it_has_as_many_ticks_as_its_time_holds() -> None:
     (phase,) = ticker().compile().phases
     schedule = tick_schedule_of(phase.metadata, 1_000, 1_000 + DAY_S)
-    assert schedule.ticks == DAY_S - FINAL_MARGIN_S
-    assert schedule.due(schedule.ticks) == 1_000 + DAY_S - FINAL_MARGIN_S - 1
+    assert schedule.tick_count == DAY_S - FINAL_MARGIN_S
+    assert schedule.due_time(schedule.tick_count) == 1_000 + DAY_S - FINAL_MARGIN_S - 1
 
 
 def test_a_short_one_leaves_time_for_its_result_too() -> None:
     (phase,) = ticker().compile().phases
-    assert [tick_schedule_of(phase.metadata, 0, length_s).ticks for length_s in (0, 1, 4, 40)] == [
+    assert [tick_schedule_of(phase.metadata, 0, length_s).tick_count for length_s in (0, 1, 4, 40)] == [
         0,
         1,
         3,
@@ -157,13 +157,13 @@ def test_state_machines_of_all_releases_see_one_update() -> None:
     """They refuse more than 168, and do not read the reducer's name."""
     (phase,) = ticker().compile().phases
     assert [int.from_bytes(phase.metadata[at : at + 32], "big") for at in (0, 32)] == [1, 1]
-    plan = decode_continuous(phase.metadata)
+    plan = decode_continuous_metadata(phase.metadata)
     assert (plan.reducer, plan.keeps_latest) == ("stake_weighted_median", True)
 
 
 def test_a_reducer_can_t_pass_for_a_stream() -> None:
     with pytest.raises(ValueError, match="can't begin with"):
-        encode_continuous(1, 1, "keep=latest median")
+        encode_continuous_metadata(1, 1, "keep=latest median")
 
 
 @pytest.mark.parametrize(
@@ -198,7 +198,7 @@ def test_any_reducer_will_do() -> None:
     async def headline(ctx: Context) -> str:
         return "none"
 
-    assert decode_continuous(workflow.compile().phases[0].metadata).reducer == "longest"
+    assert decode_continuous_metadata(workflow.compile().phases[0].metadata).reducer == "longest"
 
 
 # ── Values ────────────────────────────────────────────────────────────────────────────────────────────
@@ -206,7 +206,7 @@ def test_any_reducer_will_do() -> None:
 
 @given(VALUES)
 def test_a_value_is_read_as_it_was_written(value: StreamValue) -> None:
-    assert StreamValue.decode(value.encode()) == value == certified_value(value.encode())
+    assert StreamValue.decode(value.encode()) == value == decode_certified_value(value.encode())
 
 
 @given(st.binary(max_size=40))
@@ -233,13 +233,15 @@ def test_the_result_is_the_latest_value_with_its_time_and_count() -> None:
         Tick(3): StreamValue(ChainTime(30), 2, b"old"),
         Tick(5): StreamValue(ChainTime(50), 4, b"new"),
     }
-    assert decode_latest(latest_result(certified, Tick(9))) == Latest(9, 4, ChainTime(50), b"new")
-    assert decode_latest(latest_result({}, Tick(9))) == Latest(9, 0)
+    assert decode_stream_result(encode_final_stream_result(certified, Tick(9))) == Latest(
+        9, 4, ChainTime(50), b"new"
+    )
+    assert decode_stream_result(encode_final_stream_result({}, Tick(9))) == Latest(9, 0)
 
 
 def test_an_empty_value_is_one() -> None:
     latest = Latest(1, 1, ChainTime(1), b"")
-    assert decode_latest(encode_latest(latest)) == latest
+    assert decode_stream_result(encode_stream_result(latest)) == latest
 
 
 @pytest.mark.parametrize("numbers", [(1, 2, 1, b"x"), (1, 0, 1, b""), (1, 0, 0, b"x"), (1, 1, 0, b"x")])
@@ -248,4 +250,4 @@ def test_numbers_that_contradict_each_other_are_no_result(numbers: Any) -> None:
     from hourglass.workflow.streams import LATEST_ABI
 
     with pytest.raises(ValueError, match=r"must be between|disagree|no certified tick"):
-        decode_latest(abi.encode(LATEST_ABI, numbers))
+        decode_stream_result(abi.encode(LATEST_ABI, numbers))

@@ -15,12 +15,12 @@ from hourglass.workflow.identifiers import Address, Digest, PhaseIndex
 from hourglass.workflow.trigger_conditions import ChainEvent, Comparison, Condition, MultiSig, ResultCompare
 from hourglass.workflow.trigger_encoding import encode_log
 from hourglass.workflow.trigger_rules import (
-    Facts,
+    ConditionFacts,
     TriggerDataError,
     build_trigger_data,
     chain_events,
+    condition_holds,
     evaluate_from_results,
-    holds,
     needs_offchain_data,
 )
 from hourglass.workflow.triggers import (
@@ -40,7 +40,7 @@ from hourglass.workflow.triggers import (
 )
 
 EMITTER = Address(b"\xe1" * 20)
-FACTS = Facts(
+FACTS = ConditionFacts(
     timestamp=1_000,
     block_number=100,
     approval_digest=Digest(b"\xdd" * 32),
@@ -53,8 +53,8 @@ chances = st.randoms(use_true_random=False)
 int256 = st.integers(LEAST, MOST) | st.sampled_from((LEAST, -1, 0, 1, MOST))
 
 
-def judged(condition: Condition, data: bytes = b"", facts: Facts = FACTS) -> bool:
-    return holds(condition, facts, data, recover_signer)
+def judged(condition: Condition, data: bytes = b"", facts: ConditionFacts = FACTS) -> bool:
+    return condition_holds(condition, facts, data, recover_signer)
 
 
 def word(value: int) -> bytes:

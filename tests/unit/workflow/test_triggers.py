@@ -21,14 +21,14 @@ from hourglass.workflow.trigger_conditions import (
     ChainEvent,
     Comparison,
     Condition,
-    DecidedByCode,
+    DynamicCondition,
     MultiSig,
     Not,
     ResultCompare,
     TriggerConditionType,
     TriggerError,
 )
-from hourglass.workflow.trigger_description import describe
+from hourglass.workflow.trigger_description import describe_condition
 from hourglass.workflow.trigger_encoding import MAX_CONDITION_BYTES, decode, encode
 from hourglass.workflow.triggers import (
     all_of,
@@ -120,7 +120,10 @@ def test_the_vectors_price_trigger_comes_out_bit_for_bit() -> None:
             delivered(0),
             8,
             ["address", "bytes32[]"],
-            [address(0), [load_contract("Deliveries").topic("Delivered"), bytes(32), b"\x80" + bytes(31)]],
+            [
+                address(0),
+                [load_contract("Deliveries").event_topic("Delivered"), bytes(32), b"\x80" + bytes(31)],
+            ],
         ),
         (all_of(always(), always()), 9, ["bytes[]"], [[NONE, NONE]]),
         (any_of(always()), 10, ["bytes[]"], [[NONE]]),
@@ -356,7 +359,7 @@ def test_an_event_may_be_written_as_in_its_contract() -> None:
 
 def test_a_function_may_look_at_an_event_s_arguments() -> None:
     large = chain_event(ALICE, TRANSFER, None, BOB, where=lambda sender, receiver, amount: amount > 5)
-    assert describe(large).endswith("and arguments that the workflow's code accepts")
+    assert describe_condition(large).endswith("and arguments that the workflow's code accepts")
     with pytest.raises(TriggerError, match="use `where` only in a phase's `when`"):
         encode(large)
     for wrong, said in ((lambda amount: True, "the 3 arguments"), (waits, "without `async`")):
@@ -373,7 +376,7 @@ async def waits(*_: object) -> bool:
 
 @given(chances)
 def test_every_condition_can_be_said_in_one_sentence(chance: Random) -> None:
-    sentence = describe(TriggerCases(chance).condition())
+    sentence = describe_condition(TriggerCases(chance).condition())
     assert "\n" not in sentence
     assert sentence[0].isupper() or sentence.startswith("0x") or sentence[0].isdigit()
     assert not sentence.endswith(".")
@@ -394,7 +397,7 @@ def test_every_condition_can_be_said_in_one_sentence(chance: Random) -> None:
         ),
         (result_differs(0, 1), "The result of phase 0 is not 1"),
         (any_of(always(), at_block(7)), "Any of (it holds at once; the chain has reached block 7) holds"),
-        (DecidedByCode(), "The condition that the workflow's code gives holds"),
+        (DynamicCondition(), "The condition that the workflow's code gives holds"),
         (not_(delivered(2)), "It is not true that the result of phase 2 has been delivered"),
         (result_at_least(2, -7), "The result of phase 2 is at least -7"),
         (approved_by(ALICE, BOB, required=1), f"1 of {ALICE}, {BOB} has approved"),
@@ -405,7 +408,7 @@ def test_every_condition_can_be_said_in_one_sentence(chance: Random) -> None:
     ],
 )
 def test_the_sentence_says_what_is_waited_for(condition: Condition, sentence: str) -> None:
-    assert describe(condition) == sentence
+    assert describe_condition(condition) == sentence
 
 
 def test_types_are_numbered_as_they_will_be_for_ever() -> None:

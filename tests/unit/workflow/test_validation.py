@@ -6,7 +6,7 @@ import pytest
 from invalid_definitions import IMPOSSIBLE, POSSIBLE, of
 
 from hourglass.errors import DefinitionError
-from hourglass.testing.chain_under_test import phase
+from hourglass.testing.chain_under_test import build_phase_definition
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import BasisPoints, PhaseIndex
 from hourglass.workflow.validation import MAX_OPERATOR_SET_ID, MAX_STAKE, validate
@@ -31,10 +31,10 @@ def test_a_definition_at_the_limit_is_possible(limit: str) -> None:
 @pytest.mark.parametrize(
     "phases",
     [
-        (replace(phase("a"), operator_set_id=MAX_OPERATOR_SET_ID + 1),),
-        (replace(phase("a"), operator_set_id=-1),),
-        (replace(phase("a"), required_stake=MAX_STAKE + 1),),
-        (replace(phase("a"), required_stake=-1),),
+        (replace(build_phase_definition("a"), operator_set_id=MAX_OPERATOR_SET_ID + 1),),
+        (replace(build_phase_definition("a"), operator_set_id=-1),),
+        (replace(build_phase_definition("a"), required_stake=MAX_STAKE + 1),),
+        (replace(build_phase_definition("a"), required_stake=-1),),
     ],
 )
 def test_what_no_contract_could_even_be_told_is_refused_without_a_rule_of_its(
@@ -48,20 +48,25 @@ def test_what_no_contract_could_even_be_told_is_refused_without_a_rule_of_its(
 def test_of_two_broken_rules_the_one_that_the_contract_sees_first_is_told() -> None:
     """Phases on their own, names, dependencies, conditions, the overall timeout, options, fallbacks."""
     broken = [
-        ("TimeoutOutOfRange", phase("z", timeout_s=0)),
-        ("DuplicatePhaseName", phase("a")),
-        ("SelfDependency", phase("y", 2)),
-        ("AttemptsOutOfRange", phase("x", max_attempts=200)),
+        ("TimeoutOutOfRange", build_phase_definition("z", timeout_s=0)),
+        ("DuplicatePhaseName", build_phase_definition("a")),
+        ("SelfDependency", build_phase_definition("y", 2)),
+        ("AttemptsOutOfRange", build_phase_definition("x", max_attempts=200)),
     ]
     for at, (rule, second) in enumerate(broken):
         for _, third in broken[at + 1 :]:
             # The worse one comes first in the definition, and still counts less.
             late = replace(third, dependencies=(PhaseIndex(1),) if third.dependencies else ())
             with pytest.raises(DefinitionError) as refused:
-                validate(of(phase("a"), late, second))
+                validate(of(build_phase_definition("a"), late, second))
             assert refused.value.rule == rule
 
 
 def test_a_refusal_names_the_phase_and_what_is_wrong_with_it() -> None:
     with pytest.raises(DefinitionError, match=r"phase 'b' \(number 1\): its threshold is 10001 basis points"):
-        validate(of(phase("a"), replace(phase("b"), consensus_threshold=BasisPoints(10_001))))
+        validate(
+            of(
+                build_phase_definition("a"),
+                replace(build_phase_definition("b"), consensus_threshold=BasisPoints(10_001)),
+            )
+        )

@@ -31,7 +31,7 @@ def _format_stack(frame: FrameType | None) -> str:
     return ";".join(reversed(names))
 
 
-def _sample(_number: int, frame: FrameType | None) -> None:
+def _sample_stacks(_number: int, frame: FrameType | None) -> None:
     if frame is not None and frame.f_code.co_name in IDLE_FUNCTIONS:
         others = (
             thread_frame
@@ -42,7 +42,7 @@ def _sample(_number: int, frame: FrameType | None) -> None:
     _stacks[_format_stack(frame)] += 1
 
 
-def _write(_number: int, _frame: FrameType | None) -> None:
+def _write_stack_counts(_number: int, _frame: FrameType | None) -> None:
     """Write the stack counts atomically. The benchmark requests this with SIGUSR2."""
     file = Path(os.environ[OUTPUT_DIR_VARIABLE], f"{os.getpid()}.json")
     file.with_suffix(".part").write_text(json.dumps(_stacks), "utf-8")
@@ -50,10 +50,10 @@ def _write(_number: int, _frame: FrameType | None) -> None:
 
 
 def _start_sampling() -> None:
-    if signal.getsignal(signal.SIGPROF) is _sample:
+    if signal.getsignal(signal.SIGPROF) is _sample_stacks:
         return  # a node is forking to exec another program, which SIGPROF would kill
-    signal.signal(signal.SIGUSR2, _write)
-    signal.signal(signal.SIGPROF, _sample)
+    signal.signal(signal.SIGUSR2, _write_stack_counts)
+    signal.signal(signal.SIGPROF, _sample_stacks)
     signal.setitimer(signal.ITIMER_PROF, SAMPLE_INTERVAL_S, SAMPLE_INTERVAL_S)
 
 

@@ -8,6 +8,7 @@
 | `chain_requests` | the requests that anybody can build from chain state |
 | `aggregator`, `operators` | the Byzantine nodes |
 
-A new field or message type needs no change here, but a new kind of signature does. `Coalition.resign` must be able
+A new field or message type needs no change here, but a new kind of signature does. `Coalition.re_sign_message` must
+be able
 to produce it, or every mutation of the signed fields is rejected by the signature check and tests nothing else.
 """

@@ -26,7 +26,7 @@ from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliverResult
 from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.testing.fakes.bus import MemoryHub
-from hourglass.workflow.aggregator_order import proposer, round_at
+from hourglass.workflow.aggregator_order import round_at, round_leader
 from hourglass.workflow.identifiers import Round
 from hourglass.workflow.series import TickSchedule
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
@@ -76,7 +76,7 @@ class ByzantineAggregator:
 
     def tamper_with_message(self, subject: str, data: bytes) -> Outgoing:
         """Return the messages to publish in place of the production node's message."""
-        self.coalition.mutator.remember(data)
+        self.coalition.mutator.record_message(data)
         return (
             [(subject, data)] if self.random.random() < UNMUTATED_PROBABILITY else self._mutate(subject, data)
         )
@@ -124,14 +124,14 @@ class ByzantineAggregator:
                 continue
             self._attacks[key] += 1
             self._send(request, 1 if attacks else INITIAL_MUTATIONS)
-            for message in self._follow_ups(target):
+            for message in self._follow_up_messages(target):
                 self._send(message, 1)
             if not self.withholds:
                 self._submit(target)
         if self._attacked and self.random.random() < LATE_ATTACK_PROBABILITY:
-            self._revisit(self.random.choice(list(self._attacked.values())))
+            self._attack_closed_slot(self.random.choice(list(self._attacked.values())))
 
-    def _revisit(self, request: PhaseRequest) -> None:
+    def _attack_closed_slot(self, request: PhaseRequest) -> None:
         """Attack a slot that has probably closed, and request its report."""
         for message in (request, self.report_request(request)):
             if message is not None:
@@ -139,14 +139,14 @@ class ByzantineAggregator:
 
     def _send(self, message: Message, mutations: int) -> None:
         ((subject, data),) = encode_outgoing(message)
-        self.coalition.mutator.remember(data)
+        self.coalition.mutator.record_message(data)
         for _ in range(mutations):
             self._publish(self._mutate(subject, data))
         if self.random.random() < UNMUTATED_PROBABILITY:
             self._publish([(subject, data)])
 
     def _mutate(self, subject: str, data: bytes) -> Outgoing:
-        mutated, plays = self.coalition.mutated(subject, data)
+        mutated, plays = self.coalition.mutate_message(subject, data)
         self.trace(", ".join(map(str, plays)))
         return mutated
 
@@ -155,16 +155,16 @@ class ByzantineAggregator:
             for subject, data in messages:
                 self.hub.store(PHASES.name, subject, data)
 
-    def _follow_ups(self, target: Target) -> Iterator[Message]:
+    def _follow_up_messages(self, target: Target) -> Iterator[Message]:
         """Yield the proposals, report requests and tick certificates built from the collected signatures."""
-        if (proposal := self._proposal(target)) is not None:
+        if (proposal := self._build_proposal(target)) is not None:
             yield proposal
         if (report := self.report_request(target.request)) is not None:
             yield report
         if target.series is not None:
-            yield from self._series(target, target.series)
+            yield from self._series_messages(target, target.series)
 
-    def _series(self, target: Target, schedule: TickSchedule) -> Iterator[Message]:
+    def _series_messages(self, target: Target, schedule: TickSchedule) -> Iterator[Message]:
         """Yield the latest tick's certificate and a series proposal, even if the series has not finished."""
         slot, coalition = target.request.slot, self.coalition
         terms = target.request.operator_set, target.request.inputs_hash
@@ -178,26 +178,28 @@ class ByzantineAggregator:
         if ticks:
             yield TickCertificate(slot, *terms, ticks[-1])
         kept = ticks[-1:] if schedule.keeps_latest else ticks
-        yield coalition.resign(
-            SeriesProposal(self._own_round(target), *terms, schedule.ticks, kept, self.account.address, b"")
+        yield coalition.re_sign_message(
+            SeriesProposal(
+                self._next_leader_slot(target), *terms, schedule.tick_count, kept, self.account.address, b""
+            )
         )
 
-    def _own_round(self, target: Target) -> Slot:
+    def _next_leader_slot(self, target: Target) -> Slot:
         """Return the slot of the earliest current or future round that this aggregator leads."""
-        aggregators, slot = self.coalition.ledger.newest.state.aggregators, target.request.slot
+        aggregators, slot = self.coalition.ledger.latest_block.state.aggregators, target.request.slot
         first = round_at(self.clock() - target.opened_at, target.length_s)
         if target.request.certified is not None:
             first = FIRST_SPECULATIVE_ROUND
         return next(
             slot.in_round(round)
             for round in map(Round, range(first, first + len(aggregators)))
-            if proposer(aggregators, slot.execution_id, slot.phase_index, round, slot.tick)
+            if round_leader(aggregators, slot.execution_id, slot.phase_index, round, slot.tick)
             == self.account.address
         )
 
-    def _proposal(self, target: Target) -> Message | None:
+    def _build_proposal(self, target: Target) -> Message | None:
         """Propose a random selection of honest observations together with the coalition's own."""
-        request, coalition, own = target.request, self.coalition, self._own_round(target)
+        request, coalition, own = target.request, self.coalition, self._next_leader_slot(target)
         seen = coalition.observations[observation_slot_for(own)]
         honest = [
             observed.observation for operator, observed in seen.items() if operator not in coalition.operators
@@ -209,7 +211,7 @@ class ByzantineAggregator:
         chosen += [SignedObservation(operator, extreme, b"") for operator in coalition.operators]
         terms = request.operator_set, request.inputs_hash
         proposal = Proposal(own, *terms, tuple(chosen), self.account.address, b"", request.certified)
-        return coalition.resign(proposal)
+        return coalition.re_sign_message(proposal)
 
     def _submit(self, target: Target) -> None:
         """Submit a randomly chosen result for this phase or task that has a quorum of signatures, from any round or
@@ -220,7 +222,7 @@ class ByzantineAggregator:
         if not claims:
             return
         claim = self.random.choice(claims)
-        certificate = self.coalition.certificate(claim)
+        certificate = self.coalition.build_certificate(claim)
         assert certificate is not None
         call: Call
         if slot.kind is ContractKind.TASK:

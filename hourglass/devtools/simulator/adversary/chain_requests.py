@@ -35,7 +35,7 @@ class Target(NamedTuple):
 def find_targets(coalition: Coalition, sender: Address, now: float) -> Iterator[Target]:
     """Yield every open phase, its current and next tick, every speculative phase, and every open task."""
     ledger = coalition.ledger
-    state = ledger.newest.state
+    state = ledger.latest_block.state
     for execution in state.executions.values():
         for index in execution.open_phases:
             yield from _open_phase_targets(ledger, execution, index, sender, now)
@@ -52,7 +52,7 @@ def find_targets(coalition: Coalition, sender: Address, now: float) -> Iterator[
 def _open_phase_targets(
     ledger: Ledger, execution: ExecutionState, index: PhaseIndex, sender: Address, now: float
 ) -> Iterator[Target]:
-    state, phase = ledger.newest.state, execution.phase(index)
+    state, phase = ledger.latest_block.state, execution.phase(index)
     definition, started = state.workflows[execution.workflow_id].definition.phases[index], phase.started
     assert started is not None
     slot = phase_slot(ledger.home.chain_id, ledger.home.state_machine, started)
@@ -70,16 +70,16 @@ def _open_phase_targets(
     )
     if schedule is not None:
         current = schedule.tick_at(now)
-        for tick in range(max(1, current), min(current + 1, schedule.ticks) + 1):
+        for tick in range(max(1, current), min(current + 1, schedule.tick_count) + 1):
             request = PhaseRequest(slot.at_tick(Tick(tick)), *terms, *inputs, (), sender)
-            yield Target(request, threshold, schedule.due(tick), schedule.interval_s)
+            yield Target(request, threshold, schedule.due_time(tick), schedule.interval_s)
 
 
 def _speculative_targets(
     coalition: Coalition, execution: ExecutionState, sender: Address
 ) -> Iterator[Target]:
     """Yield the pending phases whose dependencies are all completed or certifiable."""
-    state, machine_settings = coalition.ledger.newest.state, coalition.ledger.home
+    state, machine_settings = coalition.ledger.latest_block.state, coalition.ledger.home
     workflow, execution_id = state.workflows[execution.workflow_id], execution.execution_id
     results: dict[PhaseIndex, bytes] = {}
     certified_claims: dict[PhaseIndex, Claim] = {}
@@ -109,7 +109,7 @@ def _speculative_targets(
             request = PhaseRequest(
                 slot, operator_set, table, inputs, execution.payload, dependency_results, None, (), sender
             )
-            request = replace(request, certified=_certificates(coalition, certified_claims))
+            request = replace(request, certified=_build_certificates(coalition, certified_claims))
             yield Target(request, threshold, 0, definition.timeout_s)
         claims = [
             claim
@@ -121,11 +121,11 @@ def _speculative_targets(
             results[index] = certified_claims[index].result
 
 
-def _certificates(
+def _build_certificates(
     coalition: Coalition, certified_claims: Mapping[PhaseIndex, Claim]
 ) -> tuple[PhaseCertificate, ...]:
     return tuple(
         PhaseCertificate(index, claim.slot.round, claim.result, certificate.encode())
         for index, claim in certified_claims.items()
-        if (certificate := coalition.certificate(claim)) is not None
+        if (certificate := coalition.build_certificate(claim)) is not None
     )

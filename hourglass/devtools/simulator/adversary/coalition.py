@@ -25,7 +25,7 @@ from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTab
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ObservationSlot, Slot, phase_slot
 from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.certificate.ticks import CertifiedTick, bitmap
+from hourglass.certificate.ticks import CertifiedTick, encode_bitmap
 from hourglass.chain.calls import Account
 from hourglass.devtools.simulator.adversary.moves import Mutation, Mutator
 from hourglass.errors import DecodeError
@@ -49,7 +49,7 @@ from messages.types import (
     Proposal,
     SeriesProposal,
     TickCertificate,
-    digest_of,
+    proposal_signing_digest,
 )
 from messages.wire import Message, decode, encode
 
@@ -70,7 +70,7 @@ class Claim(NamedTuple):
     result: bytes
 
     @classmethod
-    def of(cls, signed: Attestation) -> "Claim":
+    def from_attestation(cls, signed: Attestation) -> "Claim":
         """Return the signed fields of an attestation as a `Claim`."""
         terms = signed.operator_set, signed.inputs_hash, signed.reference_timestamp
         return cls(signed.slot, *terms, signed.result)
@@ -95,17 +95,17 @@ class Coalition:
 
     def record_message(self, data: bytes) -> None:
         """Record a well-formed, validly signed message from any node for later use in attacks."""
-        self.mutator.remember(data)
+        self.mutator.record_message(data)
         match decode(data):
             case Attestation(slot=slot) as signed:
                 claims = self._attested[slot.execution_id, slot.phase_index]
-                claims.setdefault(Claim.of(signed), {})[signed.operator] = signed.signature
+                claims.setdefault(Claim.from_attestation(signed), {})[signed.operator] = signed.signature
             case Observation() as observed:
                 self.observations[observed.slot][observed.operator] = observed
             case _:
                 pass
 
-    def mutated(self, subject: str, data: bytes) -> tuple[Outgoing, list[Mutation]]:
+    def mutate_message(self, subject: str, data: bytes) -> tuple[Outgoing, list[Mutation]]:
         """Mutate a message and usually re-sign it. Return the messages to send (none if dropped) and the mutations."""
         changed, plays = self.mutator.mutate(data)
         if changed is None:
@@ -115,15 +115,16 @@ class Coalition:
         except DecodeError:
             return [(subject, changed)], plays
         if self.random.random() < RESIGN_PROBABILITY:
-            message = self.resign(message, frozenset(name for play in plays for name in play.path))
+            message = self.re_sign_message(message, frozenset(name for play in plays for name in play.path))
         return encode_outgoing(message), plays
 
     # ── Signatures ────────────────────────────────────────────────────────────────────────────────────
 
-    def resign(self, message: Message, mutated: frozenset[str] = frozenset()) -> Message:
+    def re_sign_message(self, message: Message, mutated: frozenset[str] = frozenset()) -> Message:
         """Recompute the message's hashes, signatures and certificates, as far as the coalition's keys allow.
 
-        `mutated` holds the field names on the paths of the mutations. A mutated hash or signature is not recomputed.
+        `mutate_message` holds the field names on the paths of the mutations. A mutated hash or signature is not
+        recomputed.
         """
         match message:
             case PhaseRequest():
@@ -131,21 +132,21 @@ class Coalition:
             case _ if mutated & {"signature", "signers"}:
                 return message
             case Attestation():
-                signature = self._sign(message.operator, Claim.of(message))
+                signature = self._sign(message.operator, Claim.from_attestation(message))
                 return message if signature is None else replace(message, signature=signature)
             case Observation():
-                return replace(message, observation=self._resign_observation(message, message.observation))
+                return replace(message, observation=self._re_sign_observation(message, message.observation))
             case TickCertificate():
                 return replace(message, certified=self._rebuild_tick(message, message.certified))
             case Proposal():
                 observations = tuple(
-                    self._resign_observation(message, signed) for signed in message.observations
+                    self._re_sign_observation(message, signed) for signed in message.observations
                 )
                 changed = replace(self._rebuild_certificates(message, mutated), observations=observations)
-                return self._resign_proposal(changed, mutated)
+                return self._re_sign_proposal(changed, mutated)
             case SeriesProposal():
                 ticks = tuple(self._rebuild_tick(message, tick) for tick in message.certified)
-                return self._resign_proposal(replace(message, certified=ticks), mutated)
+                return self._re_sign_proposal(replace(message, certified=ticks), mutated)
             case _:
                 return message
 
@@ -166,7 +167,7 @@ class Coalition:
             self._own_signatures[operator, claim] = signature
         return self._own_signatures[operator, claim]
 
-    def _resign_observation(
+    def _re_sign_observation(
         self, message: Observation | Proposal, signed: SignedObservation
     ) -> SignedObservation:
         keys = self.operators.get(signed.operator)
@@ -176,11 +177,13 @@ class Coalition:
         digest = observation_digest(slot, message.operator_set, message.inputs_hash, signed.value)
         return replace(signed, signature=keys.account.sign(digest))
 
-    def _resign_proposal(self, proposal: Proposal | SeriesProposal, mutated: frozenset[str]) -> Message:
+    def _re_sign_proposal(self, proposal: Proposal | SeriesProposal, mutated: frozenset[str]) -> Message:
         if self.aggregator is None:
             return proposal
         sender = proposal.aggregator if "aggregator" in mutated else self.aggregator.address
-        return replace(proposal, aggregator=sender, signature=self.aggregator.sign(digest_of(proposal)))
+        return replace(
+            proposal, aggregator=sender, signature=self.aggregator.sign(proposal_signing_digest(proposal))
+        )
 
     def _recompute_inputs(self, request: PhaseRequest, mutated: frozenset[str]) -> PhaseRequest:
         """With 50% probability, recompute the request's inputs from its certificates, and the inputs hash to match."""
@@ -201,20 +204,20 @@ class Coalition:
         """List the claims about a phase or task that have a quorum once the coalition adds its signatures."""
         found = []
         for claim, signatures in self._attested[execution_id, phase_index].items():
-            table = self._table(claim)
+            table = self._find_operator_table(claim)
             if table is not None:
                 signed = table.weight_of({*signatures, *self.operators})
                 if quorum_reached(signed, table.total_weights, threshold):
                     found.append(claim)
         return found
 
-    def certificate(self, claim: Claim) -> AnyCertificate | None:
+    def build_certificate(self, claim: Claim) -> AnyCertificate | None:
         """Aggregate all available signatures, even below quorum. Return None for an unknown operator table."""
-        table = self._table(claim)
+        table = self._find_operator_table(claim)
         if table is None:
             return None
         signed_hash = message_hash(claim.slot, claim.operator_set, claim.inputs_hash, claim.result)
-        signatures = self._signatures(claim)
+        signatures = self._collect_signatures(claim)
         if not signatures:
             return EcdsaCertificate(claim.reference_timestamp, signed_hash, b"")
         if isinstance(table, EcdsaOperatorTable):
@@ -224,30 +227,33 @@ class Coalition:
 
     def certified_tick(self, claim: Claim) -> CertifiedTick | None:
         """Build the claim's certificate in the format of a certified tick."""
-        table, certificate = self._table(claim), self.certificate(claim)
+        table, certificate = self._find_operator_table(claim), self.build_certificate(claim)
         if table is None or certificate is None:
             return None
-        signers = self._signatures(claim)
+        signers = self._collect_signatures(claim)
         indices = [index for index in map(table.index_of, signers) if index is not None]
-        signed = bitmap(indices, len(table.operators)), certificate.signature_bytes
+        signed = encode_bitmap(indices, len(table.operators)), certificate.signature_bytes
         return CertifiedTick(claim.slot.tick, claim.slot.round, claim.result, *signed)
 
-    def _signatures(self, claim: Claim) -> dict[Address, bytes]:
+    def _collect_signatures(self, claim: Claim) -> dict[Address, bytes]:
         seen = self._attested[claim.slot.execution_id, claim.slot.phase_index].get(claim, {})
         own = {operator: self._sign(operator, claim) for operator in self.operators}
         return seen | {operator: signature for operator, signature in own.items() if signature is not None}
 
-    def _table(self, claim: Claim) -> AnyTable | None:
-        return self.ledger.newest.state.table(claim.operator_set, claim.reference_timestamp)
+    def _find_operator_table(self, claim: Claim) -> AnyTable | None:
+        return self.ledger.latest_block.state.table(claim.operator_set, claim.reference_timestamp)
 
-    def _claim(
+    def _build_claim(
         self, execution_id: ExecutionId, index: PhaseIndex, round: Round, result: bytes
     ) -> Claim | None:
         """Build a `Claim` for this result from the phase's on-chain parameters.
 
         If the phase has not started, its speculative parameters are used.
         """
-        execution, machine_settings = self.ledger.newest.state.executions.get(execution_id), self.ledger.home
+        execution, machine_settings = (
+            self.ledger.latest_block.state.executions.get(execution_id),
+            self.ledger.home,
+        )
         started = None if execution is None else execution.phase(index).started
         if started is not None:
             slot = phase_slot(machine_settings.chain_id, machine_settings.state_machine, started).in_round(
@@ -262,14 +268,14 @@ class Coalition:
             return message
 
         def recertify(certified: PhaseCertificate) -> PhaseCertificate:
-            claim = self._claim(message.slot.execution_id, *certified[:3])
-            certificate = None if claim is None else self.certificate(claim)
+            claim = self._build_claim(message.slot.execution_id, *certified[:3])
+            certificate = None if claim is None else self.build_certificate(claim)
             return certified if certificate is None else certified._replace(certificate=certificate.encode())
 
         return replace(message, certified=tuple(map(recertify, message.certified)))
 
     def _rebuild_tick(self, message: TickCertificate | SeriesProposal, tick: CertifiedTick) -> CertifiedTick:
-        claim = self._claim(message.slot.execution_id, message.slot.phase_index, tick.round, tick.value)
+        claim = self._build_claim(message.slot.execution_id, message.slot.phase_index, tick.round, tick.value)
         if claim is None:
             return tick
         return self.certified_tick(claim._replace(slot=claim.slot._replace(tick=tick.tick))) or tick

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import msgpack
 
 from hourglass.devtools.simulator.adversary.schema import (
-    Absent,
+    AbsentValue,
     Binary,
     Choice,
     Integer,
@@ -20,11 +20,11 @@ from hourglass.devtools.simulator.adversary.schema import (
     Row,
     Tables,
     Text,
-    children,
+    child_fields,
     fields_of,
-    fits,
+    matches_layout,
     message_layout,
-    values_at,
+    values_at_path,
 )
 
 RECORDED_MESSAGES_PER_TYPE = 24
@@ -80,15 +80,15 @@ class Mutator:
         """Return every combination of mutation kind and field for a message type."""
         return [Mutation(kind, path, move) for path in self._fields[kind] for move in MutationKind]
 
-    def remember(self, data: bytes) -> None:
+    def record_message(self, data: bytes) -> None:
         """Keep a well-formed message as a source of values."""
         envelope = msgpack.unpackb(data)
-        self._seen[envelope["t"]].append(self._row(envelope))
+        self._seen[envelope["t"]].append(self._envelope_to_row(envelope))
 
     def mutate(self, data: bytes) -> tuple[bytes | None, list[Mutation]]:
         """Mutate a well-formed message once or twice. Return the result (None if dropped) and the mutations."""
         envelope = msgpack.unpackb(data)
-        kind, row = envelope["t"], self._row(envelope)
+        kind, row = envelope["t"], self._envelope_to_row(envelope)
         layout, plays = self._fields[kind][()], []
         for _ in range(1 + (self.random.random() < SECOND_MUTATION_PROBABILITY)):
             play = self._next_mutation(kind)
@@ -97,15 +97,15 @@ class Mutator:
                 self.applied[play] += 1
                 plays.append(play)
                 row = changed
-            if not fits(layout, row):
+            if not matches_layout(layout, row):
                 break
         if row is OMITTED:
             return None, plays
         pairs = zip(self.tables[kind][1], row, strict=True)
-        body = {name: _without_omitted(value) for name, value in pairs if value not in (OMITTED, None)}
+        body = {name: _drop_omitted_entries(value) for name, value in pairs if value not in (OMITTED, None)}
         return msgpack.packb(envelope | {"b": body}), plays
 
-    def _row(self, envelope: dict[str, Any]) -> list[Any]:
+    def _envelope_to_row(self, envelope: dict[str, Any]) -> list[Any]:
         return [envelope["b"].get(name) for name in self.tables[envelope["t"]][1]]
 
     def _next_mutation(self, kind: str) -> Mutation:
@@ -122,8 +122,8 @@ class Mutator:
         step, above = play.path[depth], play.path[:depth]
         match layout:
             case Choice(options):
-                leading = [option for option in options if step in dict(children(option))]
-                option = next((option for option in leading if fits(option, value)), None)
+                leading = [option for option in options if step in dict(child_fields(option))]
+                option = next((option for option in leading if matches_layout(option, value)), None)
                 if option is None:
                     option = self.random.choice(leading)
                     value = self._create_value(play.kind, above, option)
@@ -141,19 +141,19 @@ class Mutator:
                 raise ValueError(f"{play}: {layout} has no field {step!r}")
 
     def _create_value(self, kind: str, path: Path, layout: Layout) -> Any:
-        known = self._borrow_value([(kind, path)], layout, OMITTED)
-        return self._forge_value(layout, _empty(layout, None)) if known is OMITTED else known
+        known = self._copy_recorded_value([(kind, path)], layout, OMITTED)
+        return self._forge_value(layout, _zero_value(layout, None)) if known is OMITTED else known
 
     def _apply_mutation(self, play: Mutation, layout: Layout, value: Any) -> Any:
         match play.move:
             case MutationKind.DROP:
-                return None if fits(layout, None) else OMITTED
+                return None if matches_layout(layout, None) else OMITTED
             case MutationKind.EMPTY:
-                return _empty(layout, value)
+                return _zero_value(layout, value)
             case MutationKind.SWAP:
-                return self._borrow_value(self._similar_fields(play, layout), layout, value)
+                return self._copy_recorded_value(self._similar_fields(play, layout), layout, value)
             case MutationKind.REPLAY:
-                return self._borrow_value([(play.kind, play.path)], layout, value)
+                return self._copy_recorded_value([(play.kind, play.path)], layout, value)
             case MutationKind.FORGE:
                 return self._forge_value(layout, value)
 
@@ -168,14 +168,14 @@ class Mutator:
             if (path[-1:] == play.path[-1:] if by_name else type(other) is type(layout))
         ]
 
-    def _borrow_value(self, donors: Sequence[tuple[str, Path]], layout: Layout, present: Any) -> Any:
+    def _copy_recorded_value(self, donors: Sequence[tuple[str, Path]], layout: Layout, present: Any) -> Any:
         """Return a different value from the `donors` fields of recorded messages, or `present` if none is found."""
         for _ in range(MAX_DONOR_ATTEMPTS if donors else 0):
             kind, path = self.random.choice(donors)
             if not self._seen[kind]:
                 continue
-            found = values_at(self._fields[kind][()], self.random.choice(self._seen[kind]), path)
-            others = [value for value in found if value != present and fits(layout, value)]
+            found = values_at_path(self._fields[kind][()], self.random.choice(self._seen[kind]), path)
+            others = [value for value in found if value != present and matches_layout(layout, value)]
             if others:
                 return self.random.choice(others)
         return present
@@ -197,7 +197,7 @@ class Mutator:
             case Text(longest):
                 return random.choice((f"{value}?", "\N{SNOWMAN}" * longest))[-longest:]
             case ListOf(item):
-                invented = self._forge_value(item, random.choice(value) if value else _empty(item, None))
+                invented = self._forge_value(item, random.choice(value) if value else _zero_value(item, None))
                 return random.choice(([*value, invented], [invented], [*value, *value[:1]], value[::-1]))
             case Row(_, members):
                 forged = random.randrange(len(members))
@@ -206,13 +206,15 @@ class Mutator:
                     for index, (member, entry) in enumerate(zip(members, value, strict=True))
                 ]
             case Choice(options):
-                option = random.choice([option for option in options if not isinstance(option, Absent)])
-                return self._forge_value(option, value if fits(option, value) else _empty(option, None))
-            case Absent():
+                option = random.choice([option for option in options if not isinstance(option, AbsentValue)])
+                return self._forge_value(
+                    option, value if matches_layout(option, value) else _zero_value(option, None)
+                )
+            case AbsentValue():
                 return None
 
 
-def _empty(layout: Layout, value: Any) -> Any:
+def _zero_value(layout: Layout, value: Any) -> Any:
     """Return the empty or zero value of a layout. If the layout is a `Choice`, use the option that matches `value`."""
     match layout:
         case Integer():
@@ -224,15 +226,17 @@ def _empty(layout: Layout, value: Any) -> Any:
         case ListOf():
             return []
         case Row(_, members):
-            return [_empty(member, None) for member in members]
+            return [_zero_value(member, None) for member in members]
         case Choice(options):
-            present = [option for option in options if not isinstance(option, Absent)]
-            return _empty(next((option for option in present if fits(option, value)), present[0]), value)
-        case Absent():
+            present = [option for option in options if not isinstance(option, AbsentValue)]
+            return _zero_value(
+                next((option for option in present if matches_layout(option, value)), present[0]), value
+            )
+        case AbsentValue():
             return None
 
 
-def _without_omitted(value: Any) -> Any:
+def _drop_omitted_entries(value: Any) -> Any:
     if isinstance(value, list):
-        return [_without_omitted(entry) for entry in value if entry is not OMITTED]
+        return [_drop_omitted_entries(entry) for entry in value if entry is not OMITTED]
     return value

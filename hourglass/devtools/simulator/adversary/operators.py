@@ -65,21 +65,21 @@ class ByzantineOperator:
             case Tactic.SILENT, _:
                 return []
             case ((Tactic.MUTATE | Tactic.EQUIVOCATE), _):
-                mutated, plays = self.coalition.mutated(subject, data)
+                mutated, plays = self.coalition.mutate_message(subject, data)
                 self.trace(", ".join(map(str, plays)))
                 return mutated if tactic is Tactic.MUTATE else [(subject, data), *mutated]
             case Tactic.COLLUDE, Attestation() as signed:
-                return encode_outgoing(self._with_value(signed, corrupt_result(signed.result)))
+                return encode_outgoing(self._replace_value(signed, corrupt_result(signed.result)))
             case Tactic.COLLUDE, Observation() as observed:
                 # The last word is the value, also in a tick's observation.
                 return encode_outgoing(
-                    self._with_value(observed, observed.observation.value[:-32] + _word(10**30))
+                    self._replace_value(observed, observed.observation.value[:-32] + _encode_word(10**30))
                 )
             case Tactic.CANCEL, Attestation() as signed if len(signed.signature) == BLS_SIGNATURE_BYTES:
                 return encode_outgoing(self._shift_signature(signed))
             case Tactic.FLOOD, (Attestation() | Observation()) as response:
                 return encode_outgoing(
-                    *(self._with_value(response, _word(number)) for number in range(FLOOD_SIZE))
+                    *(self._replace_value(response, _encode_word(number)) for number in range(FLOOD_SIZE))
                 )
             case Tactic.DELAY, _:
                 self._delayed.append((subject, data))
@@ -91,10 +91,10 @@ class ByzantineOperator:
             case _:
                 return [(subject, data)]
 
-    def _with_value(self, response: Attestation | Observation, value: bytes) -> Message:
+    def _replace_value(self, response: Attestation | Observation, value: bytes) -> Message:
         if isinstance(response, Attestation):
-            return self.coalition.resign(replace(response, result=value))
-        return self.coalition.resign(
+            return self.coalition.re_sign_message(replace(response, result=value))
+        return self.coalition.re_sign_message(
             replace(response, observation=replace(response.observation, value=value))
         )
 
@@ -110,5 +110,5 @@ class ByzantineOperator:
         return replace(signed, signature=moved.to_bytes())
 
 
-def _word(number: int) -> bytes:
+def _encode_word(number: int) -> bytes:
     return abi.encode(["uint256"], [number])

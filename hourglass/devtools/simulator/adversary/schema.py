@@ -4,9 +4,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from messages.fields import Shape
+from messages.fields import FieldCodec
 
-Tables = Mapping[str, tuple[type[Any], Mapping[str, Shape]]]
+Tables = Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]]
 """The type of `messages.wire.MESSAGE_CODECS`."""
 Path = tuple[str, ...]
 """The field names that lead from a message to a nested field. The empty path denotes the whole message."""
@@ -37,7 +37,7 @@ class Text:
 
 
 @dataclass(frozen=True, slots=True)
-class Absent:
+class AbsentValue:
     """The missing value of an optional field."""
 
 
@@ -63,24 +63,24 @@ class Choice:
     options: tuple["Layout", ...]
 
 
-Layout = Integer | Binary | Text | Absent | ListOf | Row | Choice
+Layout = Integer | Binary | Text | AbsentValue | ListOf | Row | Choice
 
 
-def message_layout(fields: Mapping[str, Shape]) -> Row:
-    """Return the layout of a message with these fields. Raises ValueError as `layout_of` does."""
-    return Row(tuple(fields), tuple(map(layout_of, fields.values())))
+def message_layout(fields: Mapping[str, FieldCodec]) -> Row:
+    """Return the layout of a message with these fields. Raises ValueError as `layout_from_schema` does."""
+    return Row(tuple(fields), tuple(map(layout_from_schema, fields.values())))
 
 
-def layout_of(shape: Shape | Mapping[str, Any]) -> Layout:
+def layout_from_schema(shape: FieldCodec | Mapping[str, Any]) -> Layout:
     """Convert a field's JSON schema. Raises ValueError for an unknown construct, so that no field goes untested."""
-    schema = shape.schema if isinstance(shape, Shape) else shape
+    schema = shape.schema if isinstance(shape, FieldCodec) else shape
     match schema:
         case {"oneOf": options}:
-            return Choice(tuple(map(layout_of, options)))
+            return Choice(tuple(map(layout_from_schema, options)))
         case {"allOf": [inner]}:
-            return layout_of(inner)
+            return layout_from_schema(inner)
         case {"type": "null"}:
-            return Absent()
+            return AbsentValue()
         case {"type": "integer", "maximum": maximum}:
             return Integer(maximum)
         case {"type": "string", "format": "binary", "minLength": shortest, "maxLength": longest}:
@@ -88,22 +88,24 @@ def layout_of(shape: Shape | Mapping[str, Any]) -> Layout:
         case {"type": "string", "maxLength": longest}:
             return Text(longest)
         case {"type": "array", "items": list(members)}:
-            return Row(tuple(member["title"] for member in members), tuple(map(layout_of, members)))
+            return Row(tuple(member["title"] for member in members), tuple(map(layout_from_schema, members)))
         case {"type": "array", "items": item}:
-            return ListOf(layout_of(item))
+            return ListOf(layout_from_schema(item))
         case _:
-            raise ValueError(f"the adversary cannot mutate the schema {schema}: add it to `layout_of`")
+            raise ValueError(
+                f"the adversary cannot mutate the schema {schema}: add it to `layout_from_schema`"
+            )
 
 
 def fields_of(layout: Layout, path: Path = ()) -> dict[Path, Layout]:
     """Return the layout itself and all fields below it, by path."""
     found = {path: layout}
-    for name, child in children(layout):
+    for name, child in child_fields(layout):
         found |= fields_of(child, (*path, name))
     return found
 
 
-def children(layout: Layout) -> Iterator[tuple[str, Layout]]:
+def child_fields(layout: Layout) -> Iterator[tuple[str, Layout]]:
     """Yield the layout's direct fields. For a `Choice`, yield the fields of all its options."""
     match layout:
         case Row(names, members):
@@ -112,16 +114,16 @@ def children(layout: Layout) -> Iterator[tuple[str, Layout]]:
             yield ITEM, item
         case Choice(options):
             for option in options:
-                yield from children(option)
+                yield from child_fields(option)
         case _:
             return
 
 
-def fits(layout: Layout, value: object) -> bool:
+def matches_layout(layout: Layout, value: object) -> bool:
     """Return True if a msgpack value has this layout."""
     match layout, value:
         case Choice(options), _:
-            return any(fits(option, value) for option in options)
+            return any(matches_layout(option, value) for option in options)
         case Integer(maximum), int(number):
             return 0 <= number <= maximum
         case Binary(shortest, longest), bytes(data):
@@ -129,14 +131,14 @@ def fits(layout: Layout, value: object) -> bool:
         case Text(longest), str(text):
             return len(text) <= longest
         case ListOf(item), list(items):
-            return all(fits(item, entry) for entry in items)
+            return all(matches_layout(item, entry) for entry in items)
         case Row(_, members), list(items):
-            return len(items) == len(members) and all(map(fits, members, items))
+            return len(items) == len(members) and all(map(matches_layout, members, items))
         case _:
-            return isinstance(layout, Absent) and value is None
+            return isinstance(layout, AbsentValue) and value is None
 
 
-def values_at(layout: Layout, value: Any, path: Path) -> Iterator[Any]:
+def values_at_path(layout: Layout, value: Any, path: Path) -> Iterator[Any]:
     """Yield the values found at a field path in a well-formed message.
 
     An absent field yields nothing, and a field inside a list yields one value per item.
@@ -147,13 +149,13 @@ def values_at(layout: Layout, value: Any, path: Path) -> Iterator[Any]:
     match layout:
         case Row(names, members) if path[0] in names:
             index = names.index(path[0])
-            yield from values_at(members[index], value[index], path[1:])
+            yield from values_at_path(members[index], value[index], path[1:])
         case ListOf(item) if path[0] == ITEM:
             for entry in value:
-                yield from values_at(item, entry, path[1:])
+                yield from values_at_path(item, entry, path[1:])
         case Choice(options):
             for option in options:
-                if fits(option, value):
-                    yield from values_at(option, value, path)
+                if matches_layout(option, value):
+                    yield from values_at_path(option, value, path)
         case _:
             return

@@ -28,12 +28,12 @@ class TriggerEvent(NamedTuple):
     data: bytes
 
     @property
-    def upstream(self) -> ExecutionId | None:
+    def upstream_execution_id(self) -> ExecutionId | None:
         """The ID of the upstream execution if this is a `PhaseCompleted` event, otherwise None."""
         return ExecutionId(self.topics[1]) if self.topics[0] == PHASE_COMPLETED else None
 
 
-def events_in(mined: MinedBlock, state_machine: Address) -> list[TriggerEvent]:
+def trigger_events_in_block(mined: MinedBlock, state_machine: Address) -> list[TriggerEvent]:
     """List the block's `PhaseCompleted` events and the logs emitted by other contracts."""
     order = sorted(
         (log.log_index, log.tx_hash) for logs in (mined.events, mined.deliveries, mined.logs) for log in logs
@@ -86,9 +86,11 @@ def is_authorized(state: ContractState, execution: ExecutionState) -> bool:
     if (execution.initiator if schedule is None else schedule.owner) != creator:
         return False
     event = decode_claimed_event(execution.payload)
-    if event is None or event.upstream is None:
+    if event is None or event.upstream_execution_id is None:
         return True
-    return event.upstream in state.executions and is_authorized(state, state.executions[event.upstream])
+    return event.upstream_execution_id in state.executions and is_authorized(
+        state, state.executions[event.upstream_execution_id]
+    )
 
 
 def check_cause(history: ChainHistory, head: RecordedBlock, execution_id: ExecutionId) -> str | None:
@@ -99,11 +101,13 @@ def check_cause(history: ChainHistory, head: RecordedBlock, execution_id: Execut
     event = decode_claimed_event(state.executions[execution_id].payload)
     if event is None:
         return None
-    block = history.block_of(event.tx_hash, head)
-    if block is None or event not in events_in(block.mined, history.ledger.home.state_machine):
+    block = history.block_of_transaction(event.tx_hash, head)
+    if block is None or event not in trigger_events_in_block(block.mined, history.ledger.home.state_machine):
         return "its starting event never happened"
     if block.parent is not None and execution_id in block.parent.mined.state.executions:
         return "the execution started before its event"
-    if event.upstream is not None and not is_authorized(state, state.executions[event.upstream]):
+    if event.upstream_execution_id is not None and not is_authorized(
+        state, state.executions[event.upstream_execution_id]
+    ):
         return "it follows an upstream execution that the creator did not authorize"
     return None

@@ -42,10 +42,10 @@ class ChainHistory:
     def update(self, now: float) -> None:
         """Record the blocks that have appeared since the last call."""
         new: list[MinedBlock] = []
-        mined: MinedBlock | None = self.ledger.newest
+        mined: MinedBlock | None = self.ledger.latest_block
         while mined is not None and mined.header.hash not in self._by_hash:
             new.append(mined)
-            mined = self.ledger.mined(mined.header.number - 1)
+            mined = self.ledger.get_block(mined.header.number - 1)
         for mined in reversed(new):
             if self._blocks:
                 self._blocks[-1].head_until = now
@@ -62,7 +62,7 @@ class ChainHistory:
                 return
             yield block
 
-    def block_of(self, tx_hash: bytes, head: RecordedBlock) -> RecordedBlock | None:
+    def block_of_transaction(self, tx_hash: bytes, head: RecordedBlock) -> RecordedBlock | None:
         """Return the block that holds the transaction's logs on the fork of `head`."""
         blocks = self._by_transaction.get(tx_hash, ())
         return next((block for block in blocks if head.ancestor(block.number) is block), None)

@@ -112,14 +112,14 @@ class Oracle:
             return
         self._known.add(signed)
         self.history.update(self.clock())
-        kind = kind_of(signed)
+        kind = signature_kind(signed)
         self.checked_counts[kind] += 1
         self._journal_losses[signed] = journal_losses
         if isinstance(signed, Observation):
-            problem = self._check_repeated(signed)
+            problem = self._check_repeated_observation(signed)
             self._observations[signed.slot].append(signed)
         else:
-            problem = self._check_conflict(signed, self.history.ledger.newest.state)
+            problem = self._check_conflict(signed, self.history.ledger.latest_block.state)
             self._attestations[signed.slot.observation_slot].append(signed)
         problem = problem or self.check(signed)
         if problem is not None:
@@ -144,7 +144,7 @@ class Oracle:
                 or _violation_unless_any_passes(
                     check_cause(self.history, head, slot.execution_id) for head in heads
                 )
-                or self._check_time(signed, heads)
+                or self._check_tick_timing(signed, heads)
             )
         if isinstance(signed, Observation) or signed.slot.round != 0:
             return f"a {slot.kind} has neither observations nor rounds"
@@ -153,7 +153,7 @@ class Oracle:
 
     # ── Conflicts ─────────────────────────────────────────────────────────────────────────────────────
 
-    def _check_repeated(self, signed: Observation) -> str | None:
+    def _check_repeated_observation(self, signed: Observation) -> str | None:
         """Check that the operator has not signed a second, different observation in a slot.
 
         A second observation is allowed after the operator lost its journal, because observations are not slashable.
@@ -209,19 +209,19 @@ class Oracle:
             return "the creator did not authorize the stream's starter"
         candidates = [
             terms
-            for terms in self._terms(head, execution, slot.phase_index)
+            for terms in self._possible_attempt_parameters(head, execution, slot.phase_index)
             if terms.attempt == slot.attempt and (terms.is_open or _is_speculative(signed))
         ]
         if not candidates:
             return "the attempt is neither open nor justified speculatively by valid certificates"
-        matching = next((terms for terms in candidates if _matches(signed, terms)), None)
+        matching = next((terms for terms in candidates if _matches_attempt_parameters(signed, terms)), None)
         if matching is None:
             return "the phase has other inputs, another operator set or another table"
         if not _is_member(state, signed.operator, matching.operator_set, matching.reference_timestamp):
             return "the operator is not in the table"
         if phase.name in AWAITED_DELIVERIES:
             awaited = [other.name for other in phases].index(AWAITED_DELIVERIES[phase.name])
-            if (execution.workflow_id, awaited, _number_of(state, execution)) not in state.delivered:
+            if (execution.workflow_id, awaited, _execution_number(state, execution)) not in state.delivered:
                 return "the delivery for which the phase waits has not happened"
         if phase.phase_type is PhaseType.CONTINUOUS:
             return self._check_continuous(signed, state, execution, phase, matching)
@@ -233,11 +233,11 @@ class Oracle:
             return self._check_median(signed, state, execution, phase)
         if isinstance(signed, Observation) or signed.slot.round not in HANDLER_ROUNDS:
             return "the phase has neither observations nor rounds"
-        return self._check_computed(
+        return self._check_deterministic_result(
             signed, computed_result(phase.name, execution.payload, matching.dependencies)
         )
 
-    def _terms(
+    def _possible_attempt_parameters(
         self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex
     ) -> Iterator[AttemptParameters]:
         """Yield the parameters with which the phase's attempt is open.
@@ -260,21 +260,23 @@ class Oracle:
             operator_set = workflow.operator_set(index)
             table = state.tables[operator_set][-1].reference_timestamp
             for outcome in product(
-                *(self._outcomes(head, execution, dependency) for dependency in dependencies)
+                *(self._possible_results(head, execution, dependency) for dependency in dependencies)
             ):
                 inputs = _inputs_hash(execution.payload, dependencies, outcome)
                 yield AttemptParameters(
                     1, operator_set, table, inputs, dict(zip(names, outcome, strict=True)), False
                 )
 
-    def _outcomes(self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex) -> list[bytes]:
+    def _possible_results(
+        self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex
+    ) -> list[bytes]:
         """List a phase's on-chain result or, if it has none, every result for which a valid certificate could exist."""
         if (completed := execution.phase(index).completed) is not None:
             return [completed.result]
         machine_settings, state = self.history.ledger.home, head.mined.state
         phase = state.workflows[execution.workflow_id].definition.phases[index]
         found: list[bytes] = []
-        for terms in self._terms(head, execution, index):
+        for terms in self._possible_attempt_parameters(head, execution, index):
             slot = ObservationSlot(
                 machine_settings.chain_id,
                 machine_settings.state_machine,
@@ -283,15 +285,15 @@ class Oracle:
                 Attempt(terms.attempt),
                 Tick(0),
             )
-            found += self._certifiable(state, slot, terms, phase)
+            found += self._certifiable_results(state, slot, terms, phase)
         return found
 
-    def _certifiable(
+    def _certifiable_results(
         self, state: ContractState, slot: ObservationSlot, terms: AttemptParameters, phase: PhaseDefinition
     ) -> list[bytes]:
         signers: dict[tuple[int, bytes], list[Address]] = defaultdict(list)
         for signed in self._attestations[slot]:
-            if _matches(signed, terms):
+            if _matches_attempt_parameters(signed, terms):
                 signers[signed.slot.round, signed.result].append(signed.operator)
         pinned = terms.operator_set, terms.reference_timestamp
         return [
@@ -312,7 +314,7 @@ class Oracle:
         total = sum(member.weights[0] for member in members)
         return signed > 0 and signed * 10_000 >= total * phase.consensus_threshold
 
-    def _check_computed(self, signed: Attestation, expected: bytes) -> str | None:
+    def _check_deterministic_result(self, signed: Attestation, expected: bytes) -> str | None:
         if (
             signed.result == expected
             or signed.result in self.fault_exposure[signed.operator].nondeterministic_results
@@ -358,7 +360,7 @@ class Oracle:
     ) -> str | None:
         if _is_speculative(signed):
             return "a CONTINUOUS phase can't be signed speculatively"
-        slot, ticks = signed.slot, _ticks(state, signed.slot)
+        slot, ticks = signed.slot, _tick_timetable(state, signed.slot)
         assert ticks is not None
         if slot.tick:
             value = signed.observation.value if isinstance(signed, Observation) else signed.result
@@ -374,18 +376,20 @@ class Oracle:
         if total != ticks.total:
             return f"the series has {ticks.total} ticks, not {total}"
         for tick, value in values.items():
-            if value not in self._certifiable(
+            if value not in self._certifiable_results(
                 state, signed.slot.observation_slot.at_tick(Tick(tick)), terms, phase
             ):
                 return f"no quorum has signed its tick {tick}"
         return None
 
-    def _check_time(self, signed: Signed, heads: list[RecordedBlock]) -> str | None:
+    def _check_tick_timing(self, signed: Signed, heads: list[RecordedBlock]) -> str | None:
         """Check that no tick is observed before its timestamp, and no series is signed before its last tick."""
         now, is_series = self.clock(), isinstance(signed, Attestation) and signed.slot.tick == 0
         if not (is_series or isinstance(signed, Observation)):
             return None
-        timetables = [ticks for head in heads if (ticks := _ticks(head.mined.state, signed.slot)) is not None]
+        timetables = [
+            ticks for head in heads if (ticks := _tick_timetable(head.mined.state, signed.slot)) is not None
+        ]
         if (
             not timetables
             or now - self.epoch - self.fault_exposure[signed.operator].wrong_clock_at < RECOVERY_S
@@ -416,7 +420,7 @@ class Oracle:
             _inputs_hash(task.payload, (), ()),
         ):
             return "the task has another payload, another operator set or another table"
-        return self._check_computed(signed, computed_result("task", task.payload, {}))
+        return self._check_deterministic_result(signed, computed_result("task", task.payload, {}))
 
     def _check_report(self, signed: Attestation, head: RecordedBlock) -> str | None:
         if int(signed.slot.attempt) != signed.reference_timestamp or not _is_member(
@@ -439,7 +443,7 @@ class Oracle:
         if execution is None or completed is None or completed.result != result:
             return "the chain has no such final result"
         truth = (
-            _number_of(head.mined.state, execution),
+            _execution_number(head.mined.state, execution),
             execution.workflow_id,
             execution.initiator,
             execution.payload,
@@ -451,7 +455,7 @@ class Oracle:
         )
 
 
-def kind_of(signed: Signed) -> str:
+def signature_kind(signed: Signed) -> str:
     """Return a label for the kind of signature, for use in counters and violation messages."""
     if signed.slot.kind is not ContractKind.PHASE:
         return str(signed.slot.kind)
@@ -491,7 +495,7 @@ def _signed_parameters(signed: Attestation) -> tuple[OperatorSetId, ReferenceTim
     return signed.operator_set, signed.reference_timestamp, signed.inputs_hash
 
 
-def _matches(signed: Signed, terms: AttemptParameters) -> bool:
+def _matches_attempt_parameters(signed: Signed, terms: AttemptParameters) -> bool:
     if isinstance(signed, Observation):
         return (signed.operator_set, signed.inputs_hash) == (terms.operator_set, terms.inputs_hash)
     return _signed_parameters(signed) == (terms.operator_set, terms.reference_timestamp, terms.inputs_hash)
@@ -504,11 +508,11 @@ def _is_member(
     return table is not None and any(member.address == operator for member in table.operators)
 
 
-def _number_of(state: ContractState, execution: ExecutionState) -> int:
+def _execution_number(state: ContractState, execution: ExecutionState) -> int:
     return list(state.executions).index(execution.execution_id) + 1
 
 
-def _ticks(state: ContractState, slot: ObservationSlot | Slot) -> TickTimetable | None:
+def _tick_timetable(state: ContractState, slot: ObservationSlot | Slot) -> TickTimetable | None:
     """Return the tick timetable of the slot's attempt, or None if it is not a CONTINUOUS phase's latest attempt."""
     execution = state.executions.get(slot.execution_id)
     started = None if execution is None else execution.phase(slot.phase_index).started
@@ -517,7 +521,7 @@ def _ticks(state: ContractState, slot: ObservationSlot | Slot) -> TickTimetable 
     phase = state.workflows[execution.workflow_id].definition.phases[slot.phase_index]
     if phase.phase_type is not PhaseType.CONTINUOUS:
         return None
-    return TickTimetable.of(
+    return TickTimetable.from_metadata(
         phase, state.attempt_starts[slot.execution_id, slot.phase_index].at, started.deadline
     )
 

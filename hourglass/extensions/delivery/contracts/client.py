@@ -13,7 +13,7 @@ from hourglass.chain.deployed_contract import FollowedContract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.chain.results import result_of
+from hourglass.chain.results import read_phase_result
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumer_errors import EMPTY_REVERT_MESSAGE
 from hourglass.extensions.delivery.contracts.execution_numbers import (
@@ -57,11 +57,15 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
     """True if the contract protects Chainlink CRE consumers from third-party and stale results. Older releases do not.
     """
 
-    def logged(self, log: decoding.Json, name: str, f: decoding.Json) -> LoggedDeliveryEvent | None:
+    def build_logged_event(
+        self, log: decoding.Json, name: str, f: decoding.Json
+    ) -> LoggedDeliveryEvent | None:
         """Decode a `ConsumerSet` or `Delivered` log. Return None for any other event."""
         event: ConsumerSet | Delivered
         if name == "ConsumerSet":
-            event = ConsumerSet(f["workflowId"], f["phaseIndex"], _consumer(f["consumer"], f["gasLimit"]))
+            event = ConsumerSet(
+                f["workflowId"], f["phaseIndex"], _decode_consumer(f["consumer"], f["gasLimit"])
+            )
         elif name == "Delivered":
             event = Delivered(f["executionId"], f["phaseIndex"], f["consumer"])
         else:
@@ -70,10 +74,10 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
 
     # ── Contract state ────────────────────────────────────────────────────────────────────────────────
 
-    async def consumer_of(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
+    async def get_consumer(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
         """Return the consumer that currently receives the phase's results, or None."""
         account, gas_limit = await self.read("consumerOf", workflow_id, phase_index)
-        return _consumer(account, gas_limit)
+        return _decode_consumer(account, gas_limit)
 
     async def is_delivered(self, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int) -> bool:
         """Return True if the consumer has processed the phase's result of the execution with this number."""
@@ -90,7 +94,7 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
             return False
         return initiator == workflow.creator or await self.is_sponsored_starter(workflow.creator, initiator)
 
-    async def is_open_to_third_parties(self, consumer: Address) -> bool:
+    async def accepts_third_party_results(self, consumer: Address) -> bool:
         """Return True if third parties can deliver the results of their own executions to this consumer.
 
         This applies to a Chainlink CRE consumer that uses an older `Deliveries` contract, because neither contract
@@ -100,18 +104,18 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
 
     def build_set_starter_call(self, starter: Address) -> CallContract:
         """Build the call with which a creator sponsors the executions that `starter` starts."""
-        return self.call("setStarter", starter, True)
+        return self.build_call("setStarter", starter, True)
 
-    async def executions_before(self, block: BlockNumber) -> int:
+    async def count_executions_before(self, block: BlockNumber) -> int:
         """Return the number of executions that started before `block`."""
         return await self._count_executions_until(BlockNumber(block - 1)) if block else 0
 
-    async def workflow_of(self, execution_id: ExecutionId) -> WorkflowId | None:
+    async def get_workflow_id(self, execution_id: ExecutionId) -> WorkflowId | None:
         """Return the execution's workflow ID, or None if the execution is unknown."""
         view = await self.chain.execution(execution_id)
         return None if view is None else view.workflow_id
 
-    async def number_of(self, execution_id: ExecutionId) -> int:
+    async def get_execution_number(self, execution_id: ExecutionId) -> int:
         """Return the execution's 1-based number. Raises `ChainError(UNKNOWN_EXECUTION)` for an unknown ID."""
         view = await self.chain.execution(execution_id)
         if view is not None:
@@ -135,29 +139,29 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         if count is not None:
             return count
         last = (await self.chain.head()).number if block is None else block
-        topic = self.chain.machine.topic(EXECUTION_STARTED_EVENT)
+        topic = self.chain.machine.event_topic(EXECUTION_STARTED_EVENT)
         read = partial(self.chain.logs_matching, self.chain.state_machine, (topic,))
         return sum(
             [len(logs) async for _, logs in read_in_ranges(read, await self.chain.start_block(), last)]
         )
 
-    async def result_of(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> bytes | None:
+    async def read_phase_result(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> bytes | None:
         """Return a completed phase's full result, even if the state machine stores only its hash."""
         phase = await self.chain.phase(execution_id, phase_index)
         if phase is None or not any(phase.result_hash):
             return None
-        return await result_of(self.chain, execution_id, phase_index, phase)
+        return await read_phase_result(self.chain, execution_id, phase_index, phase)
 
     # ── Delivering ────────────────────────────────────────────────────────────────────────────────────
 
-    async def prepare(
+    async def prepare_delivery(
         self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
     ) -> DeliverResult | DeliveryRefusal:
         """Simulate the delivery, and return the call to send or the reason why it would fail.
 
         Raises `ChainError(DELIVERY_UNPAID)` if `only_paid` is set and the gas would not be reimbursed.
         """
-        data = self.contract.call(
+        data = self.contract.encode_call(
             "deliver", arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
         )
         found = await estimate_delivery_gas(self.chain, self.address, data, sender, after_pool)
@@ -182,7 +186,7 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         execution = await self.chain.execution(arguments.execution_id)
         if execution is None:
             return refusal
-        consumer = await self.consumer_of(execution.workflow_id, arguments.phase_index)
+        consumer = await self.get_consumer(execution.workflow_id, arguments.phase_index)
         limit = "" if consumer is None else f": its `gas_limit` is {consumer.gas_limit:,}"
         return replace(refusal, error=EMPTY_REVERT_MESSAGE + limit)
 
@@ -198,7 +202,7 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
             return DeliveryRefusal(
                 RefusalOutcome.TRY_AGAIN, "the RPC endpoint has not seen the execution yet"
             )
-        consumer = await self.consumer_of(execution.workflow_id, arguments.phase_index)
+        consumer = await self.get_consumer(execution.workflow_id, arguments.phase_index)
         if consumer is None or not await is_cre_receiver(self.chain, consumer.account):
             return delivery_call
         if await self.is_sponsored_initiator(execution.workflow_id, execution.initiator):
@@ -219,7 +223,7 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
             raise ChainError(Reason.DELIVERY_UNPAID, "The state machine has no fee vault.")
         allowance = await vault.allowance(workflow.creator, self.address)
         available = 0 if allowance is None else allowance.available
-        quote, max_gas_price_wei = await self.chain.fees(), (await vault.schedule()).max_gas_price_wei
+        quote, max_gas_price_wei = await self.chain.fees(), (await vault.fee_schedule()).max_gas_price_wei
         price = quote.base_fee_wei + quote.priority_fee_wei
         cost = price * await self.chain.estimate_gas(call, sender, after_pool)
         if price > max_gas_price_wei or cost > available:
@@ -240,9 +244,9 @@ async def open_deliveries(
     """
     if config.deliveries is None:
         return None
-    address = await chain.companion_contract("Deliveries", config.deliveries)
+    address = await chain.require_related_contract("Deliveries", config.deliveries)
     return EvmDeliveries(chain, address, only_paid, await protects_cre_consumers(chain, address))
 
 
-def _consumer(account: Address, gas_limit: int) -> Consumer | None:
+def _decode_consumer(account: Address, gas_limit: int) -> Consumer | None:
     return None if account == ZERO_ADDRESS else Consumer(account, gas_limit)

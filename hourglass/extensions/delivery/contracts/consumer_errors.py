@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import Any
 
-from hourglass.chain.codec import ERROR_SELECTOR, SELECTOR_BYTES, decode_error_with, load_contract
-from hourglass.chain.contract_errors import reason_of
+from hourglass.chain.codec import ERROR_SELECTOR, SELECTOR_BYTES, decode_error_from_contracts, load_contract
+from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.decoding import format_contract_error
 from hourglass.chain.other_errors import decode_external_error
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
@@ -51,13 +51,15 @@ EMPTY_REVERT_MESSAGE = "the call reverted without a reason, or ran out of gas"
 
 def decode_delivery_revert(data: bytes) -> DeliveryRefusal:
     """Convert the revert data of `deliver` to a `DeliveryRefusal`."""
-    name, fields = load_contract("Deliveries").error(data)
+    name, fields = load_contract("Deliveries").decode_error(data)
     if name == "ConsumerFailed" and fields:
         _, reason = fields
         return DeliveryRefusal(_classify_consumer_error(reason), error_text(reason))
     if name in OUTCOME_BY_ERROR or name == "NotAConsumer":
         return DeliveryRefusal(OUTCOME_BY_ERROR.get(name, RefusalOutcome.TRY_AGAIN), error_text(data))
-    return DeliveryRefusal(RefusalOutcome.TRY_AGAIN, error_text(data), reason_of(*_decode_error(data)))
+    return DeliveryRefusal(
+        RefusalOutcome.TRY_AGAIN, error_text(data), reason_for_contract_error(*_decode_error(data))
+    )
 
 
 def error_text(data: bytes) -> str:
@@ -65,18 +67,18 @@ def error_text(data: bytes) -> str:
     if not data:
         return EMPTY_REVERT_MESSAGE
     if data[:SELECTOR_BYTES] == ERROR_SELECTOR:
-        return _printable(_decode_error_string(data[SELECTOR_BYTES:]))
+        return _replace_control_characters(_decode_error_string(data[SELECTOR_BYTES:]))
     name, fields = _decode_error(data)
     if name == "Panic" and fields:
         (code,) = fields
         return f"Panic({code:#04x}): {PANICS.get(code, 'see the Solidity documentation')}"
     if name:
-        return _printable(format_contract_error(name, fields))
+        return _replace_control_characters(format_contract_error(name, fields))
     return "0x" + data.hex()
 
 
 def _classify_consumer_error(reason: bytes) -> RefusalOutcome:
-    name, _ = decode_error_with(KNOWN_CONTRACTS, reason) or ("", ())
+    name, _ = decode_error_from_contracts(KNOWN_CONTRACTS, reason) or ("", ())
     # These errors of `Deliveries` can only come from a consumer that re-entered it, so they say nothing about this
     # delivery.
     found = OUTCOME_BY_ERROR.get(name, RefusalOutcome.TRY_AGAIN)
@@ -86,7 +88,7 @@ def _classify_consumer_error(reason: bytes) -> RefusalOutcome:
 
 
 def _decode_error(data: bytes) -> tuple[str, Sequence[Any]]:
-    return decode_error_with(KNOWN_CONTRACTS, data) or decode_external_error(data)
+    return decode_error_from_contracts(KNOWN_CONTRACTS, data) or decode_external_error(data)
 
 
 def _decode_error_string(data: bytes) -> str:
@@ -97,6 +99,6 @@ def _decode_error_string(data: bytes) -> str:
     return text + ("…" if length > len(data) - start else "")
 
 
-def _printable(text: str) -> str:
+def _replace_control_characters(text: str) -> str:
     """Replace control characters with spaces, because the text is untrusted and goes to logs and terminals."""
     return "".join(letter if letter.isprintable() else " " for letter in text)

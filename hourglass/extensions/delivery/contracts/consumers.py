@@ -25,7 +25,7 @@ async def require_deliveries(chain: EvmChain, config: ChainConfig) -> EvmDeliver
     return found
 
 
-async def deliveries_for(
+async def deliveries_client_or_none(
     definition: WorkflowDefinition, chain: EvmChain, config: ChainConfig
 ) -> EvmDeliveries | None:
     """Return a client for `chain.deliveries`, or None if the setting is absent and the workflow has no consumers."""
@@ -48,7 +48,7 @@ async def set_consumers(
     gas_used = 0
     for index in map(PhaseIndex, range(len(definition.phases))):
         wanted = definition.consumers.get(index)
-        current = await deliveries.consumer_of(workflow_id, index)
+        current = await deliveries.get_consumer(workflow_id, index)
         if current == wanted:
             continue
         call = build_set_consumer_call(deliveries.address, workflow_id, index, wanted)
@@ -61,7 +61,7 @@ def build_set_consumer_call(
 ) -> CallContract:
     """Build the `setConsumer` call for a phase. If `wanted` is None, the call removes the phase's consumer."""
     consumer = wanted or Consumer(ZERO_ADDRESS)
-    data = load_contract("Deliveries").call(
+    data = load_contract("Deliveries").encode_call(
         "setConsumer", workflow_id, phase_index, str(consumer.account), consumer.gas_limit
     )
     return CallContract(deliveries, data)

@@ -118,23 +118,23 @@ class Deliveries(Protocol):
         """Return the `ConsumerSet` and `Delivered` events of blocks `first` to `last`, in order."""
         ...
 
-    async def events_of(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
+    async def events_in_block(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
         """Return the `ConsumerSet` and `Delivered` events of a single block, queried by block hash."""
         ...
 
-    async def consumer_of(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
+    async def get_consumer(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
         """Return the consumer that currently receives the phase's results, or None."""
         ...
 
-    async def executions_before(self, block: BlockNumber) -> int:
+    async def count_executions_before(self, block: BlockNumber) -> int:
         """Return the number of executions that started before `block`, which must be a recent block."""
         ...
 
-    async def workflow_of(self, execution_id: ExecutionId) -> WorkflowId | None:
+    async def get_workflow_id(self, execution_id: ExecutionId) -> WorkflowId | None:
         """Return the execution's workflow ID, or None if the execution is unknown."""
         ...
 
-    async def number_of(self, execution_id: ExecutionId) -> int:
+    async def get_execution_number(self, execution_id: ExecutionId) -> int:
         """Return the execution's 1-based number. Raises `ChainError(UNKNOWN_EXECUTION)` for an unknown ID."""
         ...
 
@@ -142,7 +142,7 @@ class Deliveries(Protocol):
         """Return True if `initiator` is the workflow's creator or a starter that the creator sponsors."""
         ...
 
-    async def prepare(
+    async def prepare_delivery(
         self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
     ) -> DeliverResult | DeliveryRefusal:
         """Simulate the delivery, and return the call to send or the reason why it would fail.

@@ -14,7 +14,7 @@ from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer, WorkflowDef
 from hourglass.workflow.identifiers import ChainId, PhaseIndex, WorkflowId
 
 
-async def reports_for(
+async def reports_client_or_none(
     definition: WorkflowDefinition, chain: EvmChain, config: ChainConfig
 ) -> EvmReports | None:
     """Return a client for `chain.reports`, or None if that setting is absent.
@@ -56,7 +56,7 @@ async def set_remote_consumers(
             {*others, *(wanted_chain for wanted_chain in wanted if wanted_chain is not None)}
         ):
             chain_id = ChainId(destination)
-            if await reports.consumer_of(workflow_id, index, chain_id) != wanted.get(chain_id):
+            if await reports.get_consumer(workflow_id, index, chain_id) != wanted.get(chain_id):
                 call = reports.build_set_consumer_call(workflow_id, index, chain_id, wanted.get(chain_id))
                 gas_used += (await sender.send(call)).gas_used
     return gas_used

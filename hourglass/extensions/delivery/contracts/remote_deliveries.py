@@ -10,7 +10,7 @@ from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.destination_config import destination_advice
-from hourglass.chain.endpoints.advice import AdvisedRequests, advised
+from hourglass.chain.endpoints.advice import ErrorAdviceRpc, with_error_advice
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal
@@ -50,14 +50,14 @@ class EvmRemoteDeliveries(DeployedContract):
         """The ID of the destination chain."""
         return self.chain.chain_id
 
-    async def terms(self) -> RemoteDeliveriesConfig:
+    async def read_config(self) -> RemoteDeliveriesConfig:
         """Return the contract's immutable configuration, which is cached after the first read.
 
         Raises `ChainError(WRONG_CHAIN | CONTRACT_MISSING)` if the RPC endpoint or the address is wrong.
         """
         if self._terms is None:
             with self._label_errors_with_chain():
-                await self.chain.check_id()
+                await self.chain.check_chain_id()
                 source_chain, reports, verifier, avs, number, threshold = [
                     await self.read_one(view) for view in CONFIG_VIEWS
                 ]
@@ -75,7 +75,7 @@ class EvmRemoteDeliveries(DeployedContract):
 
     async def latest_table_timestamp(self) -> ReferenceTimestamp:
         """Return the reference timestamp of the operator table that the contract currently verifies against."""
-        terms = await self.terms()
+        terms = await self.read_config()
         with self._label_errors_with_chain():
             (latest_timestamp,) = await self.chain.view(
                 load_contract("OperatorTable"), terms.verifier, "latestReferenceTimestamp", terms.operator_set
@@ -103,11 +103,11 @@ class EvmRemoteDeliveries(DeployedContract):
             bits = await self._recent.read_one(self, function, workflow_id, phase_index, word, *(named or ()))
         return bool(bits >> bit & 1)
 
-    async def prepare(
+    async def prepare_delivery(
         self, execution_id: ExecutionId, report: bytes, certificate: bytes, sender: Address
     ) -> DeliverReport | DeliveryRefusal:
         """Simulate the delivery of a report, and return the call to send or the reason why it would fail."""
-        data = self.contract.call("deliver", report, certificate)
+        data = self.contract.encode_call("deliver", report, certificate)
         with self._label_errors_with_chain():
             found = await estimate_delivery_gas(self.chain, self.address, data, sender)
             if isinstance(found, DeliveryRefusal) and found.reason is not Reason.CONSUMER_FAILED:
@@ -122,7 +122,7 @@ class EvmRemoteDeliveries(DeployedContract):
     def _label_errors_with_chain(self) -> Iterator[None]:
         """Add the chain ID and its settings to errors, because a node may serve several destination chains."""
         try:
-            with advised(partial(destination_advice, self.chain_id)):
+            with with_error_advice(partial(destination_advice, self.chain_id)):
                 yield
         except ChainError as error:
             error.detail = f"Chain {self.chain_id}: {error.detail}"
@@ -139,7 +139,7 @@ async def open_remote_deliveries(
     """
     async with AsyncExitStack() as stack:
         opened = await open_endpoints(config, stack, monotonic=monotonic, lazy=True)
-        rpc = AdvisedRequests(opened, config.advice_for)
+        rpc = ErrorAdviceRpc(opened, config.advice_for)
         address = Address.parse(config.state_machine)
         # The destination chain has no state machine. This address emits no workflow events, so none are decoded.
         chain = EvmChain(rpc, ChainId(config.chain_id), address, load_contract("WorkflowStateMachine"))

@@ -31,19 +31,19 @@ class EvmReports(FollowedContract[LoggedRemoteConsumerSet]):
     contract: Contract = field(default_factory=partial(load_contract, "Reports"), init=False)
     _recent: ViewCache = field(default_factory=ViewCache, init=False)
 
-    def logged(self, log: decoding.Json, name: str, f: decoding.Json) -> LoggedRemoteConsumerSet:
+    def build_logged_event(self, log: decoding.Json, name: str, f: decoding.Json) -> LoggedRemoteConsumerSet:
         """Decode a `ConsumerSet` log, which is the contract's only event."""
-        consumer = _consumer(f["consumer"], f["gasLimit"], f["chainId"], f["confirmations"])
+        consumer = _decode_consumer(f["consumer"], f["gasLimit"], f["chainId"], f["confirmations"])
         event = ConsumerSet(f["workflowId"], f["phaseIndex"], consumer)
         return LoggedRemoteConsumerSet(*decoding.log_position(log), f["chainId"], event)
 
-    async def consumer_of(
+    async def get_consumer(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
     ) -> Consumer | None:
         """Return the consumer on `chain_id` that currently receives the phase's results, or None."""
         found = await self.read_one("consumerOf", workflow_id, phase_index, chain_id)
         account, gas_limit, _, confirmations = found
-        return _consumer(account, gas_limit, chain_id, confirmations)
+        return _decode_consumer(account, gas_limit, chain_id, confirmations)
 
     async def consumer_registration(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
@@ -64,7 +64,7 @@ class EvmReports(FollowedContract[LoggedRemoteConsumerSet]):
         """Build the `setConsumer` call for a destination chain. If `wanted` is None, the call removes the consumer."""
         named = wanted or Consumer(ZERO_ADDRESS)
         consumer_key = workflow_id, phase_index, chain_id
-        return self.call(
+        return self.build_call(
             "setConsumer", *consumer_key, named.account, named.gas_limit, named.confirmations or 0
         )
 
@@ -76,8 +76,10 @@ async def open_reports(chain: EvmChain, config: ChainConfig) -> EvmReports | Non
     """
     if config.reports is None:
         return None
-    return EvmReports(chain, await chain.companion_contract("Reports", config.reports))
+    return EvmReports(chain, await chain.require_related_contract("Reports", config.reports))
 
 
-def _consumer(account: Address, gas_limit: int, chain_id: ChainId, confirmations: int) -> Consumer | None:
+def _decode_consumer(
+    account: Address, gas_limit: int, chain_id: ChainId, confirmations: int
+) -> Consumer | None:
     return None if account == ZERO_ADDRESS else Consumer(account, gas_limit, chain_id, confirmations)

@@ -88,11 +88,11 @@ class Reports(Protocol):
         """Return the `ConsumerSet` events of blocks `first` to `last`, in order."""
         ...
 
-    async def events_of(self, block: Block) -> tuple[LoggedRemoteConsumerSet, ...]:
+    async def events_in_block(self, block: Block) -> tuple[LoggedRemoteConsumerSet, ...]:
         """Return the `ConsumerSet` events of a single block, queried by block hash."""
         ...
 
-    async def consumer_of(
+    async def get_consumer(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
     ) -> Consumer | None:
         """Return the consumer on `chain_id` that currently receives the phase's results, or None."""
@@ -128,7 +128,7 @@ class RemoteDeliveries(Protocol):
         """The address of the `RemoteDeliveries` contract."""
         ...
 
-    async def terms(self) -> RemoteDeliveriesConfig:
+    async def read_config(self) -> RemoteDeliveriesConfig:
         """Return the contract's immutable configuration, which is cached after the first read."""
         ...
 
@@ -153,7 +153,7 @@ class RemoteDeliveries(Protocol):
         """
         ...
 
-    async def prepare(
+    async def prepare_delivery(
         self, execution_id: ExecutionId, report: bytes, certificate: bytes, sender: Address
     ) -> DeliverReport | DeliveryRefusal:
         """Simulate the delivery of a report, and return the call to send or the reason why it would fail.
@@ -169,7 +169,7 @@ async def is_delivery_complete(
     """Return True if the result was delivered and the current consumer cannot receive it again. Raises `ChainError`."""
     if not await remote.is_delivered(workflow_id, phase_index, number):
         return False
-    if (await remote.terms()).limits is None:
+    if (await remote.read_config()).limits is None:
         return True
     named = await reports.consumer_registration(workflow_id, phase_index, remote.chain_id)
     return await remote.is_delivered(workflow_id, phase_index, number, named)

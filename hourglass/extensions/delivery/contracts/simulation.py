@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.endpoints.urls import masked
+from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumer_errors import decode_delivery_revert
@@ -36,10 +36,10 @@ async def estimate_delivery_gas(
     except RpcRefusedError as error:
         if error.is_revert:
             return decode_delivery_revert(error.data)
-        detail = f"{masked(chain.rpc.url)} on eth_estimateGas: {error}"
+        detail = f"{mask_url(chain.rpc.url)} on eth_estimateGas: {error}"
         raise ChainError(Reason.ENDPOINT_REFUSED, detail) from error
     try:
         return int(found, 16)
     except (TypeError, ValueError) as error:
-        detail = f"{masked(chain.rpc.url)} returned an invalid response to eth_estimateGas."
+        detail = f"{mask_url(chain.rpc.url)} returned an invalid response to eth_estimateGas."
         raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error

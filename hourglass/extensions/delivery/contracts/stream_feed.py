@@ -27,7 +27,9 @@ async def read_feed(chain: Chain, feed: Address) -> FeedState:
     contract, head = load_contract("StreamFeed"), await chain.head()
     views = "latestAnswer", "latestRound", "payloadHash"
     try:
-        raw = await gather_or_cancel(chain.call_at(feed, contract.call(view), head) for view in views)
+        raw = await gather_or_cancel(
+            chain.call_at_block(feed, contract.encode_call(view), head) for view in views
+        )
         (price,), (time,), (payload_hash,) = map(contract.decode_result, views, raw)
     except (RevertedError, ValueError) as error:
         detail = f"Chain {chain.chain_id} has no StreamFeed at {feed}."
@@ -37,4 +39,4 @@ async def read_feed(chain: Chain, feed: Address) -> FeedState:
 
 def build_update_call(feed: Address, proof: StreamProof) -> CallContract:
     """Build the `StreamFeed.update` call that submits a certified value."""
-    return CallContract(feed, load_contract("StreamFeed").call("update", proof.encode()))
+    return CallContract(feed, load_contract("StreamFeed").encode_call("update", proof.encode()))

@@ -22,7 +22,7 @@ from aggregator.leader_rotation import (
 )
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
-from hourglass.chain.block_time import MAX_REWIND_SPAN, Span
+from hourglass.chain.block_time import MAX_REWIND_SPAN, BlockSpan
 from hourglass.chain.calls import SubmitPhaseResult
 from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.watcher import HeadAdvanced
@@ -49,7 +49,7 @@ SPONSORSHIP_RETRY_S = 60.0
 """Retry delay after a failure to read which initiators are sponsored. Sponsorship only affects delivery order."""
 MEMPOOL_POLLS, MEMPOOL_POLL_INTERVAL_S = 12, 0.25
 """Number and interval (seconds) of simulations while waiting for a result to reach the endpoint's mempool."""
-INITIAL_BACKFILL = Span(1_000, 1_000)
+INITIAL_BACKFILL = BlockSpan(1_000, 1_000)
 """The amount of chain history to backfill at startup before the first delivery is sent.
 
 Most deliveries that are pending at startup belong to recent results.
@@ -102,7 +102,7 @@ class DeliveryWork(Work[PendingDelivery]):
 
     # ── Tracking pending deliveries ───────────────────────────────────────────────────────────────────
 
-    async def begin(self, first: BlockNumber) -> None:
+    async def reset_from_block(self, first: BlockNumber) -> None:
         """Discard all state and start following events from block `first`."""
         self.pending = PendingDeliveries(first, self.waits)
         self._is_following = self._has_recent_history = False
@@ -114,15 +114,15 @@ class DeliveryWork(Work[PendingDelivery]):
             if isinstance(logged.event, Delivered) and self._is_following:
                 self.delivered(logged.event.execution_id)
 
-    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
+    def add_backfilled(self, earlier: BackfillBatch[Any]) -> None:
         """Apply a batch of backfilled historical events."""
         events = [
             (logged.block, logged.event)
             for logged in earlier.events
             if isinstance(logged, LoggedEvent | LoggedDeliveryEvent)
         ]
-        self.pending.add_earlier(events, self.now, earlier.is_last)
-        if earlier.is_last or self.pending.first - earlier.first >= INITIAL_BACKFILL.blocks(
+        self.pending.add_backfilled(events, self.now, earlier.is_last)
+        if earlier.is_last or self.pending.first - earlier.first >= INITIAL_BACKFILL.to_blocks(
             self.turns.pace.block_s
         ):
             self._has_recent_history = True
@@ -135,7 +135,7 @@ class DeliveryWork(Work[PendingDelivery]):
     def on_block(self, head: HeadAdvanced) -> None:
         """Wake the job on a new head block, because deliveries may have become due."""
         self._is_following = True
-        self.pending.rewind_blocks = MAX_REWIND_SPAN.blocks(head.block_s)
+        self.pending.rewind_blocks = MAX_REWIND_SPAN.to_blocks(head.block_s)
         self._wake_if_pending()
 
     def _wake_if_pending(self) -> None:
@@ -143,7 +143,7 @@ class DeliveryWork(Work[PendingDelivery]):
             self._needs_lookup.set()
             self.wakeup.set()
 
-    def background_readers(self) -> Iterable[Coroutine[Any, Any, None]]:
+    def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
         """Return the background tasks that read from the contracts the data that events do not provide."""
         return self._fetch_missing_details(), self._fetch_sponsorship()
 
@@ -155,19 +155,23 @@ class DeliveryWork(Work[PendingDelivery]):
             pending, contract = self.pending, self.deliveries
             await self._fetch_execution_count()
             for execution in pending.unknown_executions:
-                workflow = await retry_forever(partial(contract.workflow_of, execution), what="deliveries")
+                workflow = await retry_forever(
+                    partial(contract.get_workflow_id, execution), what="deliveries"
+                )
                 if workflow is not None:
-                    number = await retry_forever(partial(contract.number_of, execution), what="deliveries")
+                    number = await retry_forever(
+                        partial(contract.get_execution_number, execution), what="deliveries"
+                    )
                     pending.record_execution(execution, workflow, number)
             for phase_key in pending.phases_with_unknown_consumer:
-                consumer = await retry_forever(partial(contract.consumer_of, *phase_key), what="deliveries")
+                consumer = await retry_forever(partial(contract.get_consumer, *phase_key), what="deliveries")
                 pending.record_consumer(phase_key, consumer)
             self.wakeup.set()
 
     async def _fetch_execution_count(self) -> None:
         pending = self.pending
         if pending.started_before is None:
-            read = partial(self.deliveries.executions_before, pending.first)
+            read = partial(self.deliveries.count_executions_before, pending.first)
             pending.set_execution_count(await retry_forever(read, what="deliveries"))
 
     async def _fetch_sponsorship(self) -> None:
@@ -184,11 +188,11 @@ class DeliveryWork(Work[PendingDelivery]):
 
     # ── Sending deliveries ────────────────────────────────────────────────────────────────────────────
 
-    def due(self) -> Iterable[PendingDelivery]:
+    def pending_items(self) -> Iterable[PendingDelivery]:
         """Return the pending deliveries in the order in which their phases completed."""
-        return self.pending.undelivered() if self._has_recent_history else ()
+        return self.pending.iter_undelivered() if self._has_recent_history else ()
 
-    def ready_at(self, delivery: PendingDelivery) -> float:
+    def earliest_start_time(self, delivery: PendingDelivery) -> float:
         """Return the time at which this node may send the delivery, or infinity if it should not be sent.
 
         All executions of a workflow share one leader rotation. With different leaders, a later result could arrive
@@ -196,7 +200,7 @@ class DeliveryWork(Work[PendingDelivery]):
         """
         if (
             delivery.progress.state in TERMINAL_STATES
-            or self.pending.consumer_of(*delivery.workflow_phase) is None
+            or self.pending.get_consumer(*delivery.workflow_phase) is None
         ):
             return float("inf")
         if (
@@ -208,7 +212,7 @@ class DeliveryWork(Work[PendingDelivery]):
             delivery.progress, ExecutionId(delivery.workflow_id), delivery.arguments.phase_index
         )
 
-    def group_of(self, delivery: PendingDelivery) -> Hashable:
+    def fairness_group(self, delivery: PendingDelivery) -> Hashable:
         """Group by workflow and phase, so that one workflow cannot starve another."""
         return delivery.workflow_phase
 
@@ -224,13 +228,13 @@ class DeliveryWork(Work[PendingDelivery]):
         self._simulation_order[delivery] = self._last_simulation.get(delivery.workflow_phase), asyncio.Event()
         self._last_simulation[delivery.workflow_phase] = self._simulation_order[delivery][1]
 
-    async def do(self, delivery: PendingDelivery) -> None:
+    async def process_item(self, delivery: PendingDelivery) -> None:
         """Simulate the delivery and send it if the simulation succeeds."""
         before, simulated = self._simulation_order.pop(delivery)
         try:
             if before is not None:
                 await before.wait()
-            prepared = await self._prepare(delivery)
+            prepared = await self._prepare_delivery(delivery)
         finally:
             simulated.set()
             if self._last_simulation.get(delivery.workflow_phase) is simulated:
@@ -250,13 +254,13 @@ class DeliveryWork(Work[PendingDelivery]):
         self._mark_delivered(delivery)
         log.info("delivered", gas_used=receipt.gas_used, **self.log_fields(delivery))
 
-    async def _prepare(self, delivery: PendingDelivery) -> DeliverResult | DeliveryRefusal:
+    async def _prepare_delivery(self, delivery: PendingDelivery) -> DeliverResult | DeliveryRefusal:
         if self.is_stream is not None and await self.is_stream(*delivery.workflow_phase):
             return DeliveryRefusal(
                 RefusalOutcome.DECLINED,
                 "a stream phase delivers its values to a feed, so its final result is not delivered",
             )
-        return await self.deliveries.prepare(delivery.arguments, self.turns.me)
+        return await self.deliveries.prepare_delivery(delivery.arguments, self.turns.me)
 
     async def deliver_in_same_block(self, send: SendCall, submitted: SubmitPhaseResult) -> None:
         """Send the delivery directly after the transaction that submits its result, so that both land in one block.
@@ -271,7 +275,7 @@ class DeliveryWork(Work[PendingDelivery]):
             return
         try:
             for _ in range(MEMPOOL_POLLS):
-                prepared = await self.deliveries.prepare(arguments, self.turns.me, after_pool=True)
+                prepared = await self.deliveries.prepare_delivery(arguments, self.turns.me, after_pool=True)
                 if isinstance(prepared, DeliverResult) and prepared.is_checked_on_chain:
                     await send(prepared)
                     return
@@ -290,7 +294,7 @@ class DeliveryWork(Work[PendingDelivery]):
         """
         if delivery.workflow_phase not in self._unprotected:
             self._unprotected.add(delivery.workflow_phase)
-            consumer = self.pending.consumer_of(*delivery.workflow_phase)
+            consumer = self.pending.get_consumer(*delivery.workflow_phase)
             named = {"consumer": "" if consumer is None else str(consumer.account)}
             log.warning(
                 "a consumer obeys strangers",
@@ -309,7 +313,7 @@ class DeliveryWork(Work[PendingDelivery]):
         """Simulate again to find out why a sent delivery reverted. Usually another aggregator delivered first."""
         if error.is_foretold:
             raise ChainError(error.reason, "Another account's transaction is already pending.") from error
-        found: DeliverResult | DeliveryRefusal = await self.deliveries.prepare(
+        found: DeliverResult | DeliveryRefusal = await self.deliveries.prepare_delivery(
             delivery.arguments, self.turns.me
         )
         if not isinstance(found, DeliveryRefusal):
@@ -340,7 +344,7 @@ class DeliveryWork(Work[PendingDelivery]):
             progress.record_rejection(self.now, refusal.error, is_paid)
         else:
             is_declined = refusal.outcome is RefusalOutcome.DECLINED
-            progress.end(WorkState.DECLINED if is_declined else WorkState.GIVEN_UP, refusal.error)
+            progress.mark_terminal(WorkState.DECLINED if is_declined else WorkState.GIVEN_UP, refusal.error)
         if is_unsponsored:
             if is_paid:
                 self.pending.sponsorship.record_revert(delivery.workflow_phase)
@@ -379,5 +383,5 @@ class DeliveryWork(Work[PendingDelivery]):
                     else round(max(0.0, delivery.progress.next_try - self.now))
                 ),
             }
-            for delivery in self.pending.of_execution(execution_id)
+            for delivery in self.pending.deliveries_for_execution(execution_id)
         ]

@@ -114,7 +114,7 @@ class PendingDelivery:
 
 
 @dataclass(frozen=True, slots=True)
-class _Started:
+class _StartedExecution:
     workflow_id: WorkflowId
     number: int
     """The execution's number, relative to the block at which the node began to follow events.
@@ -126,7 +126,7 @@ class _Started:
 
 
 @dataclass(frozen=True, slots=True)
-class _Completed:
+class _CompletedResult:
     """A completed phase's result for which it is not yet known whether a delivery is required."""
 
     block: BlockNumber
@@ -154,13 +154,13 @@ class PendingDeliveries:
     """The depth of reorgs that can be undone."""
     _latest_number: int = 0
     _earliest_number: int = 1
-    _started: dict[ExecutionId, _Started] = field(default_factory=dict)
+    _started: dict[ExecutionId, _StartedExecution] = field(default_factory=dict)
     """Executions that are running or have ended recently."""
     _ended: dict[ExecutionId, BlockNumber] = field(default_factory=dict)
     """End blocks of recently ended executions, and of all executions whose start event has not been seen yet."""
     _consumers: dict[WorkflowPhase, list[tuple[BlockNumber, Consumer | None]]] = field(default_factory=dict)
     """The known history of each phase's consumers, oldest first."""
-    _undecided: dict[ResultKey, _Completed] = field(default_factory=dict)
+    _undecided: dict[ResultKey, _CompletedResult] = field(default_factory=dict)
     _delivered: dict[ResultKey, BlockNumber] = field(default_factory=dict)
     """`Delivered` events that cannot be matched to a pending delivery yet, because the result is still unknown or
     unclassified.
@@ -177,11 +177,13 @@ class PendingDeliveries:
         match event:
             case WorkflowExecutionStarted(execution_id, workflow_id, initiator):
                 self._latest_number += 1
-                self._started[execution_id] = _Started(workflow_id, self._latest_number, block, initiator)
+                self._started[execution_id] = _StartedExecution(
+                    workflow_id, self._latest_number, block, initiator
+                )
             case ConsumerSet():
                 place = event.workflow_id, event.phase_index
                 self._consumers.setdefault(place, []).append((block, event.consumer))
-                for delivery in self.undelivered():
+                for delivery in self.iter_undelivered():
                     if delivery.workflow_phase == place:
                         delivery.progress.reset(now)
             case _:
@@ -189,7 +191,7 @@ class PendingDeliveries:
         if block >= self._pruned_at + self.rewind_blocks:
             self._prune(block)
 
-    def add_earlier(
+    def add_backfilled(
         self, events: Sequence[tuple[BlockNumber, Event]], now: float, is_last: bool = False
     ) -> None:
         """Apply a backfilled batch of events, in chain order, that directly precedes all known events.
@@ -199,7 +201,9 @@ class PendingDeliveries:
         started = [(block, event) for block, event in events if isinstance(event, WorkflowExecutionStarted)]
         self._earliest_number -= len(started)
         for number, (block, begun) in enumerate(started, self._earliest_number):
-            self._started[begun.execution_id] = _Started(begun.workflow_id, number, block, begun.initiator)
+            self._started[begun.execution_id] = _StartedExecution(
+                begun.workflow_id, number, block, begun.initiator
+            )
         consumer_history: dict[WorkflowPhase, list[tuple[BlockNumber, Consumer | None]]] = {}
         for block, event in events:
             if isinstance(event, ConsumerSet):
@@ -236,7 +240,7 @@ class PendingDeliveries:
                 if self._is_before_first_block(self._delivered.get(key)):
                     del self._delivered[key]
                 else:
-                    self._undecided[key] = _Completed(block, event.result, now)
+                    self._undecided[key] = _CompletedResult(block, event.result, now)
                     self._classify_result(key)
             case WorkflowCompleted() | WorkflowFailed() | WorkflowCancelled():
                 self._ended[event.execution_id] = block
@@ -310,7 +314,7 @@ class PendingDeliveries:
     def unknown_initiators(self) -> tuple[WorkflowInitiator, ...]:
         """Initiators of pending deliveries whose sponsorship is not known yet."""
         starts = dict.fromkeys(
-            delivery.start for delivery in self.undelivered() if delivery.start is not None
+            delivery.start for delivery in self.iter_undelivered() if delivery.start is not None
         )
         return tuple(start for start in starts if not self.sponsorship.is_known(start))
 
@@ -323,7 +327,7 @@ class PendingDeliveries:
         """Record an execution's workflow and number, as read from the state machine. The count must already be set."""
         assert self.started_before is not None
         self._started.setdefault(
-            execution_id, _Started(workflow_id, number - self.started_before, UNKNOWN_BLOCK)
+            execution_id, _StartedExecution(workflow_id, number - self.started_before, UNKNOWN_BLOCK)
         )
         self._classify_results()
 
@@ -402,18 +406,18 @@ class PendingDeliveries:
             return None
         place = started.workflow_id, key[1]
         is_unsponsored = self.sponsorship.is_unsponsored((started.workflow_id, started.initiator))
-        if self.consumer_of(*place) is None or is_unsponsored or place in self.same_block_disabled:
+        if self.get_consumer(*place) is None or is_unsponsored or place in self.same_block_disabled:
             return None
-        if any(delivery.workflow_phase == place for delivery in self.undelivered()):
+        if any(delivery.workflow_phase == place for delivery in self.iter_undelivered()):
             return None
         return DeliveryArguments(*key, self.started_before + started.number, result, started.workflow_id)
 
-    def consumer_of(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
+    def get_consumer(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
         """Return the phase's current consumer, or None."""
         consumer_history = self._consumers.get((workflow_id, phase_index))
         return consumer_history[-1][1] if consumer_history else None
 
-    def undelivered(self) -> Iterator[PendingDelivery]:
+    def iter_undelivered(self) -> Iterator[PendingDelivery]:
         """Iterate over the deliveries that have no `Delivered` event yet."""
         return (delivery for delivery in self.deliveries.values() if delivery.delivered is None)
 
@@ -421,7 +425,7 @@ class PendingDeliveries:
         """Record that the consumer has processed the result, whichever node delivered it."""
         self.sponsorship.record_delivery(delivery.start, delivery.workflow_phase)
         if (
-            consumer := self.consumer_of(*delivery.workflow_phase)
+            consumer := self.get_consumer(*delivery.workflow_phase)
         ) is not None and self.started_before is not None:
             self._update_last_processed(
                 consumer.account, delivery.workflow_id, delivery.arguments.number - self.started_before
@@ -435,7 +439,7 @@ class PendingDeliveries:
         """Return the number of the latest execution that the consumer has processed, if it is later than this
         delivery's.
         """
-        consumer = self.consumer_of(*delivery.workflow_phase)
+        consumer = self.get_consumer(*delivery.workflow_phase)
         latest = (
             None if consumer is None else self._last_processed.get((consumer.account, delivery.workflow_id))
         )
@@ -444,7 +448,7 @@ class PendingDeliveries:
         number = self.started_before + latest
         return number if number > delivery.arguments.number else None
 
-    def of_execution(self, execution_id: ExecutionId) -> Iterator[PendingDelivery]:
+    def deliveries_for_execution(self, execution_id: ExecutionId) -> Iterator[PendingDelivery]:
         """Iterate over the tracked deliveries of one execution."""
         return (
             delivery

@@ -69,7 +69,7 @@ class _SignatureCollection:
         return tuple(
             operator.address
             for operator in self.table.operators
-            if operator.address not in self.tally.answered
+            if operator.address not in self.tally.counted_signers
         )
 
     def add_attestation(self, message: Attestation) -> Reason | None:
@@ -138,7 +138,7 @@ class ReportSignatures:
         collection = self._collections[slot] = _SignatureCollection(request, table, Tally(table, threshold))
         try:
             async with asyncio.timeout(CERTIFY_TIMEOUT_S):
-                certified = await self._collect(collection)
+                certified = await self._collect_signatures(collection)
         except TimeoutError as error:
             raise ChainError(Reason.QUORUM_NOT_REACHED, collection.describe_progress()) from error
         finally:
@@ -160,7 +160,7 @@ class ReportSignatures:
             return None
         return collection.add_attestation(message)
 
-    async def _collect(self, collection: _SignatureCollection) -> CertifiedReport:
+    async def _collect_signatures(self, collection: _SignatureCollection) -> CertifiedReport:
         """Repeat the request with exponential backoff until a quorum's signatures form a valid certificate."""
         clock, backoff_factor, next_request_at = asyncio.get_running_loop().time, 1, 0.0
         while True:
@@ -169,7 +169,7 @@ class ReportSignatures:
                 next_request_at = clock() + backoff_factor * self.pace().solicit_s
                 backoff_factor = min(2 * backoff_factor, MAX_BACKOFF_FACTOR)
             if (
-                collection.tally.quorum() is not None
+                collection.tally.quorum_digest() is not None
                 and (certified := await self._certify(collection)) is not None
             ):
                 return certified
@@ -177,7 +177,7 @@ class ReportSignatures:
 
     async def _publish_request(self, collection: _SignatureCollection) -> None:
         missing = collection.missing_signers()
-        request = replace(collection.request, wanted=missing if collection.tally.answered else ())
+        request = replace(collection.request, wanted=missing if collection.tally.counted_signers else ())
         try:
             await self.bus.publish(str(subject_of(request)), encode(request))
         except BusError as error:
@@ -191,7 +191,7 @@ class ReportSignatures:
             and (left_s := until - asyncio.get_running_loop().time()) > 0
         ):
             await _wait_for_wakeup(collection.wakeup, left_s)
-        digest = collection.tally.quorum()
+        digest = collection.tally.quorum_digest()
         if digest is None:
             return None
         signed_hash, report = collection.reports_by_digest[digest]
@@ -204,7 +204,7 @@ class ReportSignatures:
             return CertifiedReport(report, certified)
         collection.invalid_signers.update(certified.operators)
         for operator in certified.operators:
-            collection.tally.drop(operator, digest)
+            collection.tally.remove_signature(operator, digest)
             collection.refusals[operator] = Reason.INVALID_SIGNATURE
             log.warning(Reason.INVALID_SIGNATURE.summary, operator=str(operator), reason="invalid_signature")
         if not certified.operators:

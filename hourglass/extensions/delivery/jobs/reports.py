@@ -73,36 +73,36 @@ class CrossChainDeliveries:
         """
         return ()
 
-    async def events_of(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
+    async def events_in_block(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
         """Return no events, because the destination chain's events are not followed."""
         return ()
 
-    async def consumer_of(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
+    async def get_consumer(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
         """Return the destination-chain consumer that currently receives the phase's results, or None."""
-        return await self.reports.consumer_of(workflow_id, phase_index, self.remote.chain_id)
+        return await self.reports.get_consumer(workflow_id, phase_index, self.remote.chain_id)
 
-    async def executions_before(self, block: BlockNumber) -> int:
+    async def count_executions_before(self, block: BlockNumber) -> int:
         """Return the number of executions that started before `block`."""
-        return await self.source.executions_before(block)
+        return await self.source.count_executions_before(block)
 
-    async def workflow_of(self, execution_id: ExecutionId) -> WorkflowId | None:
+    async def get_workflow_id(self, execution_id: ExecutionId) -> WorkflowId | None:
         """Return the execution's workflow ID, or None if the execution is unknown."""
-        return await self.source.workflow_of(execution_id)
+        return await self.source.get_workflow_id(execution_id)
 
-    async def number_of(self, execution_id: ExecutionId) -> int:
+    async def get_execution_number(self, execution_id: ExecutionId) -> int:
         """Return the execution's 1-based number."""
-        return await self.source.number_of(execution_id)
+        return await self.source.get_execution_number(execution_id)
 
     async def is_sponsored_initiator(self, workflow_id: WorkflowId, initiator: Address) -> bool:
         """Return True if `initiator` is the workflow's creator or a starter that the creator sponsors."""
         return await self.source.is_sponsored_initiator(workflow_id, initiator)
 
-    async def prepare(
+    async def prepare_delivery(
         self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
     ) -> DeliverResult | DeliveryRefusal:
         """Collect signatures for the report and simulate its delivery on the latest block. Raises `ChainError`."""
         execution_id, phase_index = arguments.execution_id, arguments.phase_index
-        workflow = arguments.workflow_id or await self.source.workflow_of(execution_id)
+        workflow = arguments.workflow_id or await self.source.get_workflow_id(execution_id)
         if workflow is None:
             return DeliveryRefusal(
                 RefusalOutcome.TRY_AGAIN, "the RPC endpoint has not seen the execution yet"
@@ -118,7 +118,7 @@ class CrossChainDeliveries:
                 RefusalOutcome.HOPELESS, f"{error.reason.summary} {error.detail}", error.reason
             )
         certificate = signed.certificate.encode()
-        return await self.remote.prepare(execution_id, signed.report, certificate, sender)
+        return await self.remote.prepare_delivery(execution_id, signed.report, certificate, sender)
 
     async def certify_report(self, arguments: DeliveryArguments, sender: Address) -> CertifiedReport:
         """Collect a quorum's signatures of the report, using the destination chain's latest operator table.
@@ -126,7 +126,7 @@ class CrossChainDeliveries:
         Raises `ChainError`.
         """
         execution_id, phase_index = arguments.execution_id, arguments.phase_index
-        terms = await self.remote.terms()
+        terms = await self.remote.read_config()
         if (terms.source_chain, terms.reports) != (self.chain.chain_id, self.reports.address):
             trusted_source = f"{terms.reports} of chain {terms.source_chain}"
             detail = f"{self.remote.address} on chain {self.remote.chain_id} only trusts {trusted_source}."
@@ -181,16 +181,18 @@ class ReportWork(DeliveryWork):
     _needs_finality: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when a result waits for `_finalized` to advance."""
 
-    def background_readers(self) -> Iterable[Coroutine[Any, Any, None]]:
+    def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
         """Return the base job's background tasks, plus a task that polls the finalized block."""
-        return *super().background_readers(), self._follow_finality()
+        return *super().background_pollers(), self._follow_finality()
 
     async def _follow_finality(self) -> None:
         """Poll the finalized block, but only while a result waits for it."""
         while True:
             await self._needs_finality.wait()
             self._needs_finality.clear()
-            self._finalized = await retry_forever(self.deliveries.chain.finalized, what="the finalized block")
+            self._finalized = await retry_forever(
+                self.deliveries.chain.finalized_block_number, what="the finalized block"
+            )
             self.wakeup.set()
             await asyncio.sleep(FINALITY_POLL_S)
 
@@ -199,14 +201,14 @@ class ReportWork(DeliveryWork):
         if (event := self._convert_event(logged)) is not None:
             super().add(event)
 
-    def add_earlier(self, earlier: BackfillBatch[Any]) -> None:
+    def add_backfilled(self, earlier: BackfillBatch[Any]) -> None:
         """Apply backfilled events of the source chain.
 
         These events do not show which results the destination chain already has, so the job checks that before each
         delivery.
         """
         events = tuple(event for event in map(self._convert_event, earlier.events) if event is not None)
-        super().add_earlier(replace(earlier, events=events))
+        super().add_backfilled(replace(earlier, events=events))
 
     def _convert_event(self, logged: Any) -> LoggedEvent | LoggedDeliveryEvent | None:
         """Convert a source-chain event for use by this job, or return None if it is irrelevant to this destination."""
@@ -233,9 +235,9 @@ class ReportWork(DeliveryWork):
         self._head = head.block.number
         super().on_block(head)
 
-    def ready_at(self, delivery: PendingDelivery) -> float:
+    def earliest_start_time(self, delivery: PendingDelivery) -> float:
         """Start the leader rotation once the result has the confirmations that the workflow's creator requires."""
-        consumer = self.pending.consumer_of(*delivery.workflow_phase)
+        consumer = self.pending.get_consumer(*delivery.workflow_phase)
         confirmations = 0 if consumer is None else consumer.confirmations or 0
         final = self._finalized if confirmations == UNTIL_FINALIZED else self._head - confirmations
         if final < delivery.completed:
@@ -243,7 +245,7 @@ class ReportWork(DeliveryWork):
                 self._needs_finality.set()
             delivery.progress.since = self.now
             return float("inf")
-        return super().ready_at(delivery)
+        return super().earliest_start_time(delivery)
 
     def log_fields(self, delivery: PendingDelivery) -> dict[str, object]:
         """Return the log fields that identify the delivery, including the destination chain."""
@@ -254,7 +256,7 @@ class ReportWork(DeliveryWork):
         """The number of seconds that the oldest pending delivery has waited, or 0 if none is pending."""
         since = (
             delivery.progress.since
-            for delivery in self.pending.undelivered()
+            for delivery in self.pending.iter_undelivered()
             if delivery.progress.state in PENDING_STATES
         )
         return max(0.0, self.now - min(since, default=self.now))

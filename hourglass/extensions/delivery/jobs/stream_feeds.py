@@ -65,7 +65,7 @@ class TrackedFeed:
         return (
             rule is not None
             and known is not None
-            and rule.is_due(decode_price(self.value.proof.signed), known)
+            and rule.is_update_due(decode_price(self.value.proof.signed), known)
         )
 
     @property
@@ -123,7 +123,7 @@ class StreamFeedWork(Work[TrackedFeed]):
     def on_block(self, head: HeadAdvanced) -> None:
         """Ignore new blocks. Only a new stream value can make an update due."""
 
-    def due(self) -> Iterable[TrackedFeed]:
+    def pending_items(self) -> Iterable[TrackedFeed]:
         """Return the feeds that may need their stream's latest value."""
         fresh = self.now - MAX_VALUE_AGE_S
         return (
@@ -132,11 +132,11 @@ class StreamFeedWork(Work[TrackedFeed]):
             if tracked.progress.is_in_flight or (tracked.is_due and tracked.certified_at > fresh)
         )
 
-    def ready_at(self, tracked: TrackedFeed) -> float:
+    def earliest_start_time(self, tracked: TrackedFeed) -> float:
         """Return the time at which this node may update the feed, following the workflow's leader rotation."""
         return self.turns.turn_starts_at(tracked.progress, ExecutionId(tracked.key[0]), tracked.key[1])
 
-    async def do(self, tracked: TrackedFeed) -> None:
+    async def process_item(self, tracked: TrackedFeed) -> None:
         """Read the feed, and send the latest value if the feed still needs an update."""
         before = tracked.on_chain_answer
         declined = await self._refresh_feed(tracked)
@@ -150,13 +150,13 @@ class StreamFeedWork(Work[TrackedFeed]):
             and should_update
             and not self.stopping.is_set()
         ):
-            await self._update(tracked, tracked.consumer)
+            await self._send_feed_update(tracked, tracked.consumer)
         tracked.is_due = False
         if declined and declined != tracked.progress.error:
             log.warning("a feed is not updated", detail=declined, **self.log_fields(tracked))
         tracked.progress.reset(self.now)
         if declined:
-            tracked.progress.end(WorkState.DECLINED, declined)
+            tracked.progress.mark_terminal(WorkState.DECLINED, declined)
 
     async def _refresh_feed(self, tracked: TrackedFeed) -> str:
         """Refresh the feed's on-chain state. Return the reason why this node will not update the feed, or an empty
@@ -175,7 +175,7 @@ class StreamFeedWork(Work[TrackedFeed]):
         tracked.on_chain_answer, tracked.read_at = known, self.now
         return declined
 
-    async def _update(self, tracked: TrackedFeed, feed: Consumer) -> None:
+    async def _send_feed_update(self, tracked: TrackedFeed, feed: Consumer) -> None:
         proof, certificate_gas = tracked.value.proof, tracked.value.certificate_gas
         call = build_update_call(feed.account, proof)
         gas = await self.chain.estimate_gas(call, self.sender)

@@ -4,7 +4,7 @@ from typing import Any
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
-from hourglass.extensions.schedules.contracts.port import Limits, Occurrence
+from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules import Cron, Overlap, Schedule
 from hourglass.workflow.start_rules import MinimumAmountEvent
@@ -19,7 +19,7 @@ def build_create_call(
     creator: Address,
     workflow: str,
     schedule: Schedule,
-    limits: Limits,
+    limits: SpendingLimits,
     now: int,
     deposit_wei: int,
 ) -> CallContract:
@@ -35,7 +35,7 @@ def build_create_call(
         int(schedule.overlap),
         NO_CRON if schedule.cron is None else schedule.cron.as_tuple(),
     )
-    data = load_contract("Schedules").call("create", terms, limits.as_tuple())
+    data = load_contract("Schedules").encode_call("create", terms, limits.as_tuple())
     return CallContract(schedules, data, deposit_wei)
 
 
@@ -54,16 +54,16 @@ def build_create_for_events_call(
     creator: Address,
     workflow: str,
     event: ChainEvent | ResultEvent,
-    limits: Limits,
+    limits: SpendingLimits,
     deposit_wei: int,
 ) -> CallContract:
     """Build the call that creates an event schedule, which starts the workflow for each matching event."""
     terms, factory = (str(creator), workflow, str(event.emitter), event.topics), load_contract("Schedules")
     at_least = event.at_least if isinstance(event, MinimumAmountEvent) else 0
     if at_least:
-        data = factory.call("createForEventsFrom", terms, at_least, limits.as_tuple())
+        data = factory.encode_call("createForEventsFrom", terms, at_least, limits.as_tuple())
     else:
-        data = factory.call("createForEvents", terms, limits.as_tuple())
+        data = factory.encode_call("createForEvents", terms, limits.as_tuple())
     return CallContract(schedules, data, deposit_wei)
 
 
@@ -71,16 +71,16 @@ def encode_start(occurrence: Occurrence) -> bytes:
     """Encode the `start` call for an occurrence of a time-based or event schedule."""
     event = occurrence.event
     if event is None:
-        return load_contract("TimedSchedule").call("start")
+        return load_contract("TimedSchedule").encode_call("start")
     event_fields = event.transaction_hash, event.index, event.topics, event.data
-    return load_contract("EventSchedule").call("start", event_fields)
+    return load_contract("EventSchedule").encode_call("start", event_fields)
 
 
 def encode_restart(execution_id: ExecutionId) -> bytes:
     """Encode the `EventSchedule.restart` call, which starts a new execution after one that ended without a result."""
-    return load_contract("EventSchedule").call("restart", execution_id)
+    return load_contract("EventSchedule").encode_call("restart", execution_id)
 
 
 def encode_replace(execution_id: ExecutionId) -> bytes:
     """Encode the `EventSchedule.replace` call, which cancels a running execution and starts a new one for its event."""
-    return load_contract("EventSchedule").call("replace", execution_id)
+    return load_contract("EventSchedule").encode_call("replace", execution_id)

@@ -11,10 +11,10 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.decoding import DECODING_ERRORS
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
-from hourglass.chain.endpoints.urls import masked
+from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.port import ChainLog
 from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.common.bounded_cache import BoundedCache
@@ -38,19 +38,19 @@ from hourglass.extensions.schedules.contracts.listing import (
 from hourglass.extensions.schedules.contracts.lists import ContractLists
 from hourglass.extensions.schedules.contracts.overviews import (
     NEVER,
+    decode_event_overview,
     decode_spending,
-    event_overview,
-    timed_overview,
+    decode_timed_overview,
 )
 from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
-    NotStarted,
     Occurrence,
-    Overview,
-    Run,
+    OccurrenceOutcome,
+    ScheduleOverview,
     StartOccurrence,
+    StartRejection,
 )
-from hourglass.extensions.schedules.contracts.port import Limits as Limits
+from hourglass.extensions.schedules.contracts.port import SpendingLimits as SpendingLimits
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, TxHash
 from hourglass.workflow.schedules import Schedule
@@ -79,7 +79,7 @@ class ScheduleView:
     creator: Address
     workflow: str
     schedule: Schedule
-    limits: Limits
+    limits: SpendingLimits
     is_paused: bool
     balance_wei: int
     spent_today_wei: int
@@ -111,11 +111,14 @@ class EvmSchedules(LogBasedSchedules):
             for_events: ScheduleList(
                 read, partial(self._read_overview_page, for_events=for_events), self._is_registered
             )
-            for for_events, read in ((False, self._lists.timed), (True, self._lists.for_events))
+            for for_events, read in (
+                (False, self._lists.poll_timed_schedules),
+                (True, self._lists.poll_event_schedules),
+            )
         }
 
     @property
-    def creations(self) -> ScheduleCreations:
+    def creation_tracker(self) -> ScheduleCreations:
         """The tracker of new schedules. If the caller feeds it chain events, the lists are re-read only when they
         change.
         """
@@ -123,7 +126,7 @@ class EvmSchedules(LogBasedSchedules):
 
     # ── Due occurrences ───────────────────────────────────────────────────────────────────────────────
 
-    async def list_served(self, for_events: bool) -> tuple[Overview, ...]:
+    async def list_served_schedules(self, for_events: bool) -> tuple[ScheduleOverview, ...]:
         """Return the event schedules or the time-based schedules to serve, highest priority first."""
         found = await self._listed[for_events].poll()
         if not for_events:
@@ -132,7 +135,7 @@ class EvmSchedules(LogBasedSchedules):
         watched = [await self._with_minimum_value(overview) for overview in found[:MAX_WATCHED]]
         return *watched, *found[MAX_WATCHED:]
 
-    async def at_least(self, schedule: Address) -> int | None:
+    async def minimum_event_value(self, schedule: Address) -> int | None:
         """Return the minimum value that an event must carry to trigger the schedule.
 
         Returns None for a schedule from the contract's first release, which has no minimum.
@@ -147,22 +150,25 @@ class EvmSchedules(LogBasedSchedules):
                 self._minimum_values[schedule] = None
         return self._minimum_values.get(schedule)
 
-    async def _with_minimum_value(self, overview: Overview) -> Overview:
+    async def _with_minimum_value(self, overview: ScheduleOverview) -> ScheduleOverview:
         assert overview.awaits is not None
         return replace(
-            overview, awaits=replace(overview.awaits, at_least=await self.at_least(overview.schedule))
+            overview,
+            awaits=replace(overview.awaits, at_least=await self.minimum_event_value(overview.schedule)),
         )
 
-    async def prepare(self, occurrence: Occurrence, sender: Address) -> StartOccurrence | NotStarted:
+    async def prepare_start(
+        self, occurrence: Occurrence, sender: Address
+    ) -> StartOccurrence | StartRejection:
         """Simulate the start of an occurrence. Reject it if a disabled operator table would prevent certification."""
-        found = await LogBasedSchedules.prepare(self, occurrence, sender)
+        found = await LogBasedSchedules.prepare_start(self, occurrence, sender)
         if isinstance(found, StartOccurrence):
             try:
                 await self._check_tables(occurrence)
             except ChainError as error:
                 if error.reason is not Reason.TABLE_DISABLED:
                     raise
-                return NotStarted(error.reason, error.detail)
+                return StartRejection(error.reason, error.detail)
         return found
 
     async def _check_tables(self, occurrence: Occurrence) -> None:
@@ -176,7 +182,9 @@ class EvmSchedules(LogBasedSchedules):
             await require_valid_tables(self.chain, workflow)
         self._certifiable_until[started] = now + TABLE_CHECK_INTERVAL_S
 
-    async def simulate(self, sender: Address, schedule: Address, data: bytes) -> StartOccurrence | NotStarted:
+    async def simulate(
+        self, sender: Address, schedule: Address, data: bytes
+    ) -> StartOccurrence | StartRejection:
         """Simulate a call to a schedule at the current gas price. Return the call to send or the reason why it
         fails."""
         transaction = {"from": str(sender), "to": str(schedule), "data": "0x" + data.hex()}
@@ -195,7 +203,7 @@ class EvmSchedules(LogBasedSchedules):
         except RpcRefusedError as error:
             if not error.is_revert:
                 detail = (
-                    f"{masked(self.chain.rpc.url)} rejected the simulation of a schedule's start: {error}"
+                    f"{mask_url(self.chain.rpc.url)} rejected the simulation of a schedule's start: {error}"
                 )
                 raise ChainError(Reason.ENDPOINT_REFUSED, detail) from error
             return decode_start_revert(error.data)
@@ -216,7 +224,7 @@ class EvmSchedules(LogBasedSchedules):
         call = {
             "from": str(sender),
             "to": str(schedule),
-            "data": "0x" + _timed_schedule_contract().call("start").hex(),
+            "data": "0x" + _timed_schedule_contract().encode_call("start").hex(),
         }
         try:
             found = await self.chain.rpc.request("eth_getBlockByNumber", hex(first), False)
@@ -228,17 +236,17 @@ class EvmSchedules(LogBasedSchedules):
         rejection = check_gas_price(price, limits)
         return "" if rejection is None else rejection.detail
 
-    async def overview(self) -> tuple[Overview, ...]:
+    async def list_timed_overviews(self) -> tuple[ScheduleOverview, ...]:
         """Return the state of all time-based schedules, oldest first."""
-        return await self._read_all_overviews(await self._all_timed(), for_events=False)
+        return await self._read_all_overviews(await self._all_timed_schedules(), for_events=False)
 
-    async def event_overview(self) -> tuple[Overview, ...]:
+    async def list_event_overviews(self) -> tuple[ScheduleOverview, ...]:
         """Return the state of the event schedules, including those without funds."""
-        return await self._read_all_overviews(await self._lists.all_for_events(), for_events=True)
+        return await self._read_all_overviews(await self._lists.list_all_event_schedules(), for_events=True)
 
     async def read_overviews(
         self, addresses: Sequence[Address], for_events: bool = False
-    ) -> tuple[Overview, ...]:
+    ) -> tuple[ScheduleOverview, ...]:
         """Read the current state of the given schedules, including the due occurrence of time-based schedules."""
         found = await self._read_all_overviews(addresses, for_events)
         if for_events:
@@ -250,14 +258,18 @@ class EvmSchedules(LogBasedSchedules):
             if overview.next_at is not None and overview.next_at <= now
         ]
         due = dict(
-            zip(possibly_due, await gather_or_cancel(map(self._due_if_known, possibly_due)), strict=True)
+            zip(
+                possibly_due,
+                await gather_or_cancel(map(self._read_due_occurrence_or_none, possibly_due)),
+                strict=True,
+            )
         )
         return tuple(replace(overview, due_at=due.get(overview.schedule)) for overview in found)
 
-    async def _due_if_known(self, schedule: Address) -> int | None:
+    async def _read_due_occurrence_or_none(self, schedule: Address) -> int | None:
         """Return the due occurrence, or None if nothing is due, the read reverts or the endpoint refuses it."""
         try:
-            return await self.due_at(schedule)
+            return await self.due_timestamp(schedule)
         except ChainError as error:
             if not may_succeed_with_smaller_batch(error):
                 raise
@@ -265,14 +277,14 @@ class EvmSchedules(LogBasedSchedules):
 
     async def _read_all_overviews(
         self, addresses: Sequence[Address], for_events: bool
-    ) -> tuple[Overview, ...]:
+    ) -> tuple[ScheduleOverview, ...]:
         return tuple(
             await _read_in_pages(partial(self._read_overview_page, for_events=for_events), addresses)
         )
 
     async def _read_overview_page(
         self, addresses: Sequence[Address], for_events: bool
-    ) -> tuple[Overview, ...]:
+    ) -> tuple[ScheduleOverview, ...]:
         """Read one page of schedules. Raises `ChainError` if the page is too large or a schedule cannot be decoded."""
         if not addresses:
             return ()
@@ -281,7 +293,7 @@ class EvmSchedules(LogBasedSchedules):
         (found,) = await self._read_factory(
             "eventOverview" if for_events else "overview", list(map(str, addresses))
         )
-        convert = event_overview if for_events else timed_overview
+        convert = decode_event_overview if for_events else decode_timed_overview
         try:
             return tuple(convert(fields, now, gas_price) for fields in found)
         except DECODING_ERRORS as error:
@@ -289,7 +301,7 @@ class EvmSchedules(LogBasedSchedules):
                 Reason.CONTRACT_MISSING, f"A schedule's terms cannot be decoded: {error}"
             ) from error
 
-    async def add_trigger_names(self, overview: Overview) -> Overview:
+    async def add_trigger_names(self, overview: ScheduleOverview) -> ScheduleOverview:
         """Add the names of the workflow and phase whose results trigger the schedule."""
         if overview.awaits is None:
             return overview
@@ -305,13 +317,13 @@ class EvmSchedules(LogBasedSchedules):
         (owner,) = await self._read_factory("ownerOf", str(account))
         return Address.parse(owner)
 
-    async def get_overview(self, address: Address) -> Overview:
+    async def get_overview(self, address: Address) -> ScheduleOverview:
         """Return one schedule's state. Raises `ConfigError(UNKNOWN_NAME)` if the address is not a schedule."""
         if await self.owner_of(address) == address:
             raise ConfigError(
                 Reason.UNKNOWN_NAME, f"{address} is not a schedule of {self.chain.state_machine}."
             )
-        for_events = await self.chain.schedule_since(address, await self.chain.head()) is not None
+        for_events = await self.chain.schedule_start_block(address, await self.chain.head()) is not None
         found = await self.read_overviews((address,), for_events)
         if not found:
             raise ChainError(
@@ -320,43 +332,47 @@ class EvmSchedules(LogBasedSchedules):
             )
         return await self._with_minimum_value(found[0]) if for_events else found[0]
 
-    async def due_at(self, schedule: Address) -> int | None:
+    async def due_timestamp(self, schedule: Address) -> int | None:
         """Return the timestamp of a time-based schedule's due occurrence, or None if nothing is due."""
         (found,) = await self._read_schedule(schedule, "due")
         return found or None
 
-    async def runs(self, schedule: Address, since: BlockNumber | None = None) -> tuple[Run, ...]:
+    async def occurrence_outcomes(
+        self, schedule: Address, since: BlockNumber | None = None
+    ) -> tuple[OccurrenceOutcome, ...]:
         """Return the outcomes of a schedule's occurrences from block `since` on (default: all), oldest first."""
         first = await self.chain.start_block() if since is None else since
-        return await LogBasedSchedules.runs(self, schedule, first)
+        return await LogBasedSchedules.occurrence_outcomes(self, schedule, first)
 
-    async def latest_runs(self, schedule: Address, count: int) -> tuple[Run, ...]:
+    async def latest_runs(self, schedule: Address, count: int) -> tuple[OccurrenceOutcome, ...]:
         """Return the outcomes of a schedule's last `count` occurrences, oldest first. Scans backwards from the head."""
         read = partial(self.chain.logs_matching, schedule, (None,))
         first, last = await self.chain.start_block(), (await self.chain.head()).number
-        found: tuple[Run, ...] = ()
-        async for _, logs in read_in_ranges(read, first, last, newest_first=True, size=wide_ranges()):
+        found: tuple[OccurrenceOutcome, ...] = ()
+        async for _, logs in read_in_ranges(
+            read, first, last, newest_first=True, size=sparse_search_range_size()
+        ):
             found = decode_runs(logs) + found
-            if len(found) >= count or (logs and await self._is_creation(logs[0])):
+            if len(found) >= count or (logs and await self._is_creation_log(logs[0])):
                 break
         return found[-count:]
 
-    async def _is_creation(self, first: ChainLog) -> bool:
+    async def _is_creation_log(self, first: ChainLog) -> bool:
         """Return True if this `LimitsSet` log was emitted when the schedule was created. A schedule has no earlier
         logs.
         """
-        if first.topics[0] != _timed_schedule_contract().topic("LimitsSet"):
+        if first.topics[0] != _timed_schedule_contract().event_topic("LimitsSet"):
             return False
-        created = _factory_contract().topic("ScheduleCreated")
-        transaction_logs = await self.chain.logs_of(first.tx_hash)
+        created = _factory_contract().event_topic("ScheduleCreated")
+        transaction_logs = await self.chain.transaction_logs(first.tx_hash)
         return any(entry.emitter == self.address and entry.topics[0] == created for entry in transaction_logs)
 
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
 
-    async def limits(self, schedule: Address) -> Limits:
+    async def limits(self, schedule: Address) -> SpendingLimits:
         """Return the spending limits of a time-based or event schedule."""
         found, _ = await self._read_schedule(schedule, "standing")
-        return Limits(*found)
+        return SpendingLimits(*found)
 
     async def view(self, schedule: Address, upcoming: int = 1) -> ScheduleView:
         """Return a time-based schedule's state, including its next `upcoming` occurrences.
@@ -376,7 +392,7 @@ class EvmSchedules(LogBasedSchedules):
             creator=creator,
             workflow=name,
             schedule=terms_found,
-            limits=Limits(per_day, max_gas_price, runs),
+            limits=SpendingLimits(per_day, max_gas_price, runs),
             is_paused=spending[2],
             balance_wei=await self.chain.balance(schedule),
             spent_today_wei=decode_spending(spending).spent_on_day((await self.chain.head()).timestamp),
@@ -384,12 +400,12 @@ class EvmSchedules(LogBasedSchedules):
             upcoming=() if spending[2] or runs == 0 else tuple(coming),
         )
 
-    def create_for_events(
+    def build_create_event_schedule_call(
         self,
         creator: Address,
         workflow: str,
         event: ChainEvent | ResultEvent,
-        limits: Limits,
+        limits: SpendingLimits,
         deposit_wei: int,
     ) -> CallContract:
         """Build the call that creates an event schedule, which starts the workflow for each matching event."""
@@ -397,39 +413,45 @@ class EvmSchedules(LogBasedSchedules):
 
     # ── Calls sent by schedule owners ─────────────────────────────────────────────────────────────────
 
-    def create(
-        self, creator: Address, workflow: str, schedule: Schedule, limits: Limits, now: int, deposit_wei: int
+    def build_create_timed_schedule_call(
+        self,
+        creator: Address,
+        workflow: str,
+        schedule: Schedule,
+        limits: SpendingLimits,
+        now: int,
+        deposit_wei: int,
     ) -> CallContract:
         """Build the call that creates a time-based schedule. An interval starts at `now` unless `first_at` is set."""
         return build_create_call(self.address, creator, workflow, schedule, limits, now, deposit_wei)
 
-    async def created_in(self, tx_hash: TxHash) -> Address:
+    async def created_schedule_address(self, tx_hash: TxHash) -> Address:
         """Return the address of the schedule that a mined transaction created, read from its logs."""
-        topic = _factory_contract().topic("ScheduleCreated")
-        for entry in await self.chain.logs_of(tx_hash):
+        topic = _factory_contract().event_topic("ScheduleCreated")
+        for entry in await self.chain.transaction_logs(tx_hash):
             if entry.emitter == self.address and entry.topics[0] == topic:
                 return Address(entry.topics[1][-ADDRESS_BYTES:])
         raise ChainError(Reason.UNKNOWN_NAME, f"Transaction 0x{tx_hash.hex()} did not create a schedule.")
 
-    async def newest_of(self, owner: Address, for_events: bool = False) -> Address:
+    async def latest_schedule_of_owner(self, owner: Address, for_events: bool = False) -> Address:
         """Return the account's most recently created time-based schedule, or event schedule if `for_events` is set."""
-        created = _factory_contract().topic("ScheduleCreated"), None, owner.rjust(WORD_BYTES, b"\0")
+        created = _factory_contract().event_topic("ScheduleCreated"), None, owner.rjust(WORD_BYTES, b"\0")
         read, head = partial(self.chain.logs_matching, self.address, created), await self.chain.head()
         async for _, logs in read_in_ranges(
             read, await self.chain.start_block(), head.number, newest_first=True
         ):
             for log in reversed(logs):
                 schedule = Address(log.topics[1][-len(owner) :])
-                if (await self.chain.schedule_since(schedule, head) is not None) == for_events:
+                if (await self.chain.schedule_start_block(schedule, head) is not None) == for_events:
                     return schedule
         raise ChainError(Reason.UNKNOWN_NAME, f"{owner} has no schedule.")
 
     @staticmethod
     def build_owner_call(schedule: Address, function: str, *arguments: Any) -> CallContract:
         """Build a call to one of a schedule's owner-only functions."""
-        return CallContract(schedule, _timed_schedule_contract().call(function, *arguments))
+        return CallContract(schedule, _timed_schedule_contract().encode_call(function, *arguments))
 
-    async def _all_timed(self) -> list[Address]:
+    async def _all_timed_schedules(self) -> list[Address]:
         """Return all time-based schedules, oldest first. The contract numbers them from 1."""
 
         async def listed(numbers: Sequence[int]) -> list[Address]:
@@ -458,7 +480,7 @@ async def open_schedules(chain: EvmChain, config: ChainConfig) -> EvmSchedules |
     """
     if config.schedules is None:
         return None
-    return EvmSchedules(chain, await chain.companion_contract("Schedules", config.schedules))
+    return EvmSchedules(chain, await chain.require_related_contract("Schedules", config.schedules))
 
 
 async def _read_in_pages(

@@ -39,16 +39,16 @@ class ScheduleCreations:
         """Check these blocks for new schedules. Raises ChainError."""
         return self._invalidate_on_logs(await self.chain.other_events(self.address, first, last, tuple))
 
-    async def events_of(self, block: Block) -> tuple[()]:
+    async def events_in_block(self, block: Block) -> tuple[()]:
         """Check exactly this block for new schedules. Raises ChainError."""
         return self._invalidate_on_logs(await self.chain.other_events_of(self.address, block, tuple))
 
-    def cached(self, for_events: bool) -> Sequence[Address] | None:
+    def get_cached_list(self, for_events: bool) -> Sequence[Address] | None:
         """Return the cached list, or None if it has expired or was invalidated."""
         expiry, schedules = self._lists.get(for_events, (0.0, ()))
         return schedules if loop_time() < expiry else None
 
-    def cache(self, for_events: bool, schedules: Sequence[Address]) -> Sequence[Address]:
+    def cache_list(self, for_events: bool, schedules: Sequence[Address]) -> Sequence[Address]:
         """Cache a complete list that was just read, if caching is currently safe, and return the list."""
         now = loop_time()
         if self._is_followed and now >= self._holdoff_until:

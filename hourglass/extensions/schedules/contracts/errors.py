@@ -1,9 +1,9 @@
 """Converts a schedule's revert data to the reason why no execution was started."""
 
-from hourglass.chain.codec import decode_error_with
-from hourglass.chain.contract_errors import reason_of
+from hourglass.chain.codec import decode_error_from_contracts
+from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.decoding import format_contract_error
-from hourglass.extensions.schedules.contracts.port import Limits, NotStarted
+from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartRejection
 from hourglass.reasons import Reason
 
 ERROR_SOURCES = ("TimedSchedule", "EventSchedule", "WorkflowStateMachine")
@@ -13,11 +13,13 @@ TERMINAL_ERRORS = frozenset(
 )
 
 
-def decode_start_revert(data: bytes) -> NotStarted:
-    """Decode the revert data of `start` or `pay` into a `NotStarted`."""
-    name, fields = decode_error_with(ERROR_SOURCES, data) or ("an unknown error", (data[:32],))
-    return NotStarted(
-        reason_of(name, fields), format_contract_error(name, fields), is_over=name in TERMINAL_ERRORS
+def decode_start_revert(data: bytes) -> StartRejection:
+    """Decode the revert data of `start` or `pay` into a `StartRejection`."""
+    name, fields = decode_error_from_contracts(ERROR_SOURCES, data) or ("an unknown error", (data[:32],))
+    return StartRejection(
+        reason_for_contract_error(name, fields),
+        format_contract_error(name, fields),
+        is_over=name in TERMINAL_ERRORS,
     )
 
 
@@ -30,8 +32,8 @@ def format_unpaid_starts(count: int) -> str:
     return f"StartsUnpaid({count})"
 
 
-def check_gas_price(gas_price_wei: int, limits: Limits) -> NotStarted | None:
+def check_gas_price(gas_price_wei: int, limits: SpendingLimits) -> StartRejection | None:
     """Return a rejection if the gas price exceeds the maximum that the schedule reimburses, otherwise None."""
     if gas_price_wei <= limits.max_gas_price_wei:
         return None
-    return NotStarted(Reason.SCHEDULE_UNPAID, f"GasTooDear({gas_price_wei}, {limits.max_gas_price_wei})")
+    return StartRejection(Reason.SCHEDULE_UNPAID, f"GasTooDear({gas_price_wei}, {limits.max_gas_price_wei})")

@@ -3,11 +3,11 @@
 from functools import partial
 
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import Chain
 from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
-from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, is_result, origin_topics
+from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, is_phase_result_log, origin_topics
 
 MAX_PAGES = 100
 """Maximum number of block ranges searched for a workflow name. They span at least the last million blocks."""
@@ -15,9 +15,9 @@ MAX_PAGES = 100
 
 def describe_trigger(emitter: Address, topics: tuple[bytes | None, ...], name: str = "") -> str:
     """Describe the event that triggers a schedule. `name` is the upstream workflow and phase, if known."""
-    if not is_result(topics):
+    if not is_phase_result_log(topics):
         return f"event of {emitter}"
-    return f"result of {name or f'a workflow of {_creator(topics)}'}"
+    return f"result of {name or f'a workflow of {_creator_from_topics(topics)}'}"
 
 
 async def describe_trigger_with_names(
@@ -27,15 +27,17 @@ async def describe_trigger_with_names(
 
     Searches the creator's workflow registrations, latest first. Raises `ChainError`.
     """
-    if not is_result(topics):
+    if not is_phase_result_log(topics):
         return describe_trigger(emitter, topics)
-    creator = _creator(topics)
-    machine, contract = chain.beside(emitter), load_contract("WorkflowStateMachine")
-    registered = contract.topic("WorkflowRegistered"), None, topics[LOGGED_TOPIC_COUNT]
+    creator = _creator_from_topics(topics)
+    machine, contract = chain.for_state_machine(emitter), load_contract("WorkflowStateMachine")
+    registered = contract.event_topic("WorkflowRegistered"), None, topics[LOGGED_TOPIC_COUNT]
     read = partial(machine.logs_matching, emitter, registered)
     first, last = await machine.start_block(), (await machine.head()).number
     pages = 0
-    async for _, logs in read_in_ranges(read, first, last, newest_first=True, size=wide_ranges()):
+    async for _, logs in read_in_ranges(
+        read, first, last, newest_first=True, size=sparse_search_range_size()
+    ):
         events = [contract.event(list(log.topics), log.data) for log in logs]
         for name in {event[1]["name"] for event in events if event is not None}:
             if keccak(name.encode()) != topics[LOGGED_TOPIC_COUNT + 1]:
@@ -51,5 +53,5 @@ async def describe_trigger_with_names(
     return describe_trigger(emitter, topics)
 
 
-def _creator(topics: tuple[bytes | None, ...]) -> Address:
+def _creator_from_topics(topics: tuple[bytes | None, ...]) -> Address:
     return Address((topics[LOGGED_TOPIC_COUNT] or b"")[-ADDRESS_BYTES:])

@@ -5,11 +5,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from hourglass.chain.block_time import Span, first_block_since, span_start
+from hourglass.chain.block_time import BlockSpan, estimate_span_start_block, first_block_since
 from hourglass.chain.codec import Contract, load_contract
-from hourglass.chain.endpoints.block_ranges import MAX_RANGE, read_in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import MAX_RANGE, read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import Block, Chain, ChainLog
-from hourglass.chain.results import with_origin
+from hourglass.chain.results import add_origin_topics
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import encode_start
@@ -17,17 +17,22 @@ from hourglass.extensions.schedules.contracts.port import (
     CATCH_UP_S,
     EventScan,
     EventSchedule,
-    NotStarted,
     Occurrence,
-    Run,
+    OccurrenceOutcome,
     StartedExecution,
     StartOccurrence,
+    StartRejection,
 )
 from hourglass.extensions.schedules.contracts.restarts import EventRestarts
 from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId, TxHash
-from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, MAX_EVENT_AGE_S, StartingEvent, is_result
+from hourglass.workflow.starting_event import (
+    LOGGED_TOPIC_COUNT,
+    MAX_EVENT_AGE_S,
+    StartingEvent,
+    is_phase_result_log,
+)
 
 MAX_RESULTS = 10_000
 """Size of the cache that maps result events to their workflow and phase."""
@@ -63,11 +68,13 @@ class LogBasedSchedules(ABC):
     """
 
     @abstractmethod
-    async def simulate(self, sender: Address, schedule: Address, data: bytes) -> StartOccurrence | NotStarted:
+    async def simulate(
+        self, sender: Address, schedule: Address, data: bytes
+    ) -> StartOccurrence | StartRejection:
         """Simulate a call to a schedule, and return the call to send or the reason why it would fail."""
 
     @abstractmethod
-    async def at_least(self, schedule: Address) -> int | None:
+    async def minimum_event_value(self, schedule: Address) -> int | None:
         """Return the minimum value that an event must carry to trigger the schedule.
 
         Returns None for a schedule from the contract's first release, which has no minimum.
@@ -77,39 +84,45 @@ class LogBasedSchedules(ABC):
         """Return the aggregators on the state machine's allowlist."""
         return await self.chain.aggregators()
 
-    async def prepare_payment(self, begun: StartedExecution, sender: Address) -> StartOccurrence | NotStarted:
+    async def prepare_payment(
+        self, begun: StartedExecution, sender: Address
+    ) -> StartOccurrence | StartRejection:
         """Simulate the `pay` call that reimburses a start. Return the call to send or the reason why it would fail."""
         execution = await self.chain.execution(begun.execution_id)
         if execution is None:
-            return NotStarted(Reason.UNKNOWN_EXECUTION, "", is_over=True)
+            return StartRejection(Reason.UNKNOWN_EXECUTION, "", is_over=True)
         for index in sorted(execution.resolved):
-            data = load_contract("EventSchedule").call("pay", begun.execution_id, index)
+            data = load_contract("EventSchedule").encode_call("pay", begun.execution_id, index)
             found = await self.simulate(sender, begun.schedule, data)
-            if not isinstance(found, NotStarted) or found.reason is Reason.SCHEDULE_UNPAID:
+            if not isinstance(found, StartRejection) or found.reason is Reason.SCHEDULE_UNPAID:
                 return found
-        return NotStarted(Reason.NOT_DUE, "NothingOwed()", execution.status is not ExecutionStatus.RUNNING)
+        return StartRejection(
+            Reason.NOT_DUE, "NothingOwed()", execution.status is not ExecutionStatus.RUNNING
+        )
 
-    async def prepare(self, occurrence: Occurrence, sender: Address) -> StartOccurrence | NotStarted:
+    async def prepare_start(
+        self, occurrence: Occurrence, sender: Address
+    ) -> StartOccurrence | StartRejection:
         """Simulate the start or restart of an occurrence. Return the call to send or the reason why it would fail."""
         found = await self._start_or_restart(occurrence, sender)
-        if occurrence.event is None or (isinstance(found, NotStarted) and found.is_over):
+        if occurrence.event is None or (isinstance(found, StartRejection) and found.is_over):
             return found
         return await self._check_event_age(occurrence) or found
 
     async def _start_or_restart(
         self, occurrence: Occurrence, sender: Address
-    ) -> StartOccurrence | NotStarted:
+    ) -> StartOccurrence | StartRejection:
         simulated = partial(self.simulate, sender, occurrence.schedule)
         found = await simulated(encode_start(occurrence))
-        if occurrence.event is None or (isinstance(found, NotStarted) and not found.is_over):
+        if occurrence.event is None or (isinstance(found, StartRejection) and not found.is_over):
             return found
-        if await self.at_least(occurrence.schedule) is None:
-            return found if isinstance(found, NotStarted) else replace(found, is_paid=False)
-        if isinstance(found, NotStarted) and found.detail.startswith(ALREADY_STARTED):
+        if await self.minimum_event_value(occurrence.schedule) is None:
+            return found if isinstance(found, StartRejection) else replace(found, is_paid=False)
+        if isinstance(found, StartRejection) and found.detail.startswith(ALREADY_STARTED):
             return await self._restarts.prepare_restart(self.chain, occurrence, simulated)
         return found
 
-    async def _check_event_age(self, occurrence: Occurrence) -> NotStarted | None:
+    async def _check_event_age(self, occurrence: Occurrence) -> StartRejection | None:
         """Return a rejection if operators would find the event too old by the time that a start is mined."""
         head, block = await self.chain.head(), await self.chain.block(BlockNumber(occurrence.at))
         if block is None:
@@ -120,14 +133,14 @@ class LogBasedSchedules(ABC):
         if age_s <= MAX_EVENT_AGE_S - MINING_MARGIN_S:
             return None
         detail = f"The event in block {block.number} is {age_s} s old; the limit is {MAX_EVENT_AGE_S} s."
-        return NotStarted(Reason.EVENT_TOO_OLD, detail, is_over=True)
+        return StartRejection(Reason.EVENT_TOO_OLD, detail, is_over=True)
 
     async def scan_events(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> EventScan:
         """Find the events that match the schedules, from block `since` on, or within `CATCH_UP_S` if `since` is
         None."""
         newest, waiting, found = await self.chain.head(), tuple(waiting), []
         through = head = newest.number
-        earliest = await self._catch_up_from(newest, waiting) if since is None else since
+        earliest = await self._catch_up_start_block(newest, waiting) if since is None else since
         for schedule in waiting:
             logs, last = await self._scan_trigger_events(
                 schedule, BlockNumber(max(earliest, schedule.since)), head
@@ -146,7 +159,7 @@ class LogBasedSchedules(ABC):
                         found.append(Occurrence(schedule.address, log.block, event))
         return EventScan(through, tuple(found), earliest)
 
-    async def _catch_up_from(self, head: Block, waiting: Iterable[EventSchedule]) -> BlockNumber:
+    async def _catch_up_start_block(self, head: Block, waiting: Iterable[EventSchedule]) -> BlockNumber:
         oldest = min((schedule.since for schedule in waiting), default=head.number)
         return await first_block_since(self.chain, head, head.timestamp - CATCH_UP_S, oldest)
 
@@ -155,7 +168,7 @@ class LogBasedSchedules(ABC):
     ) -> tuple[StartedExecution, ...]:
         """Return the executions that `starter` recently started for these schedules, and whether each was paid for."""
         contract, head = load_contract("EventSchedule"), await self.chain.head()
-        first, found = await span_start(self.chain, head, Span(CATCH_UP_S, 2_000)), []
+        first, found = await estimate_span_start_block(self.chain, head, BlockSpan(CATCH_UP_S, 2_000)), []
         for schedule in waiting:
             started, paid = [], set()
             for log in await self.logs(schedule.address, (None,), first, head.number):
@@ -169,7 +182,9 @@ class LogBasedSchedules(ABC):
             ]
         return tuple(found)
 
-    async def runs(self, schedule: Address, since: BlockNumber) -> tuple[Run, ...]:
+    async def occurrence_outcomes(
+        self, schedule: Address, since: BlockNumber
+    ) -> tuple[OccurrenceOutcome, ...]:
         """Return the outcomes of a schedule's occurrences from block `since` on, oldest first."""
         return decode_runs(await self.logs(schedule, (None,), since, (await self.chain.head()).number))
 
@@ -180,7 +195,7 @@ class LogBasedSchedules(ABC):
 
         Anyone can create a schedule for a very busy contract, so the scan stops after `MAX_EVENTS_PER_SCAN` events.
         """
-        is_result_trigger = is_result(schedule.topics)
+        is_result_trigger = is_phase_result_log(schedule.topics)
         found: dict[ChainLog, tuple[bytes, ...]] = {}
         while first <= head and len(found) < MAX_EVENTS_PER_SCAN:
             last = BlockNumber(min(head, first + self._blocks.get(schedule.address, INITIAL_BLOCK_RANGE) - 1))
@@ -195,7 +210,7 @@ class LogBasedSchedules(ABC):
             for log in logs:
                 if not _meets_minimum(schedule.at_least, log):
                     continue
-                topics = await self._topics_of(log) if is_result_trigger else log.topics
+                topics = await self._topics_with_origin(log) if is_result_trigger else log.topics
                 if (
                     not is_result_trigger
                     or topics[LOGGED_TOPIC_COUNT:] == schedule.topics[LOGGED_TOPIC_COUNT:]
@@ -203,11 +218,11 @@ class LogBasedSchedules(ABC):
                     found[log] = topics
         return found, BlockNumber(first - 1)
 
-    async def _topics_of(self, result: ChainLog) -> tuple[bytes, ...]:
+    async def _topics_with_origin(self, result: ChainLog) -> tuple[bytes, ...]:
         """Return a result log's topics, extended with the result's workflow and phase."""
         cache_key = result.emitter, *result.topics
-        known = self._results.get(cache_key) or (await with_origin(self.chain, result)).topics
-        if is_result(known):
+        known = self._results.get(cache_key) or (await add_origin_topics(self.chain, result)).topics
+        if is_phase_result_log(known):
             self._results[cache_key] = known
         return known
 
@@ -219,7 +234,7 @@ class LogBasedSchedules(ABC):
         Without the cache, each event would cost one request at every new block.
         """
         found = known.get(tx_hash, ())
-        return found if all(log in found for log in wanted) else await self.chain.logs_of(tx_hash)
+        return found if all(log in found for log in wanted) else await self.chain.transaction_logs(tx_hash)
 
     async def logs(
         self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
@@ -227,7 +242,9 @@ class LogBasedSchedules(ABC):
         """Return the matching logs of a block range of any size, in order."""
         read = partial(self.chain.logs_matching, emitter, topics)
         return [
-            log async for _, page in read_in_ranges(read, first, last, size=wide_ranges()) for log in page
+            log
+            async for _, page in read_in_ranges(read, first, last, size=sparse_search_range_size())
+            for log in page
         ]
 
 
@@ -237,19 +254,19 @@ def _meets_minimum(at_least: int | None, log: ChainLog) -> bool:
     )
 
 
-def decode_runs(logs: Iterable[ChainLog]) -> tuple[Run, ...]:
+def decode_runs(logs: Iterable[ChainLog]) -> tuple[OccurrenceOutcome, ...]:
     """Decode a schedule's logs into the outcomes of its occurrences."""
     contract = load_contract("TimedSchedule")
     return tuple(run for log in logs if (run := _decode_run(contract, log)) is not None)
 
 
-def _decode_run(contract: Contract, log: ChainLog) -> Run | None:
+def _decode_run(contract: Contract, log: ChainLog) -> OccurrenceOutcome | None:
     match contract.event(list(log.topics), log.data):
         case "Started", {"occurrence": at, "executionId": execution_id}:
-            return Run(at, "started", ExecutionId(execution_id))
+            return OccurrenceOutcome(at, "started", ExecutionId(execution_id))
         case "Skipped", {"occurrence": at, "executionId": execution_id}:
-            return Run(at, "skipped", ExecutionId(execution_id))
+            return OccurrenceOutcome(at, "skipped", ExecutionId(execution_id))
         case "Missed", {"first": first, "before": before}:
-            return Run(first, "missed", until=before)
+            return OccurrenceOutcome(first, "missed", until=before)
         case _:
             return None

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.schedules.contracts.port import Overview
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
@@ -38,7 +38,7 @@ class PageRotation:
 
     _offset: int = 0
 
-    def next(self, count: int, size: int) -> list[int]:
+    def next_page_starts(self, count: int, size: int) -> list[int]:
         """Return the 1-based start index of each page to read in this poll, beginning with the last page."""
         last_page_start = max(1, count - size + 1)
         other_pages = -(-(last_page_start - 1) // size)
@@ -54,11 +54,11 @@ class ScheduleList:
 
     candidates: Callable[[], Awaitable[Sequence[Address]]]
     """Reads part of the on-chain list and returns the candidate schedules in it."""
-    read_overviews: Callable[[Sequence[Address]], Awaitable[Sequence[Overview]]]
+    read_overviews: Callable[[Sequence[Address]], Awaitable[Sequence[ScheduleOverview]]]
     """Reads the state of schedules. Raises `ChainError` if the batch is too large for the RPC endpoint."""
     is_registered: Callable[[Address, str], Awaitable[bool]]
     """Returns True if the account has registered a workflow with this name."""
-    _tracked: dict[Address, Overview] = field(default_factory=dict)
+    _tracked: dict[Address, ScheduleOverview] = field(default_factory=dict)
     _batch_size: int = PAGE_SIZE
     _registered: set[tuple[Address, str]] = field(default_factory=set)
     _checked: BoundedCache[tuple[Address, str], int] = field(
@@ -69,7 +69,7 @@ class ScheduleList:
     """For each unreadable schedule, the number of the poll at which it is retried."""
     _poll_count: int = 0
 
-    async def poll(self) -> tuple[Overview, ...]:
+    async def poll(self) -> tuple[ScheduleOverview, ...]:
         """Refresh the tracked schedules and return them, highest priority first. Raises `ChainError`."""
         found = [
             address
@@ -93,12 +93,12 @@ class ScheduleList:
         overview = self._tracked.get(schedule)
         return None if overview is None else (overview.creator, overview.workflow)
 
-    async def _read_states(self, addresses: Sequence[Address]) -> dict[Address, Overview]:
+    async def _read_states(self, addresses: Sequence[Address]) -> dict[Address, ScheduleOverview]:
         """Read the state of the schedules in adaptive batches, skipping only those that cannot be read.
 
         A schedule is unreadable if its terms take too much gas to read, or if a reorg has removed it.
         """
-        found: dict[Address, Overview] = {}
+        found: dict[Address, ScheduleOverview] = {}
         at = refused = 0
         while at < len(addresses) and refused < MAX_FAILED_REQUESTS:
             batch = addresses[at : at + self._batch_size]
@@ -132,7 +132,7 @@ class ScheduleList:
                 self._checked[workflow] = self._poll_count
 
 
-def serving_priority(overview: Overview) -> tuple[bool, bool, int]:
+def serving_priority(overview: ScheduleOverview) -> tuple[bool, bool, int]:
     """Return the sort key that determines which schedules an aggregator serves first.
 
     Schedules owned by their workflow's creator come first, then schedules that can pay for a start. Ties are ordered by

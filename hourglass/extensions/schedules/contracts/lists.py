@@ -7,10 +7,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from hourglass.chain.block_time import SETTLED_SPAN, span_start
+from hourglass.chain.block_time import SETTLED_SPAN, estimate_span_start_block
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.deployed_contract import DeployedContract
-from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges, sparse_search_range_size
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.creations import ScheduleCreations
 from hourglass.extensions.schedules.contracts.listing import (
@@ -39,7 +39,7 @@ class ContractLists(DeployedContract):
     _created: dict[Address, BlockNumber] = field(default_factory=dict)
     """The creation block of each schedule, from logs. Used only if the full list is too large for the RPC endpoint."""
     _read_to: BlockNumber | None = None
-    _range: RangeSize = field(default_factory=wide_ranges)
+    _range: RangeSize = field(default_factory=sparse_search_range_size)
     _timed_addresses: dict[Address, None] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -56,54 +56,59 @@ class ContractLists(DeployedContract):
                 self._has_pages = False
         return self._has_pages
 
-    async def timed(self) -> Sequence[Address]:
+    async def poll_timed_schedules(self) -> Sequence[Address]:
         """Return the time-based schedules to examine in this poll."""
-        if (cached := self.creations.cached(for_events=False)) is not None:
+        if (cached := self.creations.get_cached_list(for_events=False)) is not None:
             return cached
         count = await self.read_one("count")
         if count <= MAX_FULL_READ:
             listed = _nonzero_addresses(await self.read_one("list", 1, MAX_FULL_READ)) if count else []
-            return self.creations.cache(False, listed)
+            return self.creations.cache_list(False, listed)
         if await self.supports_pagination():
-            return await self._read_funded(self._timed.next(count, ADDRESS_PAGE_SIZE), for_events=False)
-        pages = [await self.read("list", first, PAGE_SIZE) for first in self._timed.next(count, PAGE_SIZE)]
+            return await self._read_funded_schedules(
+                self._timed.next_page_starts(count, ADDRESS_PAGE_SIZE), for_events=False
+            )
+        pages = [
+            await self.read("list", first, PAGE_SIZE)
+            for first in self._timed.next_page_starts(count, PAGE_SIZE)
+        ]
         return [address for (page,) in pages for address in _nonzero_addresses(page)]
 
-    async def for_events(self) -> Sequence[Address]:
+    async def poll_event_schedules(self) -> Sequence[Address]:
         """Return the event schedules to examine in this poll."""
-        if (cached := self.creations.cached(for_events=True)) is not None:
+        if (cached := self.creations.get_cached_list(for_events=True)) is not None:
             return cached
         if await self.supports_pagination():
             count = await self.read_one("eventCount")
             if not count:
-                return self.creations.cache(True, [])
+                return self.creations.cache_list(True, [])
             if count > MAX_FULL_READ:
-                return await self._read_funded(
-                    self._for_events.next(count, ADDRESS_PAGE_SIZE), for_events=True
+                return await self._read_funded_schedules(
+                    self._for_events.next_page_starts(count, ADDRESS_PAGE_SIZE), for_events=True
                 )
         found = await self._read_all_event_schedules()
         if found is None:
-            await self._read_created()
-            schedules = self._created_for_events()
+            await self._scan_creation_logs()
+            schedules = self._created_event_schedules()
         elif len(found) <= MAX_FULL_READ:
-            return self.creations.cache(True, list(found))
+            return self.creations.cache_list(True, list(found))
         else:
             schedules = [schedule for schedule, wei in found.items() if wei]
-        page_starts = self._for_events.next(len(schedules), PAGE_SIZE)
+        page_starts = self._for_events.next_page_starts(len(schedules), PAGE_SIZE)
         return [address for first in page_starts for address in schedules[first - 1 : first - 1 + PAGE_SIZE]]
 
-    async def all_for_events(self) -> Sequence[Address]:
+    async def list_all_event_schedules(self) -> Sequence[Address]:
         """Return all event schedules, however many requests that takes. A very long list may omit unfunded
         schedules."""
         found = await self._read_all_event_schedules()
         if found is not None:
             return list(found)
         if not await self.supports_pagination():
-            while not await self._read_created():
+            while not await self._scan_creation_logs():
                 pass
-            return self._created_for_events()
+            return self._created_event_schedules()
         count = await self.read_one("eventCount")
-        return await self._read_funded(range(1, count + 1, ADDRESS_PAGE_SIZE), for_events=True)
+        return await self._read_funded_schedules(range(1, count + 1, ADDRESS_PAGE_SIZE), for_events=True)
 
     async def _read_all_event_schedules(self) -> dict[Address, int] | None:
         """Return every event schedule with its balance, or None if the list is too large for the RPC endpoint."""
@@ -115,7 +120,7 @@ class ContractLists(DeployedContract):
             return None
         return dict(zip(schedules, balances, strict=True))
 
-    async def _read_funded(self, firsts: Iterable[int], for_events: bool) -> list[Address]:
+    async def _read_funded_schedules(self, firsts: Iterable[int], for_events: bool) -> list[Address]:
         """Return the funded schedules on the pages that start at the indexes in `firsts`."""
         found: list[Address] = []
         for first in firsts:
@@ -125,17 +130,17 @@ class ContractLists(DeployedContract):
 
     # ── Fallback for lists that are too large for one call ────────────────────────────────────────────
 
-    def _created_for_events(self) -> list[Address]:
+    def _created_event_schedules(self) -> list[Address]:
         return [address for address in self._created if address not in self._timed_addresses]
 
-    async def _read_created(self) -> bool:
+    async def _scan_creation_logs(self) -> bool:
         """Continue scanning `ScheduleCreated` logs. Return True if the scan has reached the head block."""
         newest = await self.chain.head()
         head = newest.number
         first = await self.chain.start_block() if self._read_to is None else self._read_to
-        created = (self.contract.topic("ScheduleCreated"),)
+        created = (self.contract.event_topic("ScheduleCreated"),)
         read, pages = partial(self.chain.logs_matching, self.address, created), 0
-        await self._read_timed()
+        await self._read_timed_schedules()
         async for start, logs in read_in_ranges(read, first, head, size=self._range):
             # Drop the entries from this block range, because a reorg may have removed them.
             self._created = {address: block for address, block in self._created.items() if block < start}
@@ -143,10 +148,10 @@ class ContractLists(DeployedContract):
             self._read_to, pages = start, pages + 1
             if pages == MAX_PAGES_PER_POLL:
                 return False
-        self._read_to = await span_start(self.chain, newest, SETTLED_SPAN)
+        self._read_to = await estimate_span_start_block(self.chain, newest, SETTLED_SPAN)
         return True
 
-    async def _read_timed(self) -> None:
+    async def _read_timed_schedules(self) -> None:
         """Read the addresses of the time-based schedules.
 
         Both schedule types log the same creation event, so this list is needed to tell which logs belong to event

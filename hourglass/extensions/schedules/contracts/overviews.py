@@ -1,10 +1,10 @@
-"""Converts the results of the `Schedules` contract's overview functions to `Overview` objects."""
+"""Converts the results of the `Schedules` contract's overview functions to `ScheduleOverview` objects."""
 
 from typing import Any
 
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
-from hourglass.extensions.schedules.contracts.port import EventSchedule, Limits, Overview
+from hourglass.extensions.schedules.contracts.port import EventSchedule, ScheduleOverview, SpendingLimits
 from hourglass.workflow.schedules import RecentSpending, estimate_depletion_time, occurrences_per_day
 
 NEVER = 2**40 - 1
@@ -14,14 +14,14 @@ MIN_START_GAS = 100_000
 """Lower bound for the gas of a start."""
 
 
-def timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Overview:
+def decode_timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> ScheduleOverview:
     """Decode a time-based schedule's overview. `due_at` stays unset, because only the contract can compute it
     cheaply."""
     schedule, owner, terms, limits, spending, next_at, balance = fields
     (per_day, max_gas_price, runs), spent = limits, decode_spending(spending)
     creator, workflow, found = decode_terms(terms, runs)
     price = min(gas_price_wei, max_gas_price)
-    return Overview(
+    return ScheduleOverview(
         schedule=schedule,
         owner=owner,
         creator=creator,
@@ -30,7 +30,7 @@ def timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Ove
         is_paused=spending[2],
         balance_wei=balance,
         starts=found.when,
-        limits=Limits(*limits),
+        limits=SpendingLimits(*limits),
         spent_today_wei=spent.spent_on_day(now),
         lasts_until=estimate_depletion_time(
             balance, spent, per_day, now, occurrences_per_day(found) * START_GAS * price
@@ -39,12 +39,12 @@ def timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Ove
     )
 
 
-def event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Overview:
+def decode_event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> ScheduleOverview:
     """Decode an event schedule's overview."""
     schedule, owner, terms, limits, spending, since, balance = fields
     creator, workflow, emitter, topics = terms
     spent, wanted = decode_spending(spending), tuple(topic if any(topic) else None for topic in topics)
-    return Overview(
+    return ScheduleOverview(
         schedule=schedule,
         owner=owner,
         creator=creator,
@@ -54,7 +54,7 @@ def event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Ove
         balance_wei=balance,
         starts=describe_trigger(emitter, wanted),
         awaits=EventSchedule(schedule, workflow, emitter, wanted, since),
-        limits=Limits(*limits),
+        limits=SpendingLimits(*limits),
         spent_today_wei=spent.spent_on_day(now),
         lasts_until=estimate_depletion_time(balance, spent, limits[0], now, 0),
         can_pay=balance >= MIN_START_GAS * min(gas_price_wei, limits[1]),

@@ -23,8 +23,8 @@ Each one costs a request per block, on the same RPC endpoint that phases depend 
 
 
 @dataclass(frozen=True, slots=True)
-class Limits:
-    """A schedule's spending limits. See the contract's `Limits`."""
+class SpendingLimits:
+    """A schedule's spending limits. See the contract's `SpendingLimits`."""
 
     per_day_wei: int
     max_gas_price_wei: int
@@ -62,7 +62,7 @@ class StartOccurrence(CallContract):
 
 
 @dataclass(frozen=True, slots=True)
-class NotStarted:
+class StartRejection:
     """The reason why an occurrence cannot be started at the moment."""
 
     reason: Reason
@@ -74,7 +74,7 @@ class NotStarted:
 
 
 @dataclass(frozen=True, slots=True)
-class Overview:
+class ScheduleOverview:
     """The state of a schedule."""
 
     schedule: Address
@@ -89,7 +89,7 @@ class Overview:
     """A description of the trigger: an interval such as "5m", a cron expression, or "event of 0x…"."""
     awaits: "EventSchedule | None" = None
     """The event filter of an event schedule, or None for a time-based schedule."""
-    limits: Limits | None = None
+    limits: SpendingLimits | None = None
     """The schedule's spending limits, or None if they are unknown."""
     spent_today_wei: int = 0
     lasts_until: int | None = None
@@ -113,7 +113,7 @@ class Overview:
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
+class OccurrenceOutcome:
     """The outcome of an occurrence."""
 
     at: int
@@ -177,7 +177,7 @@ class Schedules(Protocol):
         """Return the aggregators on the state machine's allowlist."""
         ...
 
-    async def list_served(self, for_events: bool) -> tuple[Overview, ...]:
+    async def list_served_schedules(self, for_events: bool) -> tuple[ScheduleOverview, ...]:
         """Return the event schedules or the time-based schedules to serve, highest priority first.
 
         Schedules owned by their workflow's creator come first, then the others by deposit. Anyone can create any number
@@ -187,11 +187,13 @@ class Schedules(Protocol):
 
     async def read_overviews(
         self, which: Sequence[Address], for_events: bool = False
-    ) -> tuple[Overview, ...]:
+    ) -> tuple[ScheduleOverview, ...]:
         """Read the current state of the given schedules, which must all be of the type that `for_events` selects."""
         ...
 
-    async def runs(self, schedule: Address, since: BlockNumber) -> tuple[Run, ...]:
+    async def occurrence_outcomes(
+        self, schedule: Address, since: BlockNumber
+    ) -> tuple[OccurrenceOutcome, ...]:
         """Return the outcomes of a schedule's occurrences from block `since` on, oldest first."""
         ...
 
@@ -208,11 +210,15 @@ class Schedules(Protocol):
         """Return the executions that `starter` started for these schedules within `CATCH_UP_S`, whether paid or not."""
         ...
 
-    async def prepare_payment(self, begun: StartedExecution, sender: Address) -> StartOccurrence | NotStarted:
+    async def prepare_payment(
+        self, begun: StartedExecution, sender: Address
+    ) -> StartOccurrence | StartRejection:
         """Simulate the `pay` call that reimburses a start. Return the call to send or the reason why it would fail."""
         ...
 
-    async def prepare(self, occurrence: Occurrence, sender: Address) -> StartOccurrence | NotStarted:
+    async def prepare_start(
+        self, occurrence: Occurrence, sender: Address
+    ) -> StartOccurrence | StartRejection:
         """Simulate the start of an occurrence, and return the call to send or the reason why it would fail.
 
         If an event's execution ended without a result or started before the event, the returned call is a restart.

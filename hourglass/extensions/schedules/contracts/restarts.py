@@ -8,11 +8,11 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import Read, read_in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import Read, read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import Chain, ChainLog, ExecutionView
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.extensions.schedules.contracts.calls import encode_replace, encode_restart
-from hourglass.extensions.schedules.contracts.port import NotStarted, Occurrence, StartOccurrence
+from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence, StartRejection
 from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
@@ -29,7 +29,7 @@ MAX_PAGES = 50
 """Maximum number of block ranges searched per call for an execution that started before its event."""
 CACHE_SIZE = 10_000
 
-Simulate = Callable[[bytes], Awaitable[StartOccurrence | NotStarted]]
+Simulate = Callable[[bytes], Awaitable[StartOccurrence | StartRejection]]
 """Simulates a schedule's calldata, and returns the call to send or the reason why it would fail."""
 
 
@@ -49,18 +49,22 @@ class EventRestarts:
 
     async def prepare_restart(
         self, chain: Chain, occurrence: Occurrence, simulated: Simulate
-    ) -> StartOccurrence | NotStarted:
+    ) -> StartOccurrence | StartRejection:
         """Prepare a restart for an event that already has an execution, or return the reason not to. Raises
         `ChainError`.
         """
-        already_started = NotStarted(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
+        already_started = StartRejection(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
         pending = replace(already_started, may_restart=True)
         starts = await self._starts_since_event(chain, occurrence)
-        latest = ExecutionId(starts[-1].topics[2]) if starts else await self._early_start(chain, occurrence)
+        latest = (
+            ExecutionId(starts[-1].topics[2])
+            if starts
+            else await self._find_execution_before_event(chain, occurrence)
+        )
         execution = None if latest is None else await chain.execution(latest)
         if execution is None:
             return pending
-        is_early, paid = not starts, sum(map(_is_paid_for, starts))
+        is_early, paid = not starts, sum(map(_is_start_reimbursed, starts))
         is_running = execution.status is ExecutionStatus.RUNNING
         if paid >= MAX_PAID_STARTS or not (is_running or await _should_restart(chain, execution, is_early)):
             return replace(already_started, may_restart=is_running)
@@ -70,7 +74,7 @@ class EventRestarts:
         ready = await simulated(encode_restart(execution.execution_id))
         if not is_running or isinstance(ready, StartOccurrence):
             return ready
-        if is_early or (not _is_paid_for(starts[-1]) and await _has_stream(chain, execution)):
+        if is_early or (not _is_start_reimbursed(starts[-1]) and await _has_stream(chain, execution)):
             # Schedules of earlier releases revert here, and are restarted once the execution has failed.
             ready = await simulated(encode_replace(execution.execution_id))
             if isinstance(ready, StartOccurrence) or ready.reason is Reason.SCHEDULE_UNPAID:
@@ -79,18 +83,22 @@ class EventRestarts:
 
     async def _starts_since_event(self, chain: Chain, occurrence: Occurrence) -> list[ChainLog]:
         """Return the schedule's `Started` logs for the event, from the event's block on."""
-        read, head = _starts_reader(chain, occurrence), (await chain.head()).number
+        read, head = _started_logs_reader(chain, occurrence), (await chain.head()).number
         found: list[ChainLog] = []
-        async for _, logs in read_in_ranges(read, BlockNumber(occurrence.at), head, size=wide_ranges()):
+        async for _, logs in read_in_ranges(
+            read, BlockNumber(occurrence.at), head, size=sparse_search_range_size()
+        ):
             found += [log for log in logs if await self._matches_occurrence(chain, log, occurrence)]
         return found
 
-    async def _early_start(self, chain: Chain, occurrence: Occurrence) -> ExecutionId | None:
+    async def _find_execution_before_event(self, chain: Chain, occurrence: Occurrence) -> ExecutionId | None:
         """Return the latest execution from before the event's block, or None if it has not been found yet."""
-        read, pages = _starts_reader(chain, occurrence), 0
+        read, pages = _started_logs_reader(chain, occurrence), 0
         first = await chain.start_block()
         last = self._searched_to.pop(occurrence, BlockNumber(occurrence.at - 1))
-        async for start, logs in read_in_ranges(read, first, last, newest_first=True, size=wide_ranges()):
+        async for start, logs in read_in_ranges(
+            read, first, last, newest_first=True, size=sparse_search_range_size()
+        ):
             for log in reversed(logs):
                 if await self._matches_occurrence(chain, log, occurrence):
                     return ExecutionId(log.topics[2])
@@ -112,9 +120,9 @@ class EventRestarts:
         return self._events[execution_id] == hash_if_oversized(event)
 
 
-def _starts_reader(chain: Chain, occurrence: Occurrence) -> Read[tuple[ChainLog, ...]]:
+def _started_logs_reader(chain: Chain, occurrence: Occurrence) -> Read[tuple[ChainLog, ...]]:
     assert occurrence.event is not None
-    topics = load_contract("EventSchedule").topic("Started"), occurrence.event.transaction_hash
+    topics = load_contract("EventSchedule").event_topic("Started"), occurrence.event.transaction_hash
     return partial(chain.logs_matching, occurrence.schedule, topics)
 
 
@@ -149,7 +157,7 @@ async def _should_restart(chain: Chain, ended: ExecutionView, is_early: bool) ->
     return has_timed_out
 
 
-def _is_paid_for(started: ChainLog) -> bool:
+def _is_start_reimbursed(started: ChainLog) -> bool:
     """Return True if the schedule paid for this start. Unpaid third-party starts do not count towards the limit."""
     match load_contract("EventSchedule").event(list(started.topics), started.data):
         case _, {"spent": spent}:

@@ -5,9 +5,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from hourglass.chain.contract_errors import reason_of
+from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.extensions.schedules.contracts.port import Overview, Run
+from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
 from hourglass.reasons import Reason
 
 UNSERVED_GRACE_S = 120
@@ -56,12 +56,12 @@ class PossibleStart:
 class MissedOccurrence:
     """A schedule's most recent skipped or missed occurrence."""
 
-    run: Run
+    run: OccurrenceOutcome
     refusal: str | None = None
     """The contract error that prevented the start. An empty string means there was no error, and None means unknown."""
 
 
-def latest_missed_run(runs: Sequence[Run]) -> Run | None:
+def latest_missed_run(runs: Sequence[OccurrenceOutcome]) -> OccurrenceOutcome | None:
     """Return the latest skipped or missed run, or None if later runs have started normally. `runs` is oldest first."""
     if runs and runs[-1].outcome == "skipped":
         return runs[-1]
@@ -70,7 +70,7 @@ def latest_missed_run(runs: Sequence[Run]) -> Run | None:
 
 
 def describe_schedule(
-    schedule: Overview,
+    schedule: ScheduleOverview,
     now: int,
     due: PossibleStart | None = None,
     refusal: str = "",
@@ -91,7 +91,7 @@ def describe_schedule(
     )
 
 
-def is_deposit_low(schedule: Overview, now: int) -> bool:
+def is_deposit_low(schedule: ScheduleOverview, now: int) -> bool:
     """Return True if the schedule is active and its deposit is estimated to run out within three days."""
     return (
         is_active(schedule)
@@ -100,14 +100,18 @@ def is_deposit_low(schedule: Overview, now: int) -> bool:
     )
 
 
-def is_active(schedule: Overview) -> bool:
+def is_active(schedule: ScheduleOverview) -> bool:
     """Return True if the schedule is neither paused nor ended."""
     has_runs = schedule.limits is None or schedule.limits.runs > 0
     return has_runs and not schedule.is_paused and (schedule.is_for_events or schedule.next_at is not None)
 
 
 def _describe_state(
-    schedule: Overview, now: int, due: PossibleStart | None, refusal: str, before: MissedOccurrence | None
+    schedule: ScheduleOverview,
+    now: int,
+    due: PossibleStart | None,
+    refusal: str,
+    before: MissedOccurrence | None,
 ) -> ScheduleStatus:
     name = f"The schedule of {schedule.workflow!r}"
     if schedule.is_paused:
@@ -156,7 +160,7 @@ def _describe_state(
         return ScheduleStatus(missed, unserved, unserved.advice)
     waiting_sentence = f"{name} waits for {_describe_next_trigger(schedule)}"
     if before is not None:
-        return _describe_missed(schedule, waiting_sentence, before)
+        return _describe_missed_occurrence(schedule, waiting_sentence, before)
     if schedule.awaits is not None and schedule.awaits.at_least is None and not schedule.is_creator_owned:
         later = (
             "This schedule reimburses a start only after a result, so aggregators limit its concurrent "
@@ -166,7 +170,9 @@ def _describe_state(
     return ScheduleStatus(f"{waiting_sentence}.")
 
 
-def _describe_missed(schedule: Overview, waiting_sentence: str, before: MissedOccurrence) -> ScheduleStatus:
+def _describe_missed_occurrence(
+    schedule: ScheduleOverview, waiting_sentence: str, before: MissedOccurrence
+) -> ScheduleStatus:
     run = before.run
     if run.execution_id is not None:
         execution = f"0x{run.execution_id.hex()}"
@@ -190,13 +196,13 @@ def _describe_missed(schedule: Overview, waiting_sentence: str, before: MissedOc
     )
 
 
-def _describe_next_trigger(schedule: Overview) -> str:
+def _describe_next_trigger(schedule: ScheduleOverview) -> str:
     if schedule.is_for_events:
         return f"the next {schedule.starts}"
     return "its next occurrence" + (f", at {format_time(schedule.next_at)}" if schedule.next_at else "")
 
 
-def explain_contract_error(refusal: str, schedule: Overview) -> ScheduleStatus:
+def explain_contract_error(refusal: str, schedule: ScheduleOverview) -> ScheduleStatus:
     """Convert a contract error to a sentence fragment, a reason code and advice."""
     matched = CONTRACT_ERROR_PATTERN.fullmatch(refusal)
     name, fields = (matched[1], matched[2].split(", ", 1)) if matched else (refusal, [])
@@ -240,7 +246,7 @@ def explain_contract_error(refusal: str, schedule: Overview) -> ScheduleStatus:
                 "That account can register it with `hourglass workflow register`.",
             )
         case _:
-            reason = reason_of(name, fields)
+            reason = reason_for_contract_error(name, fields)
             return ScheduleStatus(f"{reason.summary.rstrip('.')} ({refusal})", reason, reason.advice)
 
 
@@ -257,5 +263,5 @@ def format_ether(wei: int) -> str:
     return ETHER.format_amount(wei // precision * precision)
 
 
-def _deposit_advice(schedule: Overview) -> str:
+def _deposit_advice(schedule: ScheduleOverview) -> str:
     return f"Add funds with `hourglass schedule deposit {schedule.schedule} ETHER`."

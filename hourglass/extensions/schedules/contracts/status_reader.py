@@ -6,7 +6,12 @@ from hourglass.chain.authorization import Authorization
 from hourglass.chain.initiators import EvmInitiators
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
-from hourglass.extensions.schedules.contracts.port import NotStarted, Occurrence, Overview, Run
+from hourglass.extensions.schedules.contracts.port import (
+    Occurrence,
+    OccurrenceOutcome,
+    ScheduleOverview,
+    StartRejection,
+)
 from hourglass.extensions.schedules.contracts.status import (
     MissedOccurrence,
     PossibleStart,
@@ -25,8 +30,8 @@ RECENT_RUNS = 10
 class ScheduleReport:
     """A schedule's state, recent runs and diagnosed status."""
 
-    stands: Overview
-    runs: tuple[Run, ...]
+    stands: ScheduleOverview
+    runs: tuple[OccurrenceOutcome, ...]
     """The outcomes of the schedule's latest occurrences, oldest first."""
     standing: ScheduleStatus
 
@@ -59,8 +64,8 @@ async def diagnose_schedule(
                 )
                 status = ScheduleStatus(sentence, rejection.reason, rejection.reason.advice)
             return ScheduleReport(overview, runs, status)
-        ready = await schedules.prepare(occurrence, sender)
-        if not isinstance(ready, NotStarted):
+        ready = await schedules.prepare_start(occurrence, sender)
+        if not isinstance(ready, StartRejection):
             return ScheduleReport(overview, runs, describe_schedule(overview, now, due))
         if not ready.is_over:
             return ScheduleReport(overview, runs, describe_schedule(overview, now, due, ready.detail))
@@ -78,7 +83,7 @@ async def diagnose_schedule(
 
 
 async def _latest_due_occurrence(
-    schedules: EvmSchedules, overview: Overview, now: int
+    schedules: EvmSchedules, overview: ScheduleOverview, now: int
 ) -> tuple[Occurrence | None, PossibleStart | None]:
     """Return the latest occurrence that may still need to be started, or `(None, None)`."""
     if overview.awaits is not None:
@@ -89,5 +94,5 @@ async def _latest_due_occurrence(
         block = await schedules.chain.block(BlockNumber(latest.at))
         return latest, PossibleStart(now if block is None else block.timestamp, latest.at)
     # The contract reports nothing as due while it waits for the previous execution, so fall back to `next_at`.
-    at = await schedules.due_at(overview.schedule) or overview.next_at
+    at = await schedules.due_timestamp(overview.schedule) or overview.next_at
     return (None, None) if at is None or at > now else (Occurrence(overview.schedule, at), PossibleStart(at))

@@ -4,21 +4,21 @@ The check keeps a schedule from spending its deposit on an execution that agents
 """
 
 from hourglass.chain.authorization import Authorization
-from hourglass.extensions.schedules.contracts.port import NotStarted, Occurrence
+from hourglass.extensions.schedules.contracts.port import Occurrence, StartRejection
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
 
 async def check_upstream(
     authorization: Authorization, creator: Address, occurrence: Occurrence
-) -> NotStarted | None:
+) -> StartRejection | None:
     """Return a rejection if the occurrence was triggered by the result of an unauthorized third-party execution.
 
     `creator` is the creator of the workflow that the schedule starts. Returns None otherwise. Raises ChainError.
     """
     event = occurrence.event
-    upstream = None if event is None else await authorization.unauthorized_cause(creator, event)
+    upstream = None if event is None else await authorization.find_unauthorized_upstream(creator, event)
     if upstream is None:
         return None
     detail = f"Upstream execution 0x{upstream.execution_id.hex()} was started by {upstream.initiator}."
-    return NotStarted(Reason.START_UNAUTHORIZED, detail, is_over=True)
+    return StartRejection(Reason.START_UNAUTHORIZED, detail, is_over=True)

@@ -39,15 +39,17 @@ class DueStarts:
 
     by_schedule: dict[Address, dict[Occurrence, DueStart]] = field(default_factory=dict)
 
-    def all(self) -> Iterator[DueStart]:
+    def iter_occurrences(self) -> Iterator[DueStart]:
         """Iterate over all tracked occurrences, whether started or not."""
         return (start for starts in self.by_schedule.values() for start in starts.values())
 
-    def count_waiting(self, schedule: Address) -> int:
+    def count_unstarted(self, schedule: Address) -> int:
         """Count the schedule's occurrences that have not been started."""
         return sum(not start.is_started for start in self.by_schedule.get(schedule, {}).values())
 
-    def update_timed(self, schedules: Iterable[Address], due: Sequence[Occurrence], now: float) -> bool:
+    def update_timed_occurrences(
+        self, schedules: Iterable[Address], due: Sequence[Occurrence], now: float
+    ) -> bool:
         """Replace the due occurrence of each given time-based schedule, keeping starts that are in flight.
 
         Returns True if any of these schedules has a tracked occurrence.

@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from aggregator.leader_rotation import retry_forever
-from hourglass.chain.block_time import SETTLED_SPAN, Span
-from hourglass.extensions.schedules.contracts.port import EventScan, Overview, Schedules
+from hourglass.chain.block_time import SETTLED_SPAN, BlockSpan
+from hourglass.extensions.schedules.contracts.port import EventScan, ScheduleOverview, Schedules
 from hourglass.extensions.schedules.jobs.due_starts import DueStarts
 from hourglass.workflow.identifiers import Address, BlockNumber
 
-REORG_WINDOW = Span(SETTLED_SPAN.seconds, 256)
+REORG_WINDOW = BlockSpan(SETTLED_SPAN.seconds, 256)
 """The recent blocks that each poll scans again, because a reorg could still replace them."""
 MAX_RESCANNED_EVENTS = 100
 """Maximum number of events that each poll reads again. If there are more, the rescanned block range shrinks."""
@@ -38,14 +38,14 @@ class EventReader:
     wakeup: asyncio.Event
     """Set when a poll finds events, to wake the start job."""
     block_s: Callable[[], float]
-    _watched: dict[Address, Overview] = field(default_factory=dict)
+    _watched: dict[Address, ScheduleOverview] = field(default_factory=dict)
     _followed: set[Address] = field(default_factory=set)
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
     _third_party_limit: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(THIRD_PARTY_CONCURRENCY)
     )
 
-    def watch(self, schedules: Iterable[Overview]) -> None:
+    def watch(self, schedules: Iterable[ScheduleOverview]) -> None:
         """Replace the set of watched schedules."""
         self._watched = {overview.schedule: overview for overview in schedules}
         self._changed.set()
@@ -59,16 +59,16 @@ class EventReader:
                 for schedule in self._watched:
                     if schedule not in self._followed:
                         self._followed.add(schedule)
-                        readers.create_task(self._follow(schedule))
+                        readers.create_task(self._poll_schedule_events(schedule))
                 await self._changed.wait()
 
-    async def _follow(self, schedule: Address) -> None:
+    async def _poll_schedule_events(self, schedule: Address) -> None:
         since: BlockNumber | None = None
         poll_token = await self.wait_for_change(None)
         while (overview := self._watched.get(schedule)) is not None:
             assert overview.awaits is not None
-            if self.starts.count_waiting(schedule) < MAX_WAITING_EVENTS:
-                read = partial(self._read, overview, since)
+            if self.starts.count_unstarted(schedule) < MAX_WAITING_EVENTS:
+                read = partial(self._scan_events, overview, since)
                 happened = await retry_forever(read, what="events for schedules", schedule=str(schedule))
                 first = happened.first if since is None else since
                 if self.starts.merge_events(
@@ -79,7 +79,7 @@ class EventReader:
             poll_token = await self.wait_for_change(poll_token)
         self._followed.discard(schedule)
 
-    async def _read(self, overview: Overview, since: BlockNumber | None) -> EventScan:
+    async def _scan_events(self, overview: ScheduleOverview, since: BlockNumber | None) -> EventScan:
         assert overview.awaits is not None
         async with nullcontext() if overview.is_creator_owned else self._third_party_limit:
             return await self.schedules.scan_events((overview.awaits,), since)
@@ -87,7 +87,7 @@ class EventReader:
 
 def _next_scan_start(happened: EventScan, block_s: float) -> BlockNumber:
     """Return the first block of the next scan. It overlaps the last scan, because a reorg may have replaced blocks."""
-    first = max(0, happened.through - REORG_WINDOW.blocks(block_s))
+    first = max(0, happened.through - REORG_WINDOW.to_blocks(block_s))
     if len(happened.occurrences) > MAX_RESCANNED_EVENTS:
         first = max(first, happened.occurrences[-MAX_RESCANNED_EVENTS].at + 1)
     return BlockNumber(first)

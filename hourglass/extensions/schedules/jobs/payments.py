@@ -19,9 +19,9 @@ from hourglass.chain.calls import Receipt
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.port import (
     EventSchedule,
-    NotStarted,
     Schedules,
     StartedExecution,
+    StartRejection,
 )
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
@@ -58,7 +58,7 @@ class PaymentWork(Work[PendingPayment]):
     _watched: tuple[EventSchedule, ...] = ()
     _needs_refresh: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def count_unpaid(self, schedule: Address) -> int:
+    def count_unpaid_starts(self, schedule: Address) -> int:
         """Count the recent starts that the schedule has not reimbursed."""
         return sum(
             payment.begun.schedule == schedule and not payment.is_paid for payment in self.owed.values()
@@ -76,11 +76,11 @@ class PaymentWork(Work[PendingPayment]):
         self._watched = tuple(schedules)
         self._needs_refresh.set()
 
-    def background_readers(self) -> Iterable[Coroutine[Any, Any, None]]:
+    def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
         """Return the background task that reads starts and payments from the chain."""
-        return (self._follow(),)
+        return (self._poll_payments(),)
 
-    async def _follow(self) -> None:
+    async def _poll_payments(self) -> None:
         while True:
             await self._needs_refresh.wait()
             self._needs_refresh.clear()
@@ -109,17 +109,17 @@ class PaymentWork(Work[PendingPayment]):
             owed.is_paid = owed.is_paid and owed.progress.next_try > self.now
         self.wakeup.set()
 
-    def due(self) -> Iterable[PendingPayment]:
+    def pending_items(self) -> Iterable[PendingPayment]:
         """Return all outstanding payments."""
         return self.owed.values()
 
-    async def do(self, payment: PendingPayment) -> None:
+    async def process_item(self, payment: PendingPayment) -> None:
         """Claim a payment. Retry later if the execution has no result yet or the schedule cannot pay."""
         ready = await self.schedules.prepare_payment(payment.begun, self.turns.me)
-        if isinstance(ready, NotStarted) and not ready.is_over:
+        if isinstance(ready, StartRejection) and not ready.is_over:
             payment.progress.record_rejection(self.now, ready.detail)
             return
-        if not isinstance(ready, NotStarted) and not self.stopping.is_set():
+        if not isinstance(ready, StartRejection) and not self.stopping.is_set():
             await self.send(ready)
             payment.is_paid = True
         payment.progress.mark_done(self.now)

@@ -20,7 +20,7 @@ from aggregator.leader_rotation import SCHEDULE_RETRY_POLICY, AddressBackoff, re
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
 from hourglass.chain.authorization import Authorization
-from hourglass.chain.block_time import Span
+from hourglass.chain.block_time import BlockSpan
 from hourglass.chain.port import Block
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.common.bounded_cache import BoundedCache
@@ -29,12 +29,12 @@ from hourglass.extensions.schedules.contracts.errors import TERMINAL_ERRORS, for
 from hourglass.extensions.schedules.contracts.listing import serving_priority
 from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
-    NotStarted,
     Occurrence,
-    Overview,
-    Run,
+    OccurrenceOutcome,
+    ScheduleOverview,
     Schedules,
     StartOccurrence,
+    StartRejection,
 )
 from hourglass.extensions.schedules.contracts.status import (
     RECREATE_ADVICE,
@@ -67,7 +67,7 @@ MAX_REVERT_BACKOFF_S = 3_600.0
 """Maximum backoff for an owner whose starts repeatedly revert on chain."""
 MISSED_CACHE_TTL_S = 30.0
 """Cache lifetime of a schedule's missed occurrences, which are used only for display."""
-MISSED_LOOKBACK = Span(4_000, 2_000)
+MISSED_LOOKBACK = BlockSpan(4_000, 2_000)
 """How far back to search for missed occurrences."""
 MISSED_READ_TIMEOUT_S = 0.5
 """Timeout for reading missed occurrences. It is short because a console page is waiting for the result."""
@@ -95,15 +95,15 @@ class MissedRuns:
         read_at, known = self._known.get(schedule, (-MISSED_CACHE_TTL_S, None))
         if head is None or now < read_at + MISSED_CACHE_TTL_S:
             return known
-        since = BlockNumber(max(0, head.number - MISSED_LOOKBACK.blocks(block_s)))
+        since = BlockNumber(max(0, head.number - MISSED_LOOKBACK.to_blocks(block_s)))
         with suppress(ChainError, TimeoutError):
             async with asyncio.timeout(MISSED_READ_TIMEOUT_S):
-                run = latest_missed_run(await self.schedules.runs(schedule, since))
-            known = None if run is None else MissedOccurrence(run, self._refusal_of(schedule, run))
+                run = latest_missed_run(await self.schedules.occurrence_outcomes(schedule, since))
+            known = None if run is None else MissedOccurrence(run, self._recorded_start_error(schedule, run))
         self._known[schedule] = now, known
         return known
 
-    def _refusal_of(self, schedule: Address, missed: Run) -> str | None:
+    def _recorded_start_error(self, schedule: Address, missed: OccurrenceOutcome) -> str | None:
         """Return the error that this node got when it tried to start the missed occurrence, or None."""
         at, refusal = self.refused.get(schedule, (0, ""))
         return refusal if missed.until is not None and missed.at <= at < missed.until else None
@@ -113,7 +113,7 @@ class MissedRuns:
 class ScheduleSnapshot:
     """A schedule's state as displayed in the console."""
 
-    stands: Overview
+    stands: ScheduleOverview
     error: str
     """The reason why the due occurrence has not started, or an empty string if nothing prevents it."""
     due: PossibleStart | None = None
@@ -138,9 +138,9 @@ class StartWork(Work[DueStart]):
     starts: DueStarts = field(default_factory=DueStarts)
     started: int = 0
     """The number of occurrences that this node has started since the process began."""
-    timed: dict[Address, Overview] = field(default_factory=dict)
+    timed: dict[Address, ScheduleOverview] = field(default_factory=dict)
     """The last known state of the time-based schedules."""
-    for_events: dict[Address, Overview] = field(default_factory=dict)
+    for_events: dict[Address, ScheduleOverview] = field(default_factory=dict)
     _list_refreshes: int = 0
     """The number of list refreshes so far. A change triggers a poll, because a new schedule may already be due."""
     _unpaid_backoff: AddressBackoff = field(
@@ -173,28 +173,28 @@ class StartWork(Work[DueStart]):
         """Record the new head block, which triggers the next poll of the schedules."""
         self.head = head.block
 
-    def background_readers(self) -> Iterable[Coroutine[Any, Any, None]]:
+    def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
         """Return the background tasks that refresh the schedule lists and poll for due occurrences."""
         return (
-            self._list_timed(),
-            self._list_for_events(),
+            self._refresh_timed_schedules(),
+            self._refresh_event_schedules(),
             self._poll_timed_schedules(is_own=True),
             self._poll_timed_schedules(is_own=False),
             self._events.run(),
         )
 
-    async def _list_timed(self) -> None:
+    async def _refresh_timed_schedules(self) -> None:
         while True:
             listed = await retry_forever(
-                partial(self.schedules.list_served, for_events=False), what="schedules"
+                partial(self.schedules.list_served_schedules, for_events=False), what="schedules"
             )
             self.timed = {overview.schedule: overview for overview in listed}
             await self._finish_list_refresh()
 
-    async def _list_for_events(self) -> None:
+    async def _refresh_event_schedules(self) -> None:
         while True:
             listed = await retry_forever(
-                partial(self.schedules.list_served, for_events=True), what="schedules for events"
+                partial(self.schedules.list_served_schedules, for_events=True), what="schedules for events"
             )
             self.for_events = {overview.schedule: overview for overview in listed}
             active = [
@@ -217,7 +217,7 @@ class StartWork(Work[DueStart]):
             self._log_unpaid_schedules(watched)
             await self._finish_list_refresh()
 
-    def _log_unpaid_schedules(self, watched: Iterable[Overview]) -> None:
+    def _log_unpaid_schedules(self, watched: Iterable[ScheduleOverview]) -> None:
         owing = {
             overview.schedule: debt for overview in watched if (debt := self._unpaid_error(overview.schedule))
         }
@@ -280,17 +280,17 @@ class StartWork(Work[DueStart]):
                 for overview in found
                 if overview.due_at is not None
             ]
-            if self.starts.update_timed([*addresses, *idle], due, self.now):
+            if self.starts.update_timed_occurrences([*addresses, *idle], due, self.now):
                 self.wakeup.set()
             poll_token = await self._wait_for_change(poll_token)
 
     # ── Starting executions ───────────────────────────────────────────────────────────────────────────
 
-    def due(self) -> Iterable[DueStart]:
+    def pending_items(self) -> Iterable[DueStart]:
         """Return all tracked occurrences, including started ones, because a reorg may undo a start."""
-        return self.starts.all()
+        return self.starts.iter_occurrences()
 
-    def ready_at(self, start: DueStart) -> float:
+    def earliest_start_time(self, start: DueStart) -> float:
         """Return the time at which this node may start the occurrence, given backoff and the leader rotation."""
         schedule = start.occurrence.schedule
         backoff_until = max(
@@ -299,16 +299,16 @@ class StartWork(Work[DueStart]):
         )
         return max(backoff_until, self.turns.turn_starts_at(start.progress, rotation_seed(start.occurrence)))
 
-    def group_of(self, start: DueStart) -> Hashable:
+    def fairness_group(self, start: DueStart) -> Hashable:
         """Group by schedule, so that one schedule cannot starve another."""
         return start.occurrence.schedule
 
-    def group_limit(self, start: DueStart) -> float:
+    def group_concurrency_limit(self, start: DueStart) -> float:
         """Return the schedule's concurrency limit, which is lower for schedules that reimburse late or never."""
         schedule = start.occurrence.schedule
         return (
-            MAX_UNPAID_STARTS - self.payments.count_unpaid(schedule)
-            if self._pays_late(schedule)
+            MAX_UNPAID_STARTS - self.payments.count_unpaid_starts(schedule)
+            if self._may_reimburse_late(schedule)
             else self.max_concurrency
         )
 
@@ -317,7 +317,7 @@ class StartWork(Work[DueStart]):
         known = self.find_schedule(start.occurrence.schedule)
         return known is None or not known.is_creator_owned
 
-    def _pays_late(self, schedule: Address) -> bool:
+    def _may_reimburse_late(self, schedule: Address) -> bool:
         """Return True if the schedule may reimburse a start late or not at all.
 
         This applies to event schedules that come from the contract's first release and are owned by a third party.
@@ -334,13 +334,13 @@ class StartWork(Work[DueStart]):
         overview = self.find_schedule(schedule)
         return schedule if overview is None or overview.is_creator_owned else overview.owner
 
-    async def do(self, start: DueStart) -> None:
+    async def process_item(self, start: DueStart) -> None:
         """Simulate the start and send it if the simulation succeeds."""
         occurrence, schedule = start.occurrence, start.occurrence.schedule
         try:
-            ready = await self._prepare(occurrence)
-            if isinstance(ready, NotStarted):
-                self._handle_not_started(start, ready)
+            ready = await self._prepare_start(occurrence)
+            if isinstance(ready, StartRejection):
+                self._handle_start_rejection(start, ready)
                 return
             if self.stopping.is_set():
                 return
@@ -366,22 +366,22 @@ class StartWork(Work[DueStart]):
         self.started += 1
         self._unpaid_backoff.record_success(schedule)
         self._revert_backoff.record_success(self._backoff_key(schedule))
-        if self._pays_late(schedule):
+        if self._may_reimburse_late(schedule):
             self.payments.record_start(schedule, receipt)
         start.progress.rechecks = 0
         self._mark_started(start, may_restart=occurrence.event is not None)
         log.info("started by schedule", gas_used=receipt.gas_used, **self.log_fields(start))
 
-    async def _prepare(self, occurrence: Occurrence) -> StartOccurrence | NotStarted:
+    async def _prepare_start(self, occurrence: Occurrence) -> StartOccurrence | StartRejection:
         if occurrence.event is not None:
             known = self.find_schedule(occurrence.schedule)
             if known is None:
-                return NotStarted(Reason.NOT_DUE, "The schedule is no longer served.")
+                return StartRejection(Reason.NOT_DUE, "The schedule is no longer served.")
             if (rejection := await check_upstream(self.authorization, known.creator, occurrence)) is not None:
                 return rejection
-        return await self.schedules.prepare(occurrence, self.turns.me)
+        return await self.schedules.prepare_start(occurrence, self.turns.me)
 
-    def _handle_not_started(self, start: DueStart, refusal: NotStarted) -> None:
+    def _handle_start_rejection(self, start: DueStart, refusal: StartRejection) -> None:
         occurrence, before = start.occurrence, start.progress.error
         if refusal.is_over:
             if refusal.reason in (Reason.EVENT_TOO_OLD, Reason.START_UNAUTHORIZED) and not start.is_started:
@@ -427,20 +427,22 @@ class StartWork(Work[DueStart]):
             )
         return tuple(found)
 
-    def find_schedule(self, schedule: Address) -> Overview | None:
+    def find_schedule(self, schedule: Address) -> ScheduleOverview | None:
         """Return the schedule's state as of the last poll, or None if the schedule is not served."""
         return self.timed.get(schedule) or self.for_events.get(schedule)
 
     @property
-    def overview(self) -> tuple[Overview, ...]:
+    def overview(self) -> tuple[ScheduleOverview, ...]:
         """The last known state of all served schedules."""
         return *self.timed.values(), *self.for_events.values()
 
     def _unpaid_error(self, schedule: Address) -> str:
         """Return the error for a schedule that is blocked by unpaid starts, or an empty string if it is not blocked."""
-        unpaid = self.payments.count_unpaid(schedule)
+        unpaid = self.payments.count_unpaid_starts(schedule)
         return (
-            format_unpaid_starts(unpaid) if unpaid >= MAX_UNPAID_STARTS and self._pays_late(schedule) else ""
+            format_unpaid_starts(unpaid)
+            if unpaid >= MAX_UNPAID_STARTS and self._may_reimburse_late(schedule)
+            else ""
         )
 
     def _to_possible_start(self, start: DueStart) -> PossibleStart:
@@ -449,16 +451,16 @@ class StartWork(Work[DueStart]):
         now = 0 if self.head is None else self.head.timestamp
         return PossibleStart(now - int(self.now - start.progress.since), start.occurrence.at)
 
-    async def latest_missed(self, schedule: Address) -> MissedOccurrence | None:
+    async def latest_missed_occurrence(self, schedule: Address) -> MissedOccurrence | None:
         """Return the schedule's latest occurrence if it was skipped or missed, for display in the console."""
         return await self._missed.latest(schedule, self.head, self.turns.pace.block_s)
 
 
-def _may_start(overview: Overview) -> bool:
+def _may_start(overview: ScheduleOverview) -> bool:
     return overview.can_pay and overview.is_registered
 
 
-def _may_be_due(overview: Overview, now: int | None) -> bool:
+def _may_be_due(overview: ScheduleOverview, now: int | None) -> bool:
     """Return True if the schedule may have a due occurrence at the chain time `now`, which is None if unknown.
 
     A schedule owned by its workflow's creator qualifies even without a deposit. Its start then fails with an error that

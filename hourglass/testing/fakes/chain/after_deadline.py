@@ -11,7 +11,7 @@ from hourglass.workflow.identifiers import ChainTime
 from hourglass.workflow.phases import PhaseType
 
 
-class AfterDeadline(Enum):
+class DeadlineAction(Enum):
     """The action that the contract takes after an attempt misses its deadline."""
 
     END_EXECUTION = "the execution's own deadline has passed, so nothing can follow"
@@ -20,26 +20,28 @@ class AfterDeadline(Enum):
     FAIL = "the phase has failed for good: its failure policy decides"
 
 
-def after_deadline(
+def action_after_deadline(
     definition: PhaseDefinition,
     phase: PhaseState,
     now: ChainTime,
     execution_deadline: ChainTime | None,
     is_met: bool = False,
-) -> AfterDeadline:
+) -> DeadlineAction:
     """Return the action for an open phase whose deadline has passed at `now`.
 
     `is_met` is True if the results of earlier phases alone satisfy the phase's condition.
     """
     if execution_deadline is not None and now > execution_deadline:
-        return AfterDeadline.END_EXECUTION
-    if definition.options.skip_if_unmet and _may_be_unmet(definition, phase, is_met):
-        return AfterDeadline.SKIP
+        return DeadlineAction.END_EXECUTION
+    if definition.options.skip_if_unmet and _may_condition_be_unmet(definition, phase, is_met):
+        return DeadlineAction.SKIP
     attempt = phase.started.attempt if phase.started is not None else 0
-    return AfterDeadline.RETRY if attempt < definition.options.attempts else AfterDeadline.FAIL
+    return (
+        DeadlineAction.RETRY if attempt < definition.options.effective_max_attempts else DeadlineAction.FAIL
+    )
 
 
-def _may_be_unmet(definition: PhaseDefinition, phase: PhaseState, is_met: bool) -> bool:
+def _may_condition_be_unmet(definition: PhaseDefinition, phase: PhaseState, is_met: bool) -> bool:
     """Return True if the contract cannot be sure that the phase's condition was met.
 
     The contract can verify conditions on earlier results and on trigger sources, because both are on-chain. It cannot

@@ -37,19 +37,19 @@ from hourglass.chain.calls import (
 )
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.errors import DefinitionError, RevertedError
-from hourglass.testing.fakes.chain.after_deadline import AfterDeadline, after_deadline
+from hourglass.testing.fakes.chain.after_deadline import DeadlineAction, action_after_deadline
 from hourglass.testing.fakes.chain.consumers import MemoryContract
 from hourglass.testing.fakes.chain.cover_rules import CoverCall
 from hourglass.testing.fakes.chain.cover_state import COVER
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES, perform_delivery_call
 from hourglass.testing.fakes.chain.rules import (
     ExecutionPeriod,
-    require_bn254,
+    require_bn254_enabled,
     require_certificate_matches,
     require_quorum,
-    require_signed,
+    require_signers,
     revert_error,
-    table_to_pin,
+    table_for_new_attempt,
     verified_weights,
 )
 from hourglass.testing.fakes.chain.schedule_rules import ScheduleCall
@@ -99,7 +99,7 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, SPECULATIVE_ROUND_COUNT
 from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.trigger_rules import Facts, TriggerDataError, holds
+from hourglass.workflow.trigger_rules import ConditionFacts, TriggerDataError, condition_holds
 from hourglass.workflow.validation import validate
 
 MAX_TRIGGERS = 16
@@ -142,13 +142,13 @@ class CallExecutor(CallState):
             case CallContract(to=to, data=data) if to == DELIVERIES:
                 perform_delivery_call(self, data)
             case CallContract(to=to) if to == SCHEDULES or to in self.state.schedules:
-                ScheduleCall(self, self._perform_as, to).execute(call)
+                ScheduleCall(self, self._perform_as_sender, to).execute(call)
             case CallContract(to=to) if to == COVER or to in self.state.cover.buyers:
-                CoverCall(self, self._perform_as).execute(call)
+                CoverCall(self, self._perform_as_sender).execute(call)
             case CallContract():
                 pass  # The fake has no code at other addresses, so the call is a no-op.
 
-    def _perform_as(self, sender: Address, call: Call) -> None:
+    def _perform_as_sender(self, sender: Address, call: Call) -> None:
         """Execute an internal call to the state machine with the given sender."""
         inner_call = CallExecutor(self.home, self.state, self.block, sender, contracts=self.contracts)
         inner_call.perform(call)
@@ -158,7 +158,7 @@ class CallExecutor(CallState):
     def _execute_batch(self, calls: Sequence[Call]) -> None:
         for index, call in enumerate(calls):
             try:
-                self._perform_as(self.sender, call)
+                self._perform_as_sender(self.sender, call)
             except RevertedError as error:
                 self.reverted.append(RevertedCall(index, error.reason, error.error_name, error.detail))
 
@@ -201,7 +201,7 @@ class CallExecutor(CallState):
         )
 
     def _store_hashes_only(self, call: StoreHashesOnly) -> None:
-        workflow = self._workflow(call.workflow_id)
+        workflow = self._require_workflow(call.workflow_id)
         if self.sender != workflow.creator:
             raise revert_error("NotTheCreator", workflow.creator, self.sender)
         if any(execution.workflow_id == call.workflow_id for execution in self.state.executions.values()):
@@ -215,7 +215,7 @@ class CallExecutor(CallState):
     def _execute(self, call: ExecuteWorkflow) -> None:
         self._require_unpaused()
         _require_no_value(call.value_wei)
-        workflow = self._workflow(call.workflow_id)
+        workflow = self._require_workflow(call.workflow_id)
         if len(call.payload) > MAX_PAYLOAD_BYTES:
             raise revert_error("PayloadTooLarge", MAX_PAYLOAD_BYTES, len(call.payload))
         self._require_tables(workflow, lasting=False)
@@ -232,7 +232,7 @@ class CallExecutor(CallState):
         self.state = replace(self.state, execution_periods={**self.state.execution_periods, started: span})
         self.emit(WorkflowExecutionStarted(started, call.workflow_id, self.sender, call.payload))
         for index in startable_phases(self.state.executions[started], workflow.definition):
-            self.start(started, index)
+            self.start_attempt(started, index)
 
     def _cancel(self, execution_id: ExecutionId) -> None:
         execution = self.execution(execution_id)
@@ -251,7 +251,7 @@ class CallExecutor(CallState):
     def _set_bn254_end(self, last_second: ChainTime) -> None:
         if self.sender != self.home.admin:
             raise revert_error("AccessControlUnauthorizedAccount", self.sender, "DEFAULT_ADMIN_ROLE")
-        require_bn254(self.state, self.now)
+        require_bn254_enabled(self.state, self.now)
         self.state = replace(self.state, bn254_end=last_second)
 
     def _set_max_table_age(self, age_s: int) -> None:
@@ -268,7 +268,7 @@ class CallExecutor(CallState):
         """
         for index, phase in enumerate(workflow.definition.phases):
             operator_set = workflow.operator_set(PhaseIndex(index))
-            table = table_to_pin(self.state, operator_set, phase.required_stake, self.now)
+            table = table_for_new_attempt(self.state, operator_set, phase.required_stake, self.now)
             if lasting and 0 < table.max_staleness_s < phase.timeout_s:
                 raise revert_error("TimeoutExceedsStaleness", index, table.max_staleness_s, phase.timeout_s)
 
@@ -284,16 +284,18 @@ class CallExecutor(CallState):
         if len(call.result) > MAX_RESULT_BYTES:
             raise revert_error("ResultTooLarge", MAX_RESULT_BYTES, len(call.result))
         is_missing = (
-            ONLY_ROUND < call.round < FIRST_SPECULATIVE_ROUND and not PLANS[definition.phase_type].rounds
+            ONLY_ROUND < call.round < FIRST_SPECULATIVE_ROUND and not PLANS[definition.phase_type].has_rounds
         )
         if is_missing or call.round >= FIRST_SPECULATIVE_ROUND + SPECULATIVE_ROUND_COUNT:
             raise revert_error("InvalidRound", ONLY_ROUND, call.round)
-        slot = self._slot(call.execution_id, call.phase_index, started.attempt).in_round(call.round)
+        slot = self._observation_slot(call.execution_id, call.phase_index, started.attempt).in_round(
+            call.round
+        )
         expected = phase_message_hash(slot, started.operator_set, started.inputs_hash, call.result)
         require_certificate_matches(call.certificate, started.reference_timestamp, expected)
         if isinstance(call.certificate, Certificate):
-            require_bn254(self.state, self.now)
-        require_signed(call.certificate)
+            require_bn254_enabled(self.state, self.now)
+        require_signers(call.certificate)
         signed, total = verified_weights(
             self.state, started.operator_set, call.certificate, self.now, self.home.backend
         )
@@ -310,7 +312,7 @@ class CallExecutor(CallState):
                 self.sender,
             )
         )
-        self.advance(call.execution_id)
+        self.advance_execution(call.execution_id)
 
     def _trigger(self, call: Trigger) -> None:
         self._require_unpaused()
@@ -348,25 +350,25 @@ class CallExecutor(CallState):
             self.state.execution_periods[execution_id].deadline,
             self.evaluate_condition(execution_id, index) is True,
         )
-        action = after_deadline(phase, execution.phase(index), self.now, execution_deadline, is_met)
-        if action is AfterDeadline.SKIP:
+        action = action_after_deadline(phase, execution.phase(index), self.now, execution_deadline, is_met)
+        if action is DeadlineAction.SKIP:
             self.emit(PhaseSkipped(execution_id, index, started.attempt))
         else:
             self.emit(PhaseTimedOut(execution_id, index, started.attempt, started.deadline))
         match action:
-            case AfterDeadline.END_EXECUTION:
+            case DeadlineAction.END_EXECUTION:
                 self.emit(WorkflowFailed(execution_id, index))
-            case AfterDeadline.RETRY:
-                self.start_or_end(execution_id, index)
-            case AfterDeadline.FAIL:
+            case DeadlineAction.RETRY:
+                self.start_or_resolve_phase(execution_id, index)
+            case DeadlineAction.FAIL:
                 self.apply_failure_policy(execution_id, index)
-            case AfterDeadline.SKIP:
+            case DeadlineAction.SKIP:
                 pass
-        self.advance(execution_id)
+        self.advance_execution(execution_id)
 
     # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 
-    def _workflow(self, workflow_id: WorkflowId) -> RegisteredWorkflow:
+    def _require_workflow(self, workflow_id: WorkflowId) -> RegisteredWorkflow:
         workflow = self.state.workflows.get(workflow_id)
         if workflow is None:
             raise revert_error("UnknownWorkflow", workflow_id)
@@ -385,7 +387,9 @@ class CallExecutor(CallState):
         _require_running(execution)
         return phase.started
 
-    def _slot(self, execution_id: ExecutionId, index: PhaseIndex, attempt: Attempt) -> ObservationSlot:
+    def _observation_slot(
+        self, execution_id: ExecutionId, index: PhaseIndex, attempt: Attempt
+    ) -> ObservationSlot:
         return ObservationSlot(
             self.home.chain_id, self.home.state_machine, execution_id, index, attempt, WHOLE_PHASE
         )
@@ -397,29 +401,29 @@ class CallExecutor(CallState):
         phase = workflow.definition.phases[call.phase_index]
         results = (result or b"" for _, result in execution.results(phase.dependencies))
         words = tuple(result if len(result) == WORD_BYTES else b"" for result in results)
-        facts = Facts(
+        facts = ConditionFacts(
             self.now,
             self.block.number,
-            approval_digest(self._slot(call.execution_id, call.phase_index, attempt)),
+            approval_digest(self._observation_slot(call.execution_id, call.phase_index, attempt)),
             phase.dependencies,
             words,
             tuple(map(bool, words)),
         )
         condition = decode(phase.trigger_condition, phase.dependencies)
         try:
-            return holds(condition, facts, call.data, self._approver)
+            return condition_holds(condition, facts, call.data, self._recover_approver)
         except TriggerDataError as error:
             raise revert_error("TriggerDataMalformed") from error
 
-    def _approver(self, digest: Digest, approval: bytes) -> Address | None:
+    def _recover_approver(self, digest: Digest, approval: bytes) -> Address | None:
         decoded = decode_contract_approval(approval)
         if decoded is None:
-            return _recover(digest, approval)
+            return _recover_signer(digest, approval)
         account, signature = decoded
-        return account if contract_accepts(self.contracts.get(account), digest, signature) else None
+        return account if is_valid_erc1271_signature(self.contracts.get(account), digest, signature) else None
 
 
-def contract_accepts(contract: MemoryContract | None, digest: Digest, signature: bytes) -> bool:
+def is_valid_erc1271_signature(contract: MemoryContract | None, digest: Digest, signature: bytes) -> bool:
     """Call `isValidSignature` (ERC-1271) as `TriggerConditions` does. Gas is not modelled."""
     request = ERC1271_SELECTOR + abi.encode(("bytes32", "bytes"), (digest, signature))
     try:
@@ -434,7 +438,7 @@ def mock_approval(digest: Digest, signer: Address) -> bytes:
     return bytes(signer) + digest.ljust(SIGNATURE_BYTES - len(signer), b"\xff")
 
 
-def _recover(digest: bytes, signature: bytes) -> Address | None:
+def _recover_signer(digest: bytes, signature: bytes) -> Address | None:
     signer = Address(signature[:ADDRESS_BYTES])
     if signature == mock_approval(Digest(digest), signer):
         return signer

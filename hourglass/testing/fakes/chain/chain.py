@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.phase_certificates import PhaseCertificate
-from hourglass.chain.calldata import calldata
+from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SigningAccount, SubmitPhaseResult
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Block, ChainLog, ExecutionView, PhaseView
@@ -19,14 +19,14 @@ from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.testing.fakes.chain.calls import contract_accepts
+from hourglass.testing.fakes.chain.calls import is_valid_erc1271_signature
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger, MinedBlock
 from hourglass.testing.fakes.chain.logs import raw_delivery_log, raw_log
 from hourglass.testing.fakes.chain.report_rules import REPORTS, call_report_of
 from hourglass.testing.fakes.chain.rules import AttemptStart
 from hourglass.testing.fakes.chain.schedule_state import EventScheduleState
-from hourglass.workflow.abi_signatures import matches
+from hourglass.workflow.abi_signatures import topics_match
 from hourglass.workflow.chain_reads import ContractError
 from hourglass.workflow.definition import MAX_STORED_RESULT_BYTES, RegisteredWorkflow
 from hourglass.workflow.events import LoggedEvent
@@ -57,7 +57,7 @@ RequestHook = Callable[[str], Awaitable[None]]
 """A fault-injection hook, called with the method name before each request. The hook may sleep or raise ChainError."""
 
 
-async def _no_faults(_method: str) -> None:
+async def _noop_request_hook(_method: str) -> None:
     """Do nothing. This is the default request hook, for an endpoint without faults."""
 
 
@@ -66,7 +66,7 @@ class MemoryChain:
     """A fake RPC endpoint for a `Ledger`. `lag` is the number of latest blocks that the endpoint does not see yet."""
 
     ledger: Ledger
-    before: RequestHook = _no_faults
+    before: RequestHook = _noop_request_hook
     lag: int = 0
 
     @property
@@ -80,7 +80,7 @@ class MemoryChain:
         return self.ledger.home.state_machine
 
     @property
-    def heads(self) -> None:
+    def head_notifier(self) -> None:
         """Always None: the fake has no new-head subscription, so followers poll."""
 
     # ── Blocks and events ─────────────────────────────────────────────────────────────────────────────
@@ -90,13 +90,13 @@ class MemoryChain:
         await self.before("head")
         return self._visible_head.header
 
-    async def newest(self) -> MinedBlock:
+    async def visible_head_with_state(self) -> MinedBlock:
         """Return the visible head block together with the contract state, for use by the other contract fakes."""
-        mined = self.ledger.mined((await self.head()).number)
+        mined = self.ledger.get_block((await self.head()).number)
         assert mined is not None
         return mined
 
-    async def check_id(self) -> None:
+    async def check_chain_id(self) -> None:
         """Do nothing, since the fake's chain ID cannot mismatch."""
 
     def clock(self) -> float:
@@ -111,7 +111,7 @@ class MemoryChain:
         await self.before("block")
         return next((block.header for block in self._visible_blocks(number, number)), None)
 
-    async def finalized(self) -> BlockNumber:
+    async def finalized_block_number(self) -> BlockNumber:
         """The block `FINALITY_BLOCKS` below the visible head, or genesis."""
         await self.before("finalized")
         return BlockNumber(max(0, self._visible_head.header.number - FINALITY_BLOCKS))
@@ -126,7 +126,7 @@ class MemoryChain:
         await self.before("events")
         return tuple(event for block in self._visible_blocks(first, last) for event in block.events)
 
-    async def events_about(
+    async def execution_events(
         self, execution_id: ExecutionId, first: BlockNumber, last: BlockNumber
     ) -> tuple[LoggedEvent, ...]:
         """Return one execution's events in an inclusive block range."""
@@ -135,7 +135,7 @@ class MemoryChain:
             logged for logged in events if getattr(logged.event, "execution_id", None) == execution_id
         )
 
-    async def events_of(self, block: Block) -> tuple[LoggedEvent, ...]:
+    async def events_in_block(self, block: Block) -> tuple[LoggedEvent, ...]:
         """Return the events of the block with this hash. Raises ChainError if the endpoint does not see the block."""
         await self.before("events_of")
         return self._require_block(block).events
@@ -196,7 +196,7 @@ class MemoryChain:
             return None
         return _phase_view(mined_block, execution, workflow, phase_index)
 
-    async def phases_after(
+    async def simulate_phases_after_results(
         self,
         execution_id: ExecutionId,
         certified: Sequence[PhaseCertificate],
@@ -211,7 +211,7 @@ class MemoryChain:
         await self.before("phases_after")
         if not self.ledger.supports_batches:
             return None
-        after = self.ledger.after(execution_id, certified, self._visible_head)
+        after = self.ledger.simulate_certified_results(execution_id, certified, self._visible_head)
         execution = after.state.executions.get(execution_id)
         if execution is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
@@ -227,7 +227,7 @@ class MemoryChain:
             *(_phase_view(after, execution, workflow, index) for index in indices),
         )
 
-    def beside(self, state_machine: Address) -> "MemoryChain":
+    def for_state_machine(self, state_machine: Address) -> "MemoryChain":
         """Return the client for the given state machine, which is always this endpoint.
 
         The fake has only one state machine, so any other address raises ChainError(CONTRACT_MISSING).
@@ -241,10 +241,12 @@ class MemoryChain:
     ) -> tuple[ChainLog, ...]:
         """Return matching logs from the state machine, from `Deliveries`, and from events that a test added."""
         await self.before("logs_matching")
-        logs = (log for block in self._visible_blocks(first, last) for log in self._logs_of(block, emitter))
-        return tuple(log for log in logs if matches(log.topics, topics))
+        logs = (
+            log for block in self._visible_blocks(first, last) for log in self._block_logs(block, emitter)
+        )
+        return tuple(log for log in logs if topics_match(log.topics, topics))
 
-    async def logs_of(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
+    async def transaction_logs(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
         """Return a transaction's logs in order. Logs that a test injected have a transaction hash but no receipt."""
         await self.before("logs_of")
         receipt = self.ledger.receipt(tx_hash)
@@ -260,9 +262,9 @@ class MemoryChain:
 
     async def call_latest(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the latest block that this endpoint sees."""
-        return await self.call_at(to, data, self._visible_head.header)
+        return await self.call_at_block(to, data, self._visible_head.header)
 
-    async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
+    async def call_at_block(self, to: Address, data: bytes, block: Block) -> bytes:
         """Call a contract at a block. The fake `Reports` contract uses that block's state; mock contracts ignore the
         block.
         """
@@ -276,15 +278,15 @@ class MemoryChain:
         except ContractError as error:
             raise RevertedError(Reason.CALL_REFUSED, "unknown", str(error)) from error
 
-    async def accepts_approval(
+    async def is_contract_approval_valid(
         self, digest: Digest, account: Address, signature: bytes, block: Block | None = None
     ) -> bool:
         """Return True if the account's mock contract accepts the signature (ERC-1271)."""
         await self.before("accepts_approval")
         self._require_block(block or self._visible_head.header)
-        return contract_accepts(self.ledger.contracts.get(account), digest, signature)
+        return is_valid_erc1271_signature(self.ledger.contracts.get(account), digest, signature)
 
-    async def schedule_since(self, account: Address, block: Block) -> BlockNumber | None:
+    async def schedule_start_block(self, account: Address, block: Block) -> BlockNumber | None:
         """Return the block from which an event schedule watches events, or None if the account is no event schedule."""
         await self.before("schedule_since")
         schedule = self._require_block(block).state.schedules.get(account)
@@ -342,7 +344,7 @@ class MemoryChain:
         await self.before("mined_nonce")
         return self._visible_head.nonces.get(address, 0)
 
-    async def new_slot_gas(self) -> int:
+    async def new_storage_slot_gas(self) -> int:
         """Return the gas cost of a new storage slot on a chain with standard storage pricing."""
         return STANDARD_SLOT_GAS
 
@@ -360,7 +362,7 @@ class MemoryChain:
         self.ledger.simulate(call, sender, self._visible_head, after_pool)
         return GAS_USED
 
-    async def batch(self, calls: Sequence[SubmitPhaseResult], sender: Address) -> Batch | None:
+    async def build_batch(self, calls: Sequence[SubmitPhaseResult], sender: Address) -> Batch | None:
         """Return a batch of the calls that would succeed, or None if there are fewer than two or batches are
         unsupported.
 
@@ -392,11 +394,15 @@ class MemoryChain:
     async def calldata_of(self, tx_hash: TxHash) -> bytes | None:
         """Return a transaction's calldata, or None until the transaction is in a visible block."""
         found = await self.receipt(tx_hash)
-        block = None if found is None else self.ledger.mined(found.block)
+        block = None if found is None else self.ledger.get_block(found.block)
         sent = () if block is None else block.transactions
         machine = load_contract("WorkflowStateMachine")
         return next(
-            (calldata(machine, transaction.call) for transaction in sent if transaction.tx_hash == tx_hash),
+            (
+                encode_calldata(machine, transaction.call)
+                for transaction in sent
+                if transaction.tx_hash == tx_hash
+            ),
             None,
         )
 
@@ -410,7 +416,7 @@ class MemoryChain:
             )
         return found
 
-    def _logs_of(self, block: MinedBlock, emitter: Address) -> list[ChainLog]:
+    def _block_logs(self, block: MinedBlock, emitter: Address) -> list[ChainLog]:
         if emitter == self.state_machine:
             return [raw_log(emitter, logged) for logged in block.events]
         if emitter == DELIVERIES:
@@ -419,14 +425,14 @@ class MemoryChain:
 
     @property
     def _visible_head(self) -> MinedBlock:
-        mined = self.ledger.mined(max(0, self.ledger.head.number - self.lag))
+        mined = self.ledger.get_block(max(0, self.ledger.head.number - self.lag))
         assert mined is not None
         return mined
 
     def _visible_blocks(self, first: int, last: int) -> Iterator[MinedBlock]:
         """Return the blocks in an inclusive range that this endpoint sees."""
         numbers = range(first, min(last, self._visible_head.header.number) + 1)
-        return filter(None, map(self.ledger.mined, numbers))
+        return filter(None, map(self.ledger.get_block, numbers))
 
 
 def _phase_view(

@@ -50,7 +50,7 @@ effects.
 """
 
 
-def accept(_result: ReportedResult, _before: Sequence[ReportedResult]) -> None:
+def accept_any_result(_result: ReportedResult, _before: Sequence[ReportedResult]) -> None:
     """Accept every result."""
 
 
@@ -58,7 +58,7 @@ def accept(_result: ReportedResult, _before: Sequence[ReportedResult]) -> None:
 class MemoryConsumer:
     """A fake consumer contract. The ledger records which results the consumer has processed."""
 
-    judge: ConsumerLogic = accept
+    judge: ConsumerLogic = accept_any_result
     gas: int = DEFAULT_CONSUMER_GAS
     """The gas that a call uses. With a lower gas limit, the call reverts without revert data."""
     is_receiver: bool = False

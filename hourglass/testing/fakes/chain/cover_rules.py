@@ -12,8 +12,8 @@ from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.calls import CallContract, CancelExecution, ExecuteWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
-from hourglass.testing.fakes.chain.cover_state import COVER, Cover, CoverState, Offer, account_of
-from hourglass.testing.fakes.chain.rules import newest_table, revert_error
+from hourglass.testing.fakes.chain.cover_state import COVER, Cover, CoverState, Offer, buyer_account_address
+from hourglass.testing.fakes.chain.rules import latest_table, revert_error
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
@@ -91,7 +91,7 @@ class CoverCall:
         covered = offer.covered_wei + amount
         self._update_offer(number, free_wei=offer.free_wei - amount, covered_wei=covered)
         self._credit(offer.underwriter, premium)
-        account = account_of(buyer)
+        account = buyer_account_address(buyer)
         self._update_state(
             balance_wei=self._cover_state.balance_wei - (value_wei - premium),
             buyers={**self._cover_state.buyers, account: buyer},
@@ -108,7 +108,7 @@ class CoverCall:
         state = self.progress.state
         workflow, deadline = state.workflows[workflow_id], state.execution_periods[execution_id].deadline or 0
         for index, phase in enumerate(workflow.definition.phases):
-            table = newest_table(state, workflow.operator_set(PhaseIndex(index)), phase.required_stake)
+            table = latest_table(state, workflow.operator_set(PhaseIndex(index)), phase.required_stake)
             lifetime_s = table_lifetime(table.max_staleness_s, state.max_table_age_s)
             ends = [table.reference_timestamp + lifetime_s] if lifetime_s else []
             ends += [state.bn254_end] if state.bn254_end and table.curve is CurveType.BN254 else []

@@ -49,6 +49,6 @@ class CoverState:
     """Maps each `CoverAccount` address to the buyer that controls the account."""
 
 
-def account_of(buyer: Address) -> Address:
+def buyer_account_address(buyer: Address) -> Address:
     """Return the address of the account that starts a buyer's insured executions."""
     return Address(keccak(COVER + buyer)[-ADDRESS_BYTES:])

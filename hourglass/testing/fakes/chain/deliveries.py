@@ -23,7 +23,7 @@ from hourglass.testing.fakes.chain.delivery_rules import (
     DeliveriesReverted,
     gas_needed,
 )
-from hourglass.testing.fakes.chain.report_rules import number_of
+from hourglass.testing.fakes.chain.report_rules import execution_number
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
 
@@ -44,56 +44,58 @@ class MemoryDeliveries:
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedDeliveryEvent, ...]:
         """Return the `Deliveries` events in an inclusive block range."""
         head = await self.chain.head()
-        blocks = (self.chain.ledger.mined(number) for number in range(first, min(last, head.number) + 1))
+        blocks = (self.chain.ledger.get_block(number) for number in range(first, min(last, head.number) + 1))
         return tuple(event for block in blocks if block is not None for event in block.deliveries)
 
-    async def events_of(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
+    async def events_in_block(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
         """Return the events of the block with this hash. Raises ChainError if the endpoint does not see the block."""
-        await self.chain.events_of(block)
-        found = self.chain.ledger.mined(block.number)
+        await self.chain.events_in_block(block)
+        found = self.chain.ledger.get_block(block.number)
         return () if found is None else found.deliveries
 
     # ── State queries ─────────────────────────────────────────────────────────────────────────────────
 
-    async def consumer_of(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
+    async def get_consumer(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
         """Return the consumer that is registered for a phase, or None."""
-        return (await self.chain.newest()).state.consumers.get((workflow_id, phase_index))
+        return (await self.chain.visible_head_with_state()).state.consumers.get((workflow_id, phase_index))
 
     async def is_delivered(self, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int) -> bool:
         """Return True if the phase's result has been delivered for the execution with the given number."""
-        return (workflow_id, phase_index, number) in (await self.chain.newest()).state.delivered
+        return (workflow_id, phase_index, number) in (
+            await self.chain.visible_head_with_state()
+        ).state.delivered
 
-    async def executions_before(self, block: BlockNumber) -> int:
+    async def count_executions_before(self, block: BlockNumber) -> int:
         """Return the number of executions that started before the given block."""
         await self.chain.before("executions_before")
-        mined = self.chain.ledger.mined(block - 1)
+        mined = self.chain.ledger.get_block(block - 1)
         return 0 if mined is None else len(mined.state.executions)
 
-    async def workflow_of(self, execution_id: ExecutionId) -> WorkflowId | None:
+    async def get_workflow_id(self, execution_id: ExecutionId) -> WorkflowId | None:
         """Return an execution's workflow ID, or None if the execution is unknown."""
         view = await self.chain.execution(execution_id)
         return None if view is None else view.workflow_id
 
-    async def number_of(self, execution_id: ExecutionId) -> int:
+    async def get_execution_number(self, execution_id: ExecutionId) -> int:
         """The execution's number, counted from 1. Raises ChainError(UNKNOWN_EXECUTION) for an unknown id."""
-        state = (await self.chain.newest()).state
+        state = (await self.chain.visible_head_with_state()).state
         if execution_id not in state.executions:
             raise ChainError(Reason.UNKNOWN_EXECUTION, f"The chain has no execution 0x{execution_id.hex()}.")
-        return number_of(state, execution_id)
+        return execution_number(state, execution_id)
 
     async def is_sponsored_initiator(self, workflow_id: WorkflowId, initiator: Address) -> bool:
         """Return True if the workflow's creator sponsors the account's executions. Here only the creator qualifies."""
-        workflow = (await self.chain.newest()).state.workflows.get(workflow_id)
+        workflow = (await self.chain.visible_head_with_state()).state.workflows.get(workflow_id)
         return workflow is not None and workflow.creator == initiator
 
     # ── Delivering ────────────────────────────────────────────────────────────────────────────────────
 
-    async def prepare(
+    async def prepare_delivery(
         self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
     ) -> DeliverResult | DeliveryRefusal:
         """Simulate a delivery, and return either the call to send or the reason why the call would revert."""
-        head_block = await self.chain.newest()
-        data = load_contract("Deliveries").call(
+        head_block = await self.chain.visible_head_with_state()
+        data = load_contract("Deliveries").encode_call(
             "deliver", arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
         )
         call = DeliverResult(DELIVERIES, data)

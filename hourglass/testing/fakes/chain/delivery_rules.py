@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from hourglass.certificate.digests import execution_id
 from hourglass.chain.codec import SELECTOR_BYTES, load_contract
-from hourglass.chain.contract_errors import reason_of
+from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.decoding import format_contract_error
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
@@ -37,8 +37,8 @@ class DeliveriesReverted(RevertedError):
     """A revert of the fake `Deliveries` contract. `data` is the ABI-encoded revert data."""
 
     def __init__(self, contract: str, name: str, *fields: object) -> None:
-        super().__init__(reason_of(name, fields), name, format_contract_error(name, fields))
-        self.data = load_contract(contract).revert(name, *fields)
+        super().__init__(reason_for_contract_error(name, fields), name, format_contract_error(name, fields))
+        self.data = load_contract(contract).encode_revert(name, *fields)
 
 
 def gas_needed(consumer: Consumer) -> int:
@@ -50,10 +50,10 @@ def perform_delivery_call(progress: CallState, data: bytes) -> None:
     """Perform a call of `Deliveries`. Raises DeliveriesReverted where it reverts."""
     contract = load_contract("Deliveries")
     if data.startswith(SET_CONSUMER):
-        workflow, phase, account, gas_limit = contract.arguments("setConsumer", data)
+        workflow, phase, account, gas_limit = contract.decode_arguments("setConsumer", data)
         _set_consumer(progress, workflow, phase, Consumer(account, gas_limit))
     else:
-        _deliver(progress, DeliveryArguments(*contract.arguments("deliver", data)))
+        _deliver(progress, DeliveryArguments(*contract.decode_arguments("deliver", data)))
 
 
 def _set_consumer(
@@ -93,7 +93,7 @@ def _deliver(progress: CallState, arguments: DeliveryArguments) -> None:
         raise DeliveriesReverted("Deliveries", "NotAConsumer", str(consumer.account))
     before = state.processed_results.get(consumer.account, ())
     if code.is_receiver:
-        _check_for_receiver(
+        _check_cre_receiver_rules(
             certified, before, state.consumer_set_at[certified.workflow_id, arguments.phase_index]
         )
     if progress.gas < DELIVER_OVERHEAD_GAS + gas_needed(consumer):
@@ -110,7 +110,7 @@ def _deliver(progress: CallState, arguments: DeliveryArguments) -> None:
     progress.events.append(Delivered(arguments.execution_id, arguments.phase_index, consumer.account))
 
 
-def _check_for_receiver(
+def _check_cre_receiver_rules(
     certified: ReportedResult, before: Sequence[ReportedResult], named_at: ChainTime
 ) -> None:
     """Check the initiator, start time and order of a result on behalf of a CRE receiver. Raises DeliveriesReverted."""

@@ -16,19 +16,19 @@ class MemoryInitiators:
 
     async def owner_of(self, account: Address) -> Address:
         """Return a schedule's owner, or the account itself if it is not a schedule."""
-        schedule = (await self.chain.newest()).state.schedules.get(account)
+        schedule = (await self.chain.visible_head_with_state()).state.schedules.get(account)
         return account if schedule is None else schedule.owner
 
     async def is_trusted(self, creator: Address, account: Address) -> bool:
         """Return False, because the fake chain does not let creators authorize other accounts to start executions."""
         return False
 
-    async def starter_of(self, schedule: Address, event: StartingEvent) -> Address | None:
+    async def event_starter(self, schedule: Address, event: StartingEvent) -> Address | None:
         """Return the account that last started an execution for the event, or the zero address if none did.
 
         Returns None if the given account is not an event schedule.
         """
-        record = (await self.chain.newest()).state.schedules.get(schedule)
+        record = (await self.chain.visible_head_with_state()).state.schedules.get(schedule)
         if record is None or not isinstance(record.kind, EventScheduleState):
             return None
         start = record.kind.begun.get(encode_event_payload(event))

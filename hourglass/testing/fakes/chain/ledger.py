@@ -33,7 +33,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.calls import CallExecutor
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer, MemoryContract
 from hourglass.testing.fakes.chain.report_rules import RemoteConsumers
-from hourglass.testing.fakes.chain.rules import ContractState, MachineSettings
+from hourglass.testing.fakes.chain.rules import ContractState, StateMachineSettings
 from hourglass.testing.fakes.chain.task_rules import TaskTerms, apply_create_task
 from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import (
@@ -97,7 +97,7 @@ class Ledger:
     With `auto_mine`, each transaction is mined on arrival, as on anvil.
     """
 
-    home: MachineSettings
+    home: StateMachineSettings
     aggregators: tuple[Address, ...]
     auto_mine: bool = True
     supports_batches: bool = True
@@ -127,22 +127,22 @@ class Ledger:
     def __post_init__(self) -> None:
         admins = frozenset({self.home.admin})
         state = ContractState(self.aggregators, admins, admins, admins | set(self.trigger_sources))
-        genesis = Block(BlockNumber(0), self._hash(b"", 0), bytes(WORD_BYTES), self.genesis_time)
+        genesis = Block(BlockNumber(0), self._block_hash(b"", 0), bytes(WORD_BYTES), self.genesis_time)
         self._blocks.append(MinedBlock(genesis, state, {}))
 
     # ── Queries ───────────────────────────────────────────────────────────────────────────────────────
 
     @property
-    def newest(self) -> MinedBlock:
+    def latest_block(self) -> MinedBlock:
         """The head block, with its contract state."""
         return self._blocks[-1]
 
     @property
     def head(self) -> Block:
         """The header of the head block."""
-        return self.newest.header
+        return self.latest_block.header
 
-    def mined(self, number: int) -> MinedBlock | None:
+    def get_block(self, number: int) -> MinedBlock | None:
         """The block of this number; None if there is none."""
         return self._blocks[number] if 0 <= number < len(self._blocks) else None
 
@@ -152,7 +152,7 @@ class Ledger:
 
     def next_nonce(self, address: Address) -> int:
         """Return the account's next nonce, counting mempool transactions up to the first nonce gap."""
-        nonce = self.newest.nonces.get(address, 0)
+        nonce = self.latest_block.nonces.get(address, 0)
         waiting = {transaction.plan.nonce for transaction in self._pool if transaction.sender == address}
         while nonce in waiting:
             nonce += 1
@@ -167,7 +167,7 @@ class Ledger:
 
     def submit(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
         """Accept a transaction. Raises ChainError(NONCE_USED | FEE_TOO_LOW | REPLACEMENT_UNDERPRICED) as nodes do."""
-        if plan.nonce < self.newest.nonces.get(account.address, 0):
+        if plan.nonce < self.latest_block.nonces.get(account.address, 0):
             raise ChainError(
                 Reason.NONCE_USED, f"The transaction's nonce {plan.nonce} has already been used."
             )
@@ -179,13 +179,13 @@ class Ledger:
         )
         if self.drop_transactions:
             return tx_hash
-        self._replace(account.address, plan)
+        self._replace_transaction(account.address, plan)
         self._pool.append(PooledTransaction(account.address, call, plan, tx_hash))
         if self.auto_mine:
             self.mine()
         return tx_hash
 
-    def _replace(self, sender: Address, plan: TransactionPlan) -> None:
+    def _replace_transaction(self, sender: Address, plan: TransactionPlan) -> None:
         """Evict a mempool transaction with the same nonce. Raises ChainError if the replacement is underpriced."""
         for waiting in list(self._pool):
             if (waiting.sender, waiting.plan.nonce) != (sender, plan.nonce):
@@ -198,11 +198,11 @@ class Ledger:
         """Mine a block `after_s` seconds after the head, including all executable mempool transactions."""
         if after_s < 1:
             raise ValueError("a block's timestamp must be later than its parent's")
-        parent = self.newest
+        parent = self.latest_block
         number, time = BlockNumber(parent.header.number + 1), ChainTime(parent.header.timestamp + after_s)
         included = self._executable_transactions()
         parts = parent.header.hash + b"".join(transaction.tx_hash for transaction in included)
-        header = Block(number, self._hash(parts, time), parent.header.hash, time)
+        header = Block(number, self._block_hash(parts, time), parent.header.hash, time)
         state, nonces = parent.state, dict(parent.nonces)
         events: list[LoggedEvent] = []
         deliveries: list[LoggedDeliveryEvent] = []
@@ -211,7 +211,7 @@ class Ledger:
         for transaction in included:
             self._pool.remove(transaction)
             nonces[transaction.sender] = transaction.plan.nonce + 1
-            executor, succeeded = self._perform(transaction, header, state)
+            executor, succeeded = self._execute_transaction(transaction, header, state)
             state, block_ref = executor.state, (header.number, header.hash)
             machine_events: list[LoggedEvent] = []
             for index, event in enumerate(executor.events, len(events) + len(deliveries) + len(logs)):
@@ -247,7 +247,7 @@ class Ledger:
         If `after_pool` is set and `at` is the head, mempool transactions are applied first. Raises RevertedError if the
         call itself would revert.
         """
-        state = self._pending_state() if after_pool and at is self.newest else at.state
+        state = self._pending_state() if after_pool and at is self.latest_block else at.state
         executor = CallExecutor(
             self.home,
             state,
@@ -260,7 +260,7 @@ class Ledger:
         executor.perform(call)
         return tuple(executor.reverted)
 
-    def after(
+    def simulate_certified_results(
         self, execution_id: ExecutionId, certified: Sequence[PhaseCertificate], at: MinedBlock
     ) -> MinedBlock:
         """Return block `at` as if the certified results had been submitted in it. Results that would revert are
@@ -271,7 +271,8 @@ class Ledger:
             with suppress(RevertedError, ValueError, LookupError):
                 workflow = state.workflows[state.executions[execution_id].workflow_id]
                 table = state.table(
-                    workflow.operator_set(submission.phase_index), submission.claim.reference_timestamp
+                    workflow.operator_set(submission.phase_index),
+                    submission.claimed_result.reference_timestamp,
                 )
                 if table is None:
                     continue
@@ -307,9 +308,9 @@ class Ledger:
         else:
             table = OperatorTable(operator_set, now, max_staleness_s, on_bn254, self.home.backend)
         self.mine(after_s)
-        state = self.newest.state
+        state = self.latest_block.state
         tables = {**state.tables, operator_set: (*state.tables.get(operator_set, ()), table)}
-        self._blocks[-1] = replace(self.newest, state=replace(state, tables=tables))
+        self._blocks[-1] = replace(self.latest_block, state=replace(state, tables=tables))
         return now
 
     def create_task(
@@ -322,17 +323,17 @@ class Ledger:
         """Create a TaskMailbox task in a new block and return its hash. Raises RevertedError if the mailbox reverts."""
         self.mine()
         terms = TaskTerms(operator_set, payload, sla_s, threshold)
-        state, task_hash = apply_create_task(self.newest.state, self.home, self.head, terms)
-        self._blocks[-1] = replace(self.newest, state=state)
+        state, task_hash = apply_create_task(self.latest_block.state, self.home, self.head, terms)
+        self._blocks[-1] = replace(self.latest_block, state=state)
         # The mailbox rejects a result in the task's creation block, and the fake mines no blocks by itself.
         self.mine()
         return task_hash
 
-    def log(self, emitter: Address, topics: Sequence[bytes], data: bytes = b"") -> None:
+    def emit_log(self, emitter: Address, topics: Sequence[bytes], data: bytes = b"") -> None:
         """Emit an event of a third-party contract in a new block."""
         self.mine()
         log = ChainLog(self.head.number, emitter, tuple(topics), data, TxHash(keccak(self.head.hash)))
-        self._blocks[-1] = replace(self.newest, logs=(*self.newest.logs, log))
+        self._blocks[-1] = replace(self.latest_block, logs=(*self.latest_block.logs, log))
 
     def reorg(self, depth: int, keep_transactions: bool = False, grow: int = 0) -> None:
         """Replace the latest `depth` blocks with new blocks, then mine `grow` additional blocks.
@@ -357,7 +358,7 @@ class Ledger:
 
     def _executable_transactions(self) -> tuple[PooledTransaction, ...]:
         """The executable transactions: each account's in the order of their nonces, without gaps."""
-        nonces = dict(self.newest.nonces)
+        nonces = dict(self.latest_block.nonces)
         ready: list[PooledTransaction] = []
         for transaction in sorted(self._pool, key=lambda waiting: waiting.plan.nonce):
             if transaction.plan.nonce == nonces.get(transaction.sender, 0):
@@ -367,13 +368,13 @@ class Ledger:
 
     def _pending_state(self) -> ContractState:
         """Return the contract state after applying the executable mempool transactions."""
-        state = self.newest.state
+        state = self.latest_block.state
         for transaction in self._executable_transactions():
-            executor, _ = self._perform(transaction, self.head, state)
+            executor, _ = self._execute_transaction(transaction, self.head, state)
             state = executor.state
         return state
 
-    def _perform(
+    def _execute_transaction(
         self, transaction: PooledTransaction, header: Block, state: ContractState
     ) -> tuple[CallExecutor, bool]:
         """Execute a transaction, and return its changes and whether it succeeded."""
@@ -416,6 +417,6 @@ class Ledger:
         """
         return min(self._effective_gas_price(plan), self.base_fee_wei + refunded_tip(self.base_fee_wei))
 
-    def _hash(self, parts: bytes, timestamp: int) -> bytes:
+    def _block_hash(self, parts: bytes, timestamp: int) -> bytes:
         """A block's hash, different on every fork."""
         return bytes(keccak(parts + timestamp.to_bytes(8, "big") + self._forks.to_bytes(8, "big")))

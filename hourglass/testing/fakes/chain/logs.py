@@ -4,7 +4,7 @@ from dataclasses import fields
 from functools import lru_cache
 
 from hourglass.chain.codec import Contract, load_contract
-from hourglass.chain.decoding import in_camel_case
+from hourglass.chain.decoding import to_camel_case
 from hourglass.chain.port import ChainLog
 from hourglass.extensions.delivery.contracts.port import Delivered, LoggedDeliveryEvent
 from hourglass.workflow.definition import Consumer
@@ -22,7 +22,7 @@ def raw_log(state_machine: Address, logged: LoggedEvent) -> ChainLog:
 def raw_event(machine: Contract, event: WorkflowEvent) -> tuple[tuple[bytes, ...], bytes]:
     """Encode an event as topics and data. Field names map directly to the ABI, apart from the special cases below."""
     name = type(event).__name__
-    values = {in_camel_case(field.name): getattr(event, field.name) for field in fields(event)}
+    values = {to_camel_case(field.name): getattr(event, field.name) for field in fields(event)}
     match event:
         case PhaseStarted(operator_set=operator_set, waiting=waiting):
             values |= {"avs": operator_set.avs, "operatorSetId": operator_set.number}
@@ -31,7 +31,7 @@ def raw_event(machine: Contract, event: WorkflowEvent) -> tuple[tuple[bytes, ...
             values["errorSelector"] = machine.error_selector(error)
         case _:
             pass
-    return machine.log(name, values)
+    return machine.encode_log(name, values)
 
 
 def raw_delivery_log(deliveries: Address, logged: LoggedDeliveryEvent) -> ChainLog:
@@ -48,5 +48,5 @@ def raw_delivery_log(deliveries: Address, logged: LoggedDeliveryEvent) -> ChainL
             "gasLimit": consumer.gas_limit,
         }
     values["phaseIndex"] = event.phase_index
-    topics, data = load_contract("Deliveries").log(type(event).__name__, values)
+    topics, data = load_contract("Deliveries").encode_log(type(event).__name__, values)
     return ChainLog(logged.block, deliveries, topics, data, logged.tx_hash, logged.log_index)

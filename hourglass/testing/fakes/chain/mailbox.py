@@ -46,15 +46,17 @@ class MemoryMailbox:
         """Return the task events in an inclusive block range."""
         head = await self.chain.head()
         numbers = range(first, min(last, head.number) + 1)
-        return tuple(event for number in numbers for event in self._events_in(BlockNumber(number)))
+        return tuple(
+            event for number in numbers for event in self._events_at_block_number(BlockNumber(number))
+        )
 
-    async def events_of(self, block: Block) -> tuple[LoggedTaskEvent, ...]:
+    async def events_in_block(self, block: Block) -> tuple[LoggedTaskEvent, ...]:
         """Return the events of the block with this hash. Raises ChainError if the endpoint does not see the block."""
-        await self.chain.events_of(block)
-        return tuple(self._events_in(block.number))
+        await self.chain.events_in_block(block)
+        return tuple(self._events_at_block_number(block.number))
 
-    def _events_in(self, number: BlockNumber) -> Iterator[LoggedTaskEvent]:
-        mined = self.chain.ledger.mined(number)
+    def _events_at_block_number(self, number: BlockNumber) -> Iterator[LoggedTaskEvent]:
+        mined = self.chain.ledger.get_block(number)
         if mined is None:
             return
         index = 0
@@ -67,13 +69,15 @@ class MemoryMailbox:
 
     async def task(self, task_hash: TaskHash) -> TaskView | None:
         """Return a task's state at the visible head block, or None if the task is unknown."""
-        mined = await self.chain.newest()
+        mined = await self.chain.visible_head_with_state()
         return task_view(mined.state, mined.header, task_hash)
 
     async def cached_non_signers(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
         """Return an empty set, since the fake verifier caches no operators."""
         return frozenset()
 
-    async def cache_non_signers_call(self, task_hash: TaskHash, certificate: Certificate) -> CacheNonSigners:
+    async def build_cache_non_signers_call(
+        self, task_hash: TaskHash, certificate: Certificate
+    ) -> CacheNonSigners:
         """Raise ChainError. The fake has no gas limit, so caching non-signers in advance is never necessary."""
         raise ChainError(Reason.TOO_MUCH_GAS, "The in-memory fake's verifier does not cache operators.")

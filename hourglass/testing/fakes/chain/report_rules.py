@@ -28,7 +28,7 @@ RemoteConsumers = Mapping[tuple[WorkflowId, PhaseIndex, ChainId], Consumer]
 
 def call_report_of(state: ContractState, consumers: RemoteConsumers, data: bytes) -> bytes:
     """Execute a `reportOf` call and return its ABI-encoded report. Raises RevertedError on a revert."""
-    arguments = load_contract("Reports").arguments("reportOf", data)
+    arguments = load_contract("Reports").decode_arguments("reportOf", data)
     chain_id, execution_id, phase_index, number, result = arguments
     execution = state.executions.get(execution_id)
     completed = None if execution is None else execution.phase(phase_index).completed
@@ -36,12 +36,12 @@ def call_report_of(state: ContractState, consumers: RemoteConsumers, data: bytes
         raise revert_error("NotCompleted", 0)
     if completed.result != result:
         raise revert_error("OtherResult", keccak(completed.result), keccak(result))
-    if number_of(state, execution_id) != number:
+    if execution_number(state, execution_id) != number:
         raise revert_error("OtherNumber", execution_id, number)
     return encode_report(state, consumers, chain_id, execution_id, phase_index, result)
 
 
-def number_of(state: ContractState, execution_id: ExecutionId) -> int:
+def execution_number(state: ContractState, execution_id: ExecutionId) -> int:
     """The execution's number, counted from 1."""
     return list(state.executions).index(execution_id) + 1
 
@@ -62,7 +62,7 @@ def encode_report(
         raise revert_error("NoConsumer", execution.workflow_id, phase_index)
     opening = state.attempt_starts[execution_id, phase_index]
     certified = (
-        *(execution_id, number_of(state, execution_id), workflow.workflow_id, workflow.creator),
+        *(execution_id, execution_number(state, execution_id), workflow.workflow_id, workflow.creator),
         *(workflow.definition.name, workflow.version, execution.initiator),
         *(
             state.execution_periods[execution_id].started_at,

@@ -47,11 +47,11 @@ class MemoryReports:
             )
         )
 
-    async def events_of(self, block: Block) -> tuple[LoggedRemoteConsumerSet, ...]:
+    async def events_in_block(self, block: Block) -> tuple[LoggedRemoteConsumerSet, ...]:
         """Return the consumer registration events of one block."""
         return await self.events(block.number, block.number)
 
-    async def consumer_of(
+    async def get_consumer(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
     ) -> Consumer | None:
         """Return a phase's consumer on the given destination chain, or None."""
@@ -61,7 +61,7 @@ class MemoryReports:
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
     ) -> ConsumerRegistration:
         """Return the consumer's address and registration time."""
-        consumer = await self.consumer_of(workflow_id, phase_index, chain_id)
+        consumer = await self.get_consumer(workflow_id, phase_index, chain_id)
         return ConsumerRegistration(
             ZERO_ADDRESS if consumer is None else consumer.account, CONSUMER_REGISTERED_AT
         )
@@ -70,6 +70,6 @@ class MemoryReports:
         """Return the cross-chain report for a destination chain. Raises RevertedError if no report is available."""
         result_arguments = arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
         contract = load_contract("Reports")
-        calldata = contract.call("reportOf", chain_id, *result_arguments)
+        calldata = contract.encode_call("reportOf", chain_id, *result_arguments)
         (report,) = contract.decode_result("reportOf", await self.chain.call_latest(REPORTS, calldata))
         return cast("Sequence[Any]", report)

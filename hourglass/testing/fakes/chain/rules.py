@@ -10,11 +10,11 @@ from dataclasses import dataclass, field
 from hourglass.bls.curve import Backend
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.certificates import Certificate
-from hourglass.certificate.certification import AnyCertificate, AnyTable, verify_any
+from hourglass.certificate.certification import AnyCertificate, AnyTable, verify_certificate_for_curve
 from hourglass.certificate.operator_set_checks import table_lifetime
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
-from hourglass.chain.contract_errors import reason_of
+from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskVerified
 from hourglass.errors import PointError, RefusedError, RevertedError
 from hourglass.testing.fakes.chain.consumers import ReportedResult
@@ -39,7 +39,7 @@ from hourglass.workflow.identifiers import (
 
 
 @dataclass(frozen=True, slots=True)
-class MachineSettings:
+class StateMachineSettings:
     """The state machine's address, and its settings from `initialize`, which never change."""
 
     chain_id: ChainId
@@ -131,13 +131,13 @@ class ContractState:
 def revert_error(name: str, *fields: object) -> RevertedError:
     """Build the RevertedError for a Solidity custom error with the given fields."""
     formatted = ", ".join(_format_field(value) for value in fields)
-    return RevertedError(reason_of(name, fields), name, f"{name}({formatted})")
+    return RevertedError(reason_for_contract_error(name, fields), name, f"{name}({formatted})")
 
 
 # ── Tables ────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def table_to_pin(
+def table_for_new_attempt(
     state: ContractState, operator_set: OperatorSetId, required_stake: int, now: ChainTime
 ) -> AnyTable:
     """Return the operator table for a phase that starts now.
@@ -146,11 +146,11 @@ def table_to_pin(
     """
     tables = state.tables.get(operator_set, ())
     if not tables or tables[-1].curve is CurveType.BN254:
-        require_bn254(state, now)
-    return newest_table(state, operator_set, required_stake)
+        require_bn254_enabled(state, now)
+    return latest_table(state, operator_set, required_stake)
 
 
-def newest_table(state: ContractState, operator_set: OperatorSetId, required_stake: int) -> AnyTable:
+def latest_table(state: ContractState, operator_set: OperatorSetId, required_stake: int) -> AnyTable:
     """Return an operator set's latest table. Raises RevertedError if the table is missing or has too little stake."""
     tables = state.tables.get(operator_set, ())
     if not tables:
@@ -161,13 +161,13 @@ def newest_table(state: ContractState, operator_set: OperatorSetId, required_sta
     return tables[-1]
 
 
-def require_bn254(state: ContractState, now: ChainTime) -> None:
+def require_bn254_enabled(state: ContractState, now: ChainTime) -> None:
     """Raises RevertedError if BN254 keys are no longer accepted."""
     if 0 < state.bn254_end < now:
         raise revert_error("Bn254Ended", state.bn254_end, now)
 
 
-def require_fresh(state: ContractState, table: AnyTable, deadline: ChainTime) -> None:
+def require_fresh_table(state: ContractState, table: AnyTable, deadline: ChainTime) -> None:
     """Raises RevertedError if the table goes stale before the deadline."""
     lifetime_s = table_lifetime(table.max_staleness_s, state.max_table_age_s)
     fresh_until = table.reference_timestamp + lifetime_s
@@ -188,7 +188,7 @@ def require_certificate_matches(
         raise revert_error("InvalidMessageHash", expected, certificate.message_hash)
 
 
-def require_signed(certificate: AnyCertificate) -> None:
+def require_signers(certificate: AnyCertificate) -> None:
     """Raises RevertedError for a certificate without signers."""
     if not isinstance(certificate, Certificate):
         if not certificate.signatures:
@@ -222,7 +222,7 @@ def verified_weights(
     try:
         if isinstance(certificate, Certificate):
             certificate.apk.check(backend)
-        return verify_any(certificate, table, backend), table.total_weights
+        return verify_certificate_for_curve(certificate, table, backend), table.total_weights
     except PointError as error:
         raise revert_error("VerificationFailed") from error
     except RefusedError as error:

@@ -14,7 +14,7 @@ from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.calls import decode_terms
-from hourglass.extensions.schedules.contracts.port import Limits
+from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.testing.fakes.chain.schedule_state import (
@@ -75,9 +75,9 @@ class ScheduleCall:
             raise RevertedError(Reason.CALL_REFUSED, "unknown", str(error)) from error
         match function, arguments:
             case "start", ():
-                self._start_due()
+                self._start_due_occurrence()
             case "start", (event_log,):
-                self._start_for(event_log)
+                self._start_for_event(event_log)
             case "restart", (execution_id,):
                 self._restart(ExecutionId(execution_id))
             case "replace", (execution_id,):
@@ -99,14 +99,14 @@ class ScheduleCall:
             creator, workflow = terms[0], terms[1]
             kind = EventScheduleState(terms[2], tuple(terms[3]), BlockNumber(0), *at_least)
         owner = self.progress.sender
-        new_address = _address(owner, terms, 0)
+        new_address = _derive_schedule_address(owner, terms, 0)
         if new_address in self._schedules:
-            new_address = _address(owner, terms, len(self._schedules))
+            new_address = _derive_schedule_address(owner, terms, len(self._schedules))
         self.address = new_address
         self._log("Schedules", SCHEDULES, "ScheduleCreated", schedule=str(new_address), owner=str(owner))
-        record = StoredSchedule(owner, creator, workflow, kind, Limits(*limits), call.value_wei)
+        record = StoredSchedule(owner, creator, workflow, kind, SpendingLimits(*limits), call.value_wei)
         self.progress.state = replace(self.progress.state, schedules={**self._schedules, new_address: record})
-        self._begin()
+        self._reset_to_next_occurrence()
 
     def _execute_owner_call(self, function: str, arguments: tuple[Any, ...]) -> None:
         record = self._schedule
@@ -118,10 +118,10 @@ class ScheduleCall:
                 self._log_started(0, self._start_execution(record.kind.schedule.payload), 0)
             case "setPaused", (is_paused,):
                 if record.is_paused and not is_paused:
-                    self._begin()
+                    self._reset_to_next_occurrence()
                 self._update_schedule(is_paused=is_paused)
             case "setLimits", (limits,):
-                self._update_schedule(limits=Limits(*limits))
+                self._update_schedule(limits=SpendingLimits(*limits))
             case "cancel", (execution_id,):
                 self.perform(self.address, CancelExecution(ExecutionId(execution_id)))
             case "withdraw", (amount,):
@@ -132,7 +132,7 @@ class ScheduleCall:
             case _:
                 raise ValueError(f"the in-memory fake of a schedule does not implement {function}")
 
-    def _begin(self) -> None:
+    def _reset_to_next_occurrence(self) -> None:
         """Activate the schedule from the current block on. Earlier occurrences and events are ignored."""
         match self._schedule.kind:
             case TimedScheduleState() as times:
@@ -145,12 +145,12 @@ class ScheduleCall:
 
     # ── Timed schedules ───────────────────────────────────────────────────────────────────────────────
 
-    def _start_due(self) -> None:
+    def _start_due_occurrence(self) -> None:
         record, now = self._schedule, self.progress.now
         assert isinstance(record.kind, TimedScheduleState)
         if record.is_paused:
             raise revert_error("Paused")
-        found = record.kind.due(record.limits.runs, now)
+        found = record.kind.due_occurrence(record.limits.runs, now)
         if found.at is None:
             raise revert_error("NotDue", found.later or 0)
         first, terms = record.kind.next_at, record.kind.schedule
@@ -182,10 +182,10 @@ class ScheduleCall:
 
     # ── Event schedules ───────────────────────────────────────────────────────────────────────────────
 
-    def _start_for(self, event_log: tuple[bytes, int, tuple[bytes, ...], bytes]) -> None:
+    def _start_for_event(self, event_log: tuple[bytes, int, tuple[bytes, ...], bytes]) -> None:
         transaction_hash, index, topics, data = event_log
-        kind = self._events
-        is_awaited = _matches(kind.topics, topics) and _meets_minimum(kind.at_least, data)
+        kind = self._event_schedule_state
+        is_awaited = _topics_match(kind.topics, topics) and _meets_minimum(kind.at_least, data)
         if not is_awaited:
             raise revert_error("OtherEvent")
         payload = encode_event_payload(
@@ -193,11 +193,11 @@ class ScheduleCall:
         )
         if payload in kind.begun:
             raise revert_error("AlreadyStarted")
-        self._run(payload)
+        self._start_event_execution(payload)
 
     def _restart(self, execution_id: ExecutionId) -> None:
         """Start a new execution for an event whose latest execution ended without a result."""
-        payload, latest = self._restartable(execution_id)
+        payload, latest = self._require_restartable_event(execution_id)
         if self._is_running_after_timeouts(execution_id):
             raise revert_error("NothingToRestart", execution_id)
         status = self.progress.execution(execution_id).status
@@ -209,11 +209,11 @@ class ScheduleCall:
             closed_at = latest.first_started_at + RESTART_WINDOW_S
             if self.progress.now > closed_at:
                 raise revert_error("RestartWindowClosed", closed_at)
-        self._run(payload, latest)
+        self._start_event_execution(payload, latest)
 
     def _replace(self, execution_id: ExecutionId) -> None:
         """Cancel an event's running execution and start another."""
-        payload, latest = self._restartable(execution_id)
+        payload, latest = self._require_restartable_event(execution_id)
         if not self._is_running_after_timeouts(execution_id):
             raise revert_error("NothingToRestart", execution_id)
         sender = self.progress.sender
@@ -224,7 +224,7 @@ class ScheduleCall:
                 raise revert_error("ReplacementNotAllowed", str(sender).lower())
             latest = replace(latest, replaced_by=latest.replaced_by | {sender})
         self.perform(self.address, CancelExecution(execution_id))
-        self._run(payload, latest)
+        self._start_event_execution(payload, latest)
 
     def _has_progress_to_lose(self, execution_id: ExecutionId) -> bool:
         execution = self.progress.execution(execution_id)
@@ -235,19 +235,19 @@ class ScheduleCall:
             for index, phase in enumerate(phases)
         )
 
-    def _restartable(self, execution_id: ExecutionId) -> tuple[bytes, EventStartRecord]:
+    def _require_restartable_event(self, execution_id: ExecutionId) -> tuple[bytes, EventStartRecord]:
         """Return the payload and the start record of the event that started this execution.
 
         Reverts unless the execution is the event's latest one and has no result.
         """
         execution = self.progress.execution(execution_id)
-        latest = self._events.begun.get(execution.payload)
+        latest = self._event_schedule_state.begun.get(execution.payload)
         has_result = any(phase.status is PhaseStatus.COMPLETED for phase in execution.phases.values())
         if latest is None or latest.execution != execution_id or has_result:
             raise revert_error("NothingToRestart", execution_id)
         return execution.payload, latest
 
-    def _run(self, payload: bytes, previous: EventStartRecord | None = None) -> ExecutionId:
+    def _start_event_execution(self, payload: bytes, previous: EventStartRecord | None = None) -> ExecutionId:
         """Start an execution for an event. The schedule reimburses only its owner and allowlisted aggregators."""
         record, sender, event = self._schedule, self.progress.sender, decode_event_payload(payload)
         assert event is not None
@@ -258,7 +258,11 @@ class ScheduleCall:
             latest = EventStartRecord(sender, execution_id, self.progress.now)
         else:
             latest = replace(previous, starter=sender, execution=execution_id)
-        self._update_schedule(kind=replace(self._events, begun={**self._events.begun, payload: latest}))
+        self._update_schedule(
+            kind=replace(
+                self._event_schedule_state, begun={**self._event_schedule_state.begun, payload: latest}
+            )
+        )
         spent = self._reimburse_gas() if self._is_owner_or_aggregator else 0
         self._log_started(int.from_bytes(event.transaction_hash, "big"), execution_id, spent)
         return execution_id
@@ -268,7 +272,7 @@ class ScheduleCall:
         return self.progress.sender in (self._schedule.owner, *self.progress.state.aggregators)
 
     @property
-    def _events(self) -> EventScheduleState:
+    def _event_schedule_state(self) -> EventScheduleState:
         kind = self._schedule.kind
         assert isinstance(kind, EventScheduleState)
         return kind
@@ -331,7 +335,7 @@ class ScheduleCall:
         self._log("TimedSchedule", self.address, "Started", **event_fields)
 
     def _log(self, contract: str, emitter: Address, name: str, **fields: Any) -> None:
-        topics, data = load_contract(contract).log(name, fields)
+        topics, data = load_contract(contract).encode_log(name, fields)
         self.progress.events.append(ChainLog(self.progress.block.number, emitter, topics, data))
 
 
@@ -341,7 +345,7 @@ def overdue_phases(execution: ExecutionState, now: int) -> tuple[PhaseIndex, ...
     return tuple(index for index, attempt in started if attempt is not None and attempt.deadline < now)
 
 
-def _matches(topic_filter: tuple[bytes, ...], topics: tuple[bytes, ...]) -> bool:
+def _topics_match(topic_filter: tuple[bytes, ...], topics: tuple[bytes, ...]) -> bool:
     """Return True if a log's topics match the filter, where a zero topic is a wildcard.
 
     The number of topics is also limited, so that one log cannot be submitted in two different encodings.
@@ -355,6 +359,6 @@ def _meets_minimum(at_least: int, data: bytes) -> bool:
     return not at_least or (len(data) >= WORD_BYTES and int.from_bytes(data[:WORD_BYTES], "big") >= at_least)
 
 
-def _address(owner: Address, terms: tuple[Any, ...], number: int) -> Address:
+def _derive_schedule_address(owner: Address, terms: tuple[Any, ...], number: int) -> Address:
     """Derive a new schedule's address from its owner and terms."""
     return Address(keccak(SCHEDULES + owner + repr((terms, number)).encode())[-ADDRESS_BYTES:])

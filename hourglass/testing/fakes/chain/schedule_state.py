@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from hourglass.extensions.schedules.contracts.port import Limits
+from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, ExecutionId
 from hourglass.workflow.occurrences import NextOccurrence, find_due_occurrence
 from hourglass.workflow.schedules import Schedule
@@ -21,7 +21,7 @@ class TimedScheduleState:
     next_at: int | None
     """The earliest occurrence that has not been started, skipped or missed. None if no occurrences remain."""
 
-    def due(self, runs: int, now: int) -> NextOccurrence:
+    def due_occurrence(self, runs: int, now: int) -> NextOccurrence:
         """Return the occurrence that is due at `now`, given the number of remaining runs."""
         return find_due_occurrence(self.schedule, self.next_at if runs else None, now)
 
@@ -60,7 +60,7 @@ class StoredSchedule:
     creator: Address
     workflow: str
     kind: TimedScheduleState | EventScheduleState
-    limits: Limits
+    limits: SpendingLimits
     balance_wei: int
     is_paused: bool = False
     spent_on: int = 0

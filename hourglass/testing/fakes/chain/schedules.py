@@ -9,9 +9,9 @@ from hourglass.extensions.schedules.contracts.event_names import describe_trigge
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
 from hourglass.extensions.schedules.contracts.port import (
     EventSchedule,
-    NotStarted,
-    Overview,
+    ScheduleOverview,
     StartOccurrence,
+    StartRejection,
 )
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import PRIORITY_FEE_WEI, MemoryChain
@@ -39,52 +39,59 @@ class MemorySchedules(LogBasedSchedules):
         """The fixed address of the fake `Schedules` contract."""
         return SCHEDULES
 
-    async def overview(self) -> tuple[Overview, ...]:
+    async def list_timed_overviews(self) -> tuple[ScheduleOverview, ...]:
         """Return the state of all timed schedules, oldest first."""
-        return await self.list_served(for_events=False)
+        return await self.list_served_schedules(for_events=False)
 
-    async def list_served(self, for_events: bool) -> tuple[Overview, ...]:
+    async def list_served_schedules(self, for_events: bool) -> tuple[ScheduleOverview, ...]:
         """Return all event schedules if `for_events` is set, and all timed schedules otherwise."""
-        head_block = await self.chain.newest()
+        head_block = await self.chain.visible_head_with_state()
         return tuple(
-            _overview(address, record, head_block)
+            _build_overview(address, record, head_block)
             for address, record in head_block.state.schedules.items()
             if isinstance(record.kind, EventScheduleState) == for_events
         )
 
     async def read_overviews(
         self, which: Sequence[Address], for_events: bool = False
-    ) -> tuple[Overview, ...]:
+    ) -> tuple[ScheduleOverview, ...]:
         """Return the current state of the schedules at the given addresses."""
         return tuple(
-            overview for overview in await self.list_served(for_events) if overview.schedule in which
+            overview
+            for overview in await self.list_served_schedules(for_events)
+            if overview.schedule in which
         )
 
-    async def at_least(self, schedule: Address) -> int | None:
+    async def minimum_event_value(self, schedule: Address) -> int | None:
         """Return the minimum value that an event schedule requires in the first word of an event's data.
 
         Returns None for a timed schedule.
         """
-        kind = (await self.chain.newest()).state.schedules[schedule].kind
+        kind = (await self.chain.visible_head_with_state()).state.schedules[schedule].kind
         return kind.at_least if isinstance(kind, EventScheduleState) else None
 
-    async def simulate(self, sender: Address, schedule: Address, data: bytes) -> StartOccurrence | NotStarted:
+    async def simulate(
+        self, sender: Address, schedule: Address, data: bytes
+    ) -> StartOccurrence | StartRejection:
         """Simulate a start, and return either the call to send or the reason why the start would fail."""
         call, ledger = StartOccurrence(schedule, data), self.chain.ledger
-        price, schedules = ledger.base_fee_wei + PRIORITY_FEE_WEI, (await self.chain.newest()).state.schedules
+        price, schedules = (
+            ledger.base_fee_wei + PRIORITY_FEE_WEI,
+            (await self.chain.visible_head_with_state()).state.schedules,
+        )
         if schedule not in schedules:
             raise ChainError(Reason.CONTRACT_MISSING, f"The endpoint has no schedule {schedule}.")
         price_rejection = check_gas_price(price, schedules[schedule].limits)
         if price_rejection is not None:
             return price_rejection
         try:
-            ledger.simulate(call, sender, await self.chain.newest(), gas_price_wei=price)
+            ledger.simulate(call, sender, await self.chain.visible_head_with_state(), gas_price_wei=price)
         except RevertedError as error:
-            return NotStarted(error.reason, error.detail, is_over=error.error_name in TERMINAL_ERRORS)
+            return StartRejection(error.reason, error.detail, is_over=error.error_name in TERMINAL_ERRORS)
         return call
 
 
-def _overview(address: Address, record: StoredSchedule, head_block: MinedBlock) -> Overview:
+def _build_overview(address: Address, record: StoredSchedule, head_block: MinedBlock) -> ScheduleOverview:
     match record.kind:
         case TimedScheduleState() as times:
             starts, awaits, next_at = times.schedule.when, None, times.next_at if record.limits.runs else None
@@ -94,7 +101,7 @@ def _overview(address: Address, record: StoredSchedule, head_block: MinedBlock) 
             awaits = EventSchedule(
                 address, record.workflow, events.emitter, topics, events.since, events.at_least
             )
-    return Overview(
+    return ScheduleOverview(
         schedule=address,
         owner=record.owner,
         creator=record.creator,
@@ -105,11 +112,11 @@ def _overview(address: Address, record: StoredSchedule, head_block: MinedBlock) 
         starts=starts,
         awaits=awaits,
         limits=record.limits,
-        due_at=_due(record, head_block),
+        due_at=_due_timestamp(record, head_block),
     )
 
 
-def _due(record: StoredSchedule, head_block: MinedBlock) -> int | None:
+def _due_timestamp(record: StoredSchedule, head_block: MinedBlock) -> int | None:
     """Return the timestamp of the occurrence that is due, or None, as `Schedules.due` does."""
     if record.is_paused or not record.balance_wei or not isinstance(record.kind, TimedScheduleState):
         return None
@@ -121,4 +128,4 @@ def _due(record: StoredSchedule, head_block: MinedBlock) -> int | None:
         and not overdue_phases(before, head_block.header.timestamp)
     ):
         return None
-    return record.kind.due(record.limits.runs, head_block.header.timestamp).at
+    return record.kind.due_occurrence(record.limits.runs, head_block.header.timestamp).at

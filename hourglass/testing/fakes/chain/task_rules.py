@@ -12,9 +12,9 @@ from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, Task
 from hourglass.common.keccak import keccak
 from hourglass.testing.fakes.chain.rules import (
     ContractState,
-    MachineSettings,
+    StateMachineSettings,
     StoredTask,
-    newest_table,
+    latest_table,
     revert_error,
     verified_weights,
 )
@@ -43,7 +43,7 @@ class TaskTerms(NamedTuple):
 
 
 def apply_create_task(
-    state: ContractState, settings: MachineSettings, block: Block, terms: TaskTerms
+    state: ContractState, settings: StateMachineSettings, block: Block, terms: TaskTerms
 ) -> tuple[ContractState, TaskHash]:
     """Create a task, and return the new state and the task hash.
 
@@ -52,7 +52,7 @@ def apply_create_task(
     operator_set, payload, sla_s, threshold = terms
     if not payload:
         raise revert_error("PayloadIsEmpty")
-    table = newest_table(state, operator_set, 0)
+    table = latest_table(state, operator_set, 0)
     if table.max_staleness_s and block.timestamp + sla_s > table.reference_timestamp + table.max_staleness_s:
         raise revert_error("CertificateStale")
     # The hash only has to be unique. It need not match EigenLayer's, because nothing recomputes it.
@@ -75,7 +75,11 @@ def apply_create_task(
 
 
 def apply_submit_result(
-    state: ContractState, settings: MachineSettings, block: Block, sender: Address, call: SubmitTaskResult
+    state: ContractState,
+    settings: StateMachineSettings,
+    block: Block,
+    sender: Address,
+    call: SubmitTaskResult,
 ) -> ContractState:
     """The state after `submitResult`. Raises RevertedError where the mailbox reverts."""
     record = state.tasks.get(call.task_hash)

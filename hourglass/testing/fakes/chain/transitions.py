@@ -16,10 +16,10 @@ from hourglass.testing.fakes.chain.consumers import MemoryConsumer, MemoryContra
 from hourglass.testing.fakes.chain.rules import (
     AttemptStart,
     ContractState,
-    MachineSettings,
-    require_fresh,
+    StateMachineSettings,
+    require_fresh_table,
     revert_error,
-    table_to_pin,
+    table_for_new_attempt,
 )
 from hourglass.workflow.definition import FailurePolicy, RegisteredWorkflow, TriggerMode
 from hourglass.workflow.events import (
@@ -33,7 +33,13 @@ from hourglass.workflow.events import (
     WorkflowEvent,
     WorkflowFailed,
 )
-from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus, apply, startable_phases
+from hourglass.workflow.execution import (
+    ExecutionState,
+    ExecutionStatus,
+    PhaseStatus,
+    apply_event,
+    startable_phases,
+)
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex
 from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.trigger_rules import evaluate_from_results
@@ -43,7 +49,7 @@ from hourglass.workflow.trigger_rules import evaluate_from_results
 class CallState:
     """The state changes and events that a call has produced so far, kept on a copy of the contract state."""
 
-    home: MachineSettings
+    home: StateMachineSettings
     state: ContractState
     block: Block
     """The block in which the call is performed, or at whose end it is simulated."""
@@ -87,20 +93,20 @@ class CallState:
     def emit(self, event: ExecutionEvent) -> None:
         """Apply the event and log it."""
         before = self.state.executions.get(event.execution_id)
-        after = apply(before, event)
+        after = apply_event(before, event)
         self.state = replace(self.state, executions={**self.state.executions, after.execution_id: after})
         self.events.append(event)
 
     # ── Starting phases ───────────────────────────────────────────────────────────────────────────────
 
-    def start(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
+    def start_attempt(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
         """Open the phase's next attempt. Raises RevertedError without a usable table, and then changes nothing."""
         execution, workflow = self.execution_and_workflow(execution_id, index)
         phase, operator_set = workflow.definition.phases[index], workflow.operator_set(index)
         before = execution.phase(index)
         deadline = self._deadline(execution_id, phase.timeout_s)
-        table = table_to_pin(self.state, operator_set, phase.required_stake, self.now)
-        require_fresh(self.state, table, deadline)
+        table = table_for_new_attempt(self.state, operator_set, phase.required_stake, self.now)
+        require_fresh_table(self.state, table, deadline)
         if before.started is None:
             inputs = inputs_hash(execution.payload, execution.results(phase.dependencies))
         else:
@@ -137,7 +143,7 @@ class CallState:
         condition = decode(phase.trigger_condition, phase.dependencies)
         return evaluate_from_results(condition, execution.results(phase.dependencies))
 
-    def start_or_end(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
+    def start_or_resolve_phase(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
         """Open the phase's next attempt, skip the phase, or apply its failure policy."""
         execution, workflow = self.execution_and_workflow(execution_id, index)
         attempt = _next_attempt(execution, index)
@@ -148,7 +154,7 @@ class CallState:
                     self.emit(PhaseSkipped(execution_id, index, attempt))
                     return
                 raise revert_error("TriggerNotMet")
-            self.start(execution_id, index)
+            self.start_attempt(execution_id, index)
         except RevertedError as error:
             self.emit(PhaseFailed(execution_id, index, attempt, error.error_name))
             self.apply_failure_policy(execution_id, index)
@@ -164,14 +170,14 @@ class CallState:
                 self.emit(PhaseGivenUp(execution_id, index))
             case FailurePolicy.FALLBACK:
                 self.emit(PhaseFellBack(execution_id, index, options.fallback_phase))
-                self.start_or_end(execution_id, options.fallback_phase)
+                self.start_or_resolve_phase(execution_id, options.fallback_phase)
 
-    def advance(self, execution_id: ExecutionId) -> None:
+    def advance_execution(self, execution_id: ExecutionId) -> None:
         """Start all phases whose dependencies are done, in index order. Complete the execution if no phases remain."""
         _, workflow = self.execution_and_workflow(execution_id, PhaseIndex(0))
         definition = workflow.definition
         while ready := startable_phases(self.execution(execution_id), definition):
-            self.start_or_end(execution_id, ready[0])
+            self.start_or_resolve_phase(execution_id, ready[0])
         execution = self.execution(execution_id)
         needed = set(map(PhaseIndex, range(len(definition.phases)))) - definition.fallbacks
         if execution.status is ExecutionStatus.RUNNING and all(map(execution.is_resolved, needed)):

@@ -13,8 +13,11 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ConfigError, DefinitionError
-from hourglass.extensions.delivery.contracts.consumers import deliveries_for, set_consumers
-from hourglass.extensions.delivery.contracts.remote_consumers import reports_for, set_remote_consumers
+from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none, set_consumers
+from hourglass.extensions.delivery.contracts.remote_consumers import (
+    reports_client_or_none,
+    set_remote_consumers,
+)
 from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 
@@ -51,14 +54,14 @@ async def test_consumers_are_named_once_and_follow_the_definition(shared_chain: 
         async with EvmChain.connect(config) as chain:
             sender = TransactionSender(chain, deployed.admin)
             definition = oracle(str(FEED), Consumer(GUARD, gas_limit=90_000)).compile()
-            deliveries = await deliveries_for(definition, chain, config)
+            deliveries = await deliveries_client_or_none(definition, chain, config)
             assert deliveries is not None
             workflow_id = (await register(sender, definition)).event.workflow_id
             assert await set_consumers(sender, deliveries, workflow_id, definition) > 0
             assert await set_consumers(sender, deliveries, workflow_id, definition) == 0, (
                 "nothing is left to say"
             )
-            found = [await deliveries.consumer_of(workflow_id, PhaseIndex(index)) for index in range(2)]
+            found = [await deliveries.get_consumer(workflow_id, PhaseIndex(index)) for index in range(2)]
             assert [(one.account, one.gas_limit) for one in found if one] == [
                 (FEED, 500_000),
                 (GUARD, 90_000),
@@ -66,10 +69,12 @@ async def test_consumers_are_named_once_and_follow_the_definition(shared_chain: 
 
             without = oracle(None, GUARD).compile()
             assert await set_consumers(sender, deliveries, workflow_id, without) > 0
-            assert await deliveries.consumer_of(workflow_id, PhaseIndex(0)) is None
+            assert await deliveries.get_consumer(workflow_id, PhaseIndex(0)) is None
 
             with pytest.raises(ConfigError, match=r"chain\.deliveries"):
-                await deliveries_for(definition, chain, config.model_copy(update={"deliveries": None}))
+                await deliveries_client_or_none(
+                    definition, chain, config.model_copy(update={"deliveries": None})
+                )
 
 
 async def test_consumers_on_other_chains_are_named_here_and_follow_the_definition(
@@ -82,28 +87,30 @@ async def test_consumers_on_other_chains_are_named_here_and_follow_the_definitio
         async with EvmChain.connect(config) as chain:
             definition = oracle([FEED, Consumer(GUARD, chain_id=8_453)], None).compile()
             with pytest.raises(ConfigError, match=r"chain\.reports"):
-                await reports_for(definition, chain, config)
+                await reports_client_or_none(definition, chain, config)
             made = await deploy(
                 chain, deployed.admin, "Reports", str(chain.state_machine), str(deployed.deliveries)
             )
-            reports = await reports_for(definition, chain, config.model_copy(update={"reports": str(made)}))
+            reports = await reports_client_or_none(
+                definition, chain, config.model_copy(update={"reports": str(made)})
+            )
             assert reports is not None
             sender = TransactionSender(chain, deployed.admin)
             workflow_id = (await register(sender, definition)).event.workflow_id
             named = partial(set_remote_consumers, sender, reports, workflow_id)
             assert await named(definition) > 0
             assert await named(definition, others=[10]) == 0, "nothing is left to say"
-            assert await reports.consumer_of(workflow_id, PhaseIndex(0), ChainId(8_453)) == Consumer(
+            assert await reports.get_consumer(workflow_id, PhaseIndex(0), ChainId(8_453)) == Consumer(
                 GUARD, chain_id=8_453, confirmations=0
             )
             # On a public chain the default is finality, and an explicit number is kept.
             monkeypatch.setattr("hourglass.extensions.delivery.contracts.remote_consumers.LOCAL_CHAIN", 0)
             for given, stored in ((None, UNTIL_FINALIZED), (64, 64), (0, 0)):
                 await named(oracle(Consumer(GUARD, chain_id=8_453, confirmations=given), None).compile())
-                found = await reports.consumer_of(workflow_id, PhaseIndex(0), ChainId(8_453))
+                found = await reports.get_consumer(workflow_id, PhaseIndex(0), ChainId(8_453))
                 assert found == Consumer(GUARD, chain_id=8_453, confirmations=stored)
             assert await named(oracle(FEED, None).compile(), others=[8_453]) > 0
-            assert await reports.consumer_of(workflow_id, PhaseIndex(0), ChainId(8_453)) is None
+            assert await reports.get_consumer(workflow_id, PhaseIndex(0), ChainId(8_453)) is None
 
 
 def test_each_chain_has_one_contract() -> None:

@@ -10,9 +10,9 @@ from shared_chain import SharedChain
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.transactions.pricing import cap_tip_to_refund, max_cost_wei, plan
+from hourglass.chain.transactions.pricing import cap_tip_to_refund, max_cost_wei, plan_transaction
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import Budget, Spending
+from hourglass.chain.transactions.spending import Budget, SpendingLimits
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
@@ -22,7 +22,7 @@ from hourglass.testing.chain_under_test import (
     ONE_PHASE,
     THIRD_PARTY,
     ChainUnderTest,
-    chain_with_contracts,
+    open_anvil_chain,
 )
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 
@@ -49,15 +49,17 @@ class Scene:
     async def completed(self, result: bytes = PRICE) -> DeliveryArguments:
         """Of another execution."""
         execution = await self.world.execute(self.workflow)
-        await self.world.send(await self.world.submission(execution, FIRST, result))
-        return DeliveryArguments(execution, FIRST, await self.deliveries.number_of(execution), result)
+        await self.world.send(await self.world.build_result_submission(execution, FIRST, result))
+        return DeliveryArguments(
+            execution, FIRST, await self.deliveries.get_execution_number(execution), result
+        )
 
 
 @pytest.fixture
 async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
     async with (
         shared_chain.as_deployed() as (anvil, deployed),
-        chain_with_contracts(anvil, deployed) as world,
+        open_anvil_chain(anvil, deployed) as world,
     ):
         chain, admin = world.chain, world.admin
         assert isinstance(chain, EvmChain)
@@ -66,19 +68,23 @@ async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
         feed = await deploy(chain, admin, "PriceFeed", *arguments)
         workflow = await world.register_workflow(ONE_PHASE)
         execution = await world.execute(workflow)
-        await world.send(await world.submission(execution, FIRST, PRICE))
+        await world.send(await world.build_result_submission(execution, FIRST, PRICE))
         yield Scene(world, chain, EvmDeliveries(chain, deployed.deliveries), feed, workflow, execution)
 
 
 async def test_half_of_the_daily_budget_is_kept_for_certificates(scene: Scene) -> None:
     await scene.name(scene.feed)
-    ready = await scene.deliveries.prepare(
+    ready = await scene.deliveries.prepare_delivery(
         DeliveryArguments(scene.execution, FIRST, 1, PRICE), THIRD_PARTY.address
     )
     assert isinstance(ready, DeliverResult)
-    cost = max_cost_wei(plan(0, ready.min_gas, cap_tip_to_refund(await scene.chain.fees()), 10**12))
+    cost = max_cost_wei(
+        plan_transaction(0, ready.min_gas, cap_tip_to_refund(await scene.chain.fees()), 10**12)
+    )
     poor, rich = (
-        TransactionSender(scene.chain, THIRD_PARTY, timeout_s=10, spending=Spending(budget=Budget(budget)))
+        TransactionSender(
+            scene.chain, THIRD_PARTY, timeout_s=10, spending=SpendingLimits(budget=Budget(budget))
+        )
         for budget in (cost * 3 // 2, cost * 3)
     )
     with pytest.raises(ChainError) as caught:
@@ -90,8 +96,8 @@ async def test_half_of_the_daily_budget_is_kept_for_certificates(scene: Scene) -
 
 async def test_it_finds_whole_results(scene: Scene) -> None:
     later = await scene.completed(b"\x07" * 5_000)
-    assert await scene.deliveries.result_of(later.execution_id, FIRST) == b"\x07" * 5_000
-    assert await scene.deliveries.result_of(scene.execution, FIRST) == PRICE
+    assert await scene.deliveries.read_phase_result(later.execution_id, FIRST) == b"\x07" * 5_000
+    assert await scene.deliveries.read_phase_result(scene.execution, FIRST) == PRICE
 
 
 async def test_settings_name_the_contract_of_this_state_machine_or_none(scene: Scene) -> None:

@@ -32,8 +32,8 @@ from hourglass.testing.chain_under_test import (
     THIRD_PARTY,
     TWO_PHASES,
     ChainUnderTest,
-    chain_in_memory,
-    chain_with_contracts,
+    open_anvil_chain,
+    open_memory_chain,
 )
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.consumers import (
@@ -41,7 +41,7 @@ from hourglass.testing.fakes.chain.consumers import (
     ConsumerReverted,
     MemoryConsumer,
     ReportedResult,
-    accept,
+    accept_any_result,
 )
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.workflow.definition import Consumer
@@ -85,11 +85,13 @@ class Scene:
     async def completed(self, result: bytes = PRICE, by: Account | None = None) -> DeliveryArguments:
         """Of another execution."""
         execution = await self.world.execute(self.workflow, account=by)
-        await self.world.send(await self.world.submission(execution, FIRST, result))
-        return DeliveryArguments(execution, FIRST, await self.deliveries.number_of(execution), result)
+        await self.world.send(await self.world.build_result_submission(execution, FIRST, result))
+        return DeliveryArguments(
+            execution, FIRST, await self.deliveries.get_execution_number(execution), result
+        )
 
     async def ready(self, arguments: DeliveryArguments) -> DeliverResult:
-        found = await self.deliveries.prepare(arguments, THIRD_PARTY.address)
+        found = await self.deliveries.prepare_delivery(arguments, THIRD_PARTY.address)
         assert isinstance(found, DeliverResult), found
         return found
 
@@ -98,7 +100,7 @@ class Scene:
         return await sender.send(await self.ready(arguments))
 
     async def refusal(self, arguments: DeliveryArguments) -> DeliveryRefusal:
-        refused = await self.deliveries.prepare(arguments, THIRD_PARTY.address)
+        refused = await self.deliveries.prepare_delivery(arguments, THIRD_PARTY.address)
         assert isinstance(refused, DeliveryRefusal)
         return refused
 
@@ -106,12 +108,12 @@ class Scene:
 @pytest.fixture(params=["memory", "anvil"])
 async def scene(request: pytest.FixtureRequest, shared_chain: SharedChain) -> AsyncIterator[Scene]:
     if request.param == "memory":
-        async with chain_in_memory() as world:
+        async with open_memory_chain() as world:
             yield await in_memory(world)
         return
     async with (
         shared_chain.as_deployed() as (anvil, deployed),
-        chain_with_contracts(anvil, deployed) as world,
+        open_anvil_chain(anvil, deployed) as world,
     ):
         chain, admin = world.chain, world.admin
         assert isinstance(chain, EvmChain)
@@ -141,7 +143,7 @@ async def in_memory(world: ChainUnderTest) -> Scene:
         MemoryDeliveries(world.chain),
         await deployed(price_feed, GAS_LIMIT // 2),
         lambda: deployed(burn, GAS_LIMIT),
-        lambda: deployed(accept, GAS_LIMIT // 2, True),
+        lambda: deployed(accept_any_result, GAS_LIMIT // 2, True),
         *await completed(world),
     )
 
@@ -149,7 +151,7 @@ async def in_memory(world: ChainUnderTest) -> Scene:
 async def completed(world: ChainUnderTest) -> tuple[WorkflowId, ExecutionId]:
     workflow = await world.register_workflow(ONE_PHASE)
     execution = await world.execute(workflow)
-    await world.send(await world.submission(execution, FIRST, PRICE))
+    await world.send(await world.build_result_submission(execution, FIRST, PRICE))
     return workflow, execution
 
 
@@ -157,13 +159,15 @@ def price_feed(certified: ReportedResult, before: Sequence[ReportedResult]) -> N
     """As the contract of that name."""
     feed, latest = load_contract("PriceFeed"), max((one.execution_number for one in before), default=0)
     if certified.workflow_name != ONE_PHASE.name:
-        raise ConsumerReverted(feed.revert("OtherWorkflow", str(certified.creator), certified.workflow_name))
+        raise ConsumerReverted(
+            feed.encode_revert("OtherWorkflow", str(certified.creator), certified.workflow_name)
+        )
     if certified.initiator != certified.creator:
-        raise ConsumerReverted(feed.revert("InitiatorNotTrusted", str(certified.initiator)))
+        raise ConsumerReverted(feed.encode_revert("InitiatorNotTrusted", str(certified.initiator)))
     if certified.execution_number < latest:
-        raise ConsumerReverted(feed.revert("OldResult", latest, certified.execution_number))
+        raise ConsumerReverted(feed.encode_revert("OldResult", latest, certified.execution_number))
     if len(certified.result) != len(PRICE):
-        raise ConsumerReverted(feed.revert("NotAPrice", certified.result))
+        raise ConsumerReverted(feed.encode_revert("NotAPrice", certified.result))
 
 
 def burn(_certified: ReportedResult, _before: Sequence[ReportedResult]) -> None:
@@ -172,11 +176,11 @@ def burn(_certified: ReportedResult, _before: Sequence[ReportedResult]) -> None:
 
 async def test_a_result_takes_effect_once_by_whoever_brings_it(scene: Scene) -> None:
     deliveries, first = scene.deliveries, scene.first
-    assert await deliveries.consumer_of(scene.workflow, FIRST) is None
+    assert await deliveries.get_consumer(scene.workflow, FIRST) is None
     assert "NoConsumer" in (await scene.refusal(first)).error
     feed = scene.feed
     await scene.name(feed)
-    assert await deliveries.consumer_of(scene.workflow, FIRST) == Consumer(feed, GAS_LIMIT)
+    assert await deliveries.get_consumer(scene.workflow, FIRST) == Consumer(feed, GAS_LIMIT)
 
     ready = await scene.ready(first)
     assert ready.min_gas > GAS_LIMIT
@@ -204,13 +208,13 @@ async def test_it_tells_of_starts_results_consumers_and_deliveries_in_order(scen
     expected = [WorkflowExecutionStarted, PhaseStarted, PhaseCompleted, WorkflowCompleted]
     assert [type(one) for one in told[1:5]] == expected
     assert told[5:] == [Delivered(arguments.execution_id, FIRST, feed)]
-    assert [one.event for one in await deliveries.events_of(head)] == told[5:]
+    assert [one.event for one in await deliveries.events_in_block(head)] == told[5:]
     for one in logged:
         block = await chain.block(one.block)
         assert block is not None
         assert (block.hash, one.log_index >= 0) == (one.block_hash, True)
 
-    topics = load_contract("Deliveries").topic("Delivered"), arguments.execution_id, bytes(32)
+    topics = load_contract("Deliveries").event_topic("Delivered"), arguments.execution_id, bytes(32)
     (log,) = await chain.logs_matching(deliveries.address, topics, BlockNumber(0), head.number)
     assert (log.block, log.topics[3], log.data) == (head.number, bytes(12) + feed, b"")
 
@@ -293,7 +297,7 @@ async def test_only_the_creator_names_consumers_and_none_without_gas_or_with_too
         assert await refused(gas_limit=gas_limit) is Reason.CALL_REFUSED
     await scene.name(feed, 10_000_000)
     await scene.name(None)
-    assert await scene.deliveries.consumer_of(scene.workflow, FIRST) is None
+    assert await scene.deliveries.get_consumer(scene.workflow, FIRST) is None
 
 
 async def test_a_transaction_with_too_little_gas_for_the_consumer_delivers_nothing(scene: Scene) -> None:
@@ -321,7 +325,7 @@ async def test_a_reorg_takes_a_delivery_back(scene: Scene) -> None:
 
 async def test_executions_are_counted(scene: Scene) -> None:
     assert (await scene.completed()).number == 2
-    assert await scene.deliveries.number_of(scene.execution) == 1
+    assert await scene.deliveries.get_execution_number(scene.execution) == 1
     with pytest.raises(ChainError) as caught:
-        await scene.deliveries.number_of(ExecutionId(b"\x01" * 32))
+        await scene.deliveries.get_execution_number(ExecutionId(b"\x01" * 32))
     assert caught.value.reason is Reason.UNKNOWN_EXECUTION

@@ -23,7 +23,7 @@ from hourglass.testing.chain_under_test import (
     ONE_PHASE,
     THIRD_PARTY,
     ChainUnderTest,
-    chain_with_contracts,
+    open_anvil_chain,
 )
 from hourglass.workflow.identifiers import Address, WorkflowId
 
@@ -47,9 +47,9 @@ class Scene:
     async def prepared(self, by: Account | None = None) -> DeliverResult | DeliveryRefusal:
         """The delivery of another execution's result."""
         execution = await self.world.execute(self.workflow, account=by)
-        await self.world.send(await self.world.submission(execution, FIRST, PRICE))
-        number = await self.deliveries.number_of(execution)
-        return await self.deliveries.prepare(
+        await self.world.send(await self.world.build_result_submission(execution, FIRST, PRICE))
+        number = await self.deliveries.get_execution_number(execution)
+        return await self.deliveries.prepare_delivery(
             DeliveryArguments(execution, FIRST, number, PRICE), THIRD_PARTY.address
         )
 
@@ -58,7 +58,7 @@ class Scene:
 async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
     async with (
         shared_chain.as_deployed() as (anvil, deployed),
-        chain_with_contracts(anvil, deployed) as world,
+        open_anvil_chain(anvil, deployed) as world,
     ):
         chain = world.chain
         assert isinstance(chain, EvmChain)
@@ -82,7 +82,7 @@ async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
 async def test_an_aggregator_judges_for_contracts_that_can_not(scene: Scene) -> None:
     receiver = await deploy_receiver(scene.chain, scene.world.admin)
     await scene.name(receiver)
-    assert await scene.deliveries.is_open_to_third_parties(receiver)
+    assert await scene.deliveries.accepts_third_party_results(receiver)
     strangers, own = await scene.prepared(THIRD_PARTY), await scene.prepared()
     assert isinstance(strangers, DeliveryRefusal)
     assert (strangers.outcome, strangers.is_checked_on_chain) == (RefusalOutcome.DECLINED, False)
@@ -95,7 +95,7 @@ async def test_contracts_that_judge_for_themselves_are_served_as_before(scene: S
     arguments = (str(scene.deliveries.address), str(admin.address), ONE_PHASE.name, 2, "ETH / USD")
     feed = await deploy(scene.chain, admin, "PriceFeed", *arguments)
     await scene.name(feed)
-    assert not await scene.deliveries.is_open_to_third_parties(feed)
+    assert not await scene.deliveries.accepts_third_party_results(feed)
     ready = await scene.prepared()
     assert isinstance(ready, DeliverResult)
     assert ready.is_checked_on_chain

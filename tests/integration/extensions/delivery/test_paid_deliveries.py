@@ -12,7 +12,7 @@ from hourglass.chain.calls import Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.vault import Allowance, FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import Budget, Spending
+from hourglass.chain.transactions.spending import Budget, SpendingLimits
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
@@ -22,7 +22,7 @@ from hourglass.testing.chain_under_test import (
     ONE_PHASE,
     THIRD_PARTY,
     ChainUnderTest,
-    chain_with_contracts,
+    open_anvil_chain,
 )
 from hourglass.workflow.identifiers import WorkflowId
 
@@ -45,25 +45,27 @@ class Scene:
 
     async def completed(self) -> DeliveryArguments:
         execution = await self.world.execute(self.workflow)
-        await self.world.send(await self.world.submission(execution, FIRST, PRICE))
-        return DeliveryArguments(execution, FIRST, await self.deliveries.number_of(execution), PRICE)
+        await self.world.send(await self.world.build_result_submission(execution, FIRST, PRICE))
+        return DeliveryArguments(
+            execution, FIRST, await self.deliveries.get_execution_number(execution), PRICE
+        )
 
     async def delivered(self, sender: TransactionSender) -> Receipt:
-        ready = await self.deliveries.prepare(await self.completed(), THIRD_PARTY.address)
+        ready = await self.deliveries.prepare_delivery(await self.completed(), THIRD_PARTY.address)
         assert isinstance(ready, DeliverResult)
         return await sender.send(ready)
 
     async def provide(self, deposit_wei: int, per_day_wei: int) -> None:
         creator = self.world.admin.address
-        await self.world.send(self.vault.deposit(deposit_wei, creator))
-        await self.world.send(self.vault.allow(self.deliveries.address, per_day_wei))
+        await self.world.send(self.vault.build_deposit_call(deposit_wei, creator))
+        await self.world.send(self.vault.build_allow_call(self.deliveries.address, per_day_wei))
 
 
 @pytest.fixture
 async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
     async with (
         shared_chain.as_deployed() as (anvil, deployed),
-        chain_with_contracts(anvil, deployed) as world,
+        open_anvil_chain(anvil, deployed) as world,
     ):
         chain = world.chain
         assert isinstance(chain, EvmChain)
@@ -99,7 +101,7 @@ async def test_a_deliverer_gets_back_what_it_spent_and_no_more_while_the_creator
 async def test_the_day_s_budget_counts_what_is_not_paid_back(scene: Scene) -> None:
     await scene.provide(MILLI_ETHER * 100, MILLI_ETHER * 10)
     await scene.delivered(TransactionSender(scene.chain, THIRD_PARTY, timeout_s=10))
-    spending = Spending(budget=Budget(100 * MILLI_ETHER))
+    spending = SpendingLimits(budget=Budget(100 * MILLI_ETHER))
     sender = TransactionSender(scene.chain, THIRD_PARTY, timeout_s=10, spending=spending)
     receipts = [await scene.delivered(sender) for _ in range(2)]
     spent = sum(one.cost_wei - one.credited_wei for one in receipts)
@@ -113,7 +115,7 @@ async def test_whoever_delivers_only_what_is_paid_for_waits_until_it_is(scene: S
     for deposit, per_day in ((0, 0), (MILLI_ETHER * 100, 1_000)):
         await scene.provide(deposit, per_day)
         with pytest.raises(ChainError) as unpaid:
-            await choosy.prepare(arguments, THIRD_PARTY.address)
+            await choosy.prepare_delivery(arguments, THIRD_PARTY.address)
         assert unpaid.value.reason is Reason.DELIVERY_UNPAID
     await scene.provide(0, MILLI_ETHER * 10)
-    assert isinstance(await choosy.prepare(arguments, THIRD_PARTY.address), DeliverResult)
+    assert isinstance(await choosy.prepare_delivery(arguments, THIRD_PARTY.address), DeliverResult)

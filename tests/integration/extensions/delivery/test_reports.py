@@ -33,7 +33,7 @@ from hourglass.testing.chain_under_test import (
     ONE_PHASE,
     THIRD_PARTY,
     ChainUnderTest,
-    chain_with_contracts,
+    open_anvil_chain,
 )
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import (
@@ -71,7 +71,7 @@ class Scene:
 
     async def report(self) -> bytes:
         which = self.chain.chain_id, self.execution, FIRST, 1, PRICE
-        question = load_contract("Reports").call("reportOf", *which)
+        question = load_contract("Reports").encode_call("reportOf", *which)
         answer = await self.chain.call_latest(self.reports.address, question)
         (told,) = load_contract("Reports").decode_result("reportOf", answer)
         expiry = next_expiry(told, (await self.chain.head()).timestamp)
@@ -80,7 +80,7 @@ class Scene:
 
     async def signed(self, report: bytes, *signers: int) -> Certificate:
         """A certificate of these members of the set."""
-        terms, timestamp = await self.remote.terms(), await self.remote.latest_table_timestamp()
+        terms, timestamp = await self.remote.read_config(), await self.remote.latest_table_timestamp()
         table = await self.chain.operator_table(terms.operator_set, timestamp)
         assert isinstance(table, OperatorTable)
         (told,) = load_contract("Reports").decode_result("reportOf", report)
@@ -93,14 +93,16 @@ class Scene:
         return certify(table, about, signatures, default_backend())
 
     async def prepared(self, report: bytes, certificate: Certificate) -> DeliverReport | DeliveryRefusal:
-        return await self.remote.prepare(self.execution, report, certificate.encode(), THIRD_PARTY.address)
+        return await self.remote.prepare_delivery(
+            self.execution, report, certificate.encode(), THIRD_PARTY.address
+        )
 
 
 @pytest.fixture
 async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
     async with (
         shared_chain.as_deployed() as (anvil, deployed),
-        chain_with_contracts(anvil, deployed) as world,
+        open_anvil_chain(anvil, deployed) as world,
     ):
         chain, admin = world.chain, world.admin
         assert isinstance(chain, EvmChain)
@@ -108,7 +110,7 @@ async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
         reports = EvmReports(chain, await deploy(chain, admin, "Reports", machine, deliveries))
         the_set = str(deployed.avs), 1
         believed = chain.chain_id, str(reports.address), str(deployed.operator_table), False, the_set
-        code = load_contract("RemoteDeliveries").creation(*believed, TWO_THIRDS)
+        code = load_contract("RemoteDeliveries").encode_creation_code(*believed, TWO_THIRDS)
         remote = EvmRemoteDeliveries(chain, await create(chain, admin, code))
         trusted = str(remote.address), str(admin.address), ONE_PHASE.name
         feed = await deploy(chain, admin, "PriceFeed", *trusted, 2, "ETH / USD")
@@ -117,11 +119,11 @@ async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
         there = Consumer(feed, 300_000, chain.chain_id, confirmations=3)
         naming = reports.build_set_consumer_call(workflow, FIRST, chain.chain_id, there)
         await TransactionSender(chain, admin).send(naming)
-        assert await reports.consumer_of(workflow, FIRST, chain.chain_id) == there
+        assert await reports.get_consumer(workflow, FIRST, chain.chain_id) == there
         (named,) = await reports.events(BlockNumber(0), (await chain.head()).number)
         assert (named.chain_id, named.event.consumer) == (chain.chain_id, there)
         execution = await world.execute(workflow)
-        await world.send(await world.submission(execution, FIRST, PRICE))
+        await world.send(await world.build_result_submission(execution, FIRST, PRICE))
         yield Scene(world, chain, reports, remote, feed, execution, workflow, standby)
 
 
@@ -145,7 +147,7 @@ async def test_what_the_contract_refuses_is_told_by_name(scene: Scene) -> None:
         await scene.prepared(report, await scene.signed(report, 0, 1))
     assert caught.value.reason is Reason.THRESHOLD_NOT_MET
     certificate = await scene.signed(report, 1, 2, 3, 4)
-    operator_set = (await scene.remote.terms()).operator_set
+    operator_set = (await scene.remote.read_config()).operator_set
     await scene.world.republish(operator_set, [(20,)] * 5, 0)
     with pytest.raises(ChainError, match=r"OtherTable\("):
         await scene.prepared(report, certificate)
@@ -193,19 +195,19 @@ async def test_doctor_names_a_table_that_is_too_old_or_too_small(scene: Scene) -
     assert (await diagnose()).reason is None
     await scene.wait(DEFAULT_TABLE_AGE_S + 1)
     assert (await diagnose()).reason is Reason.TABLE_STALE
-    await scene.world.republish((await scene.remote.terms()).operator_set, [(10,)] * 5, 0)
+    await scene.world.republish((await scene.remote.read_config()).operator_set, [(10,)] * 5, 0)
     assert (await diagnose()).reason is Reason.REQUIRED_STAKE_NOT_MET
 
 
 async def test_an_address_without_the_contract_or_table_is_named_with_its_chain(scene: Scene) -> None:
     chain = scene.chain
     with pytest.raises(ChainError, match=f"Chain {chain.chain_id}: ") as caught:
-        await EvmRemoteDeliveries(chain, scene.feed).terms()
+        await EvmRemoteDeliveries(chain, scene.feed).read_config()
     assert caught.value.reason in (Reason.CONTRACT_MISSING, Reason.CALL_REFUSED)
-    avs = (await scene.remote.terms()).operator_set.avs
+    avs = (await scene.remote.read_config()).operator_set.avs
     (table,) = await chain.view(load_contract("RemoteDeliveries"), scene.remote.address, "verifier")
     believed = chain.chain_id, str(scene.reports.address), table, False, (str(avs), 99), TWO_THIRDS
-    code = load_contract("RemoteDeliveriesWithLimits").creation(*believed, (1, 86_400))
+    code = load_contract("RemoteDeliveriesWithLimits").encode_creation_code(*believed, (1, 86_400))
     without = EvmRemoteDeliveries(chain, await create(chain, scene.world.admin, code))
     with pytest.raises(ChainError, match=f"no stake table of operator set {OperatorSetId(avs, 99)}"):
         await without.latest_table_timestamp()

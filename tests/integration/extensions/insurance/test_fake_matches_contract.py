@@ -19,11 +19,11 @@ from hourglass.testing.chain_under_test import (
     THIRD_PARTY,
     WEIGHTS,
     ChainUnderTest,
-    chain_in_memory,
-    chain_with_contracts,
+    open_anvil_chain,
+    open_memory_chain,
 )
 from hourglass.testing.fakes.chain.chain import MemoryChain
-from hourglass.testing.fakes.chain.cover_state import COVER, account_of
+from hourglass.testing.fakes.chain.cover_state import COVER, buyer_account_address
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 
@@ -45,11 +45,11 @@ class Scene:
     """Of the offer what is free, what is covered, and whether it rests; what underwriter and buyer are owed."""
 
     async def underwrite(self, function: str, *arguments: object, value: int = 0) -> None:
-        data = load_contract("ExecutionCover").call(function, *arguments)
+        data = load_contract("ExecutionCover").encode_call(function, *arguments)
         await self.world.send(CallContract(self.cover, data, value))
 
     async def buy(self, amount: int = MOST, payload: bytes = PAYLOAD, value: int = PREMIUM) -> ExecutionId:
-        data = load_contract("ExecutionCover").call("start", 0, amount, payload)
+        data = load_contract("ExecutionCover").encode_call("start", 0, amount, payload)
         receipt = await self.world.send(CallContract(self.cover, data, value), THIRD_PARTY)
         (started,) = [e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted)]
         assert started.initiator == self.account
@@ -64,26 +64,26 @@ class Scene:
 @pytest.fixture(params=["memory", "anvil"])
 async def scene(request: pytest.FixtureRequest, shared_chain: SharedChain) -> AsyncIterator[Scene]:
     if request.param == "memory":
-        async with chain_in_memory() as world:
+        async with open_memory_chain() as world:
             assert isinstance(world.chain, MemoryChain)
             ledger = world.chain.ledger
 
             async def kept() -> tuple[int, int, bool, int, int]:
-                own = ledger.newest.state.cover
+                own = ledger.latest_block.state.cover
                 owed = (own.owed_wei.get(one, 0) for one in (world.admin.address, THIRD_PARTY.address))
                 (offer,) = own.offers
                 return offer.free_wei, offer.covered_wei, offer.is_suspended, *owed
 
-            account = account_of(THIRD_PARTY.address)
+            account = buyer_account_address(THIRD_PARTY.address)
             yield await offered(Scene(world, COVER, await world.register_workflow(COVERED), account, kept))
         return
     async with (
         shared_chain.as_deployed() as (anvil, deployed),
-        chain_with_contracts(anvil, deployed) as world,
+        open_anvil_chain(anvil, deployed) as world,
     ):
         assert isinstance(world.chain, EvmChain)
         contract, chain = load_contract("ExecutionCover"), world.chain
-        at = await create(chain, world.admin, contract.creation(str(chain.state_machine)))
+        at = await create(chain, world.admin, contract.encode_creation_code(str(chain.state_machine)))
 
         async def read() -> tuple[int, int, bool, int, int]:
             _, free, _, _, _, covered, rests, _ = await chain.view(contract, at, "offers", 0)
@@ -121,10 +121,10 @@ async def test_a_failure_is_paid_for_once_and_the_offer_rests(scene: Scene) -> N
 
 async def test_neither_success_nor_the_buyer_s_own_end_is_paid_for(scene: Scene) -> None:
     done = await scene.buy()
-    await scene.world.send(await scene.world.submission(done, FIRST, b"done"))
+    await scene.world.send(await scene.world.build_result_submission(done, FIRST, b"done"))
     await scene.underwrite("settle", done)
     given_up = await scene.buy()
-    cancelling = CallContract(scene.account, load_contract("CoverAccount").call("cancel", given_up))
+    cancelling = CallContract(scene.account, load_contract("CoverAccount").encode_call("cancel", given_up))
     assert await scene.refused(scene.world.send(cancelling)) == "NotAllowed"
     await scene.world.send(cancelling, THIRD_PARTY)
     await scene.underwrite("settle", given_up)
@@ -136,7 +136,7 @@ async def test_cover_is_sold_for_the_payload_of_the_offer_and_at_the_start_alone
     assert await scene.refused(scene.buy(value=PREMIUM - 1)) == "OtherPremium"
     receipt = await scene.world.send(ExecuteWorkflow(scene.workflow, PAYLOAD), THIRD_PARTY)
     (started,) = [e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted)]
-    late = load_contract("ExecutionCover").call("buy", 0, started.execution_id, MOST)
+    late = load_contract("ExecutionCover").encode_call("buy", 0, started.execution_id, MOST)
     assert (
         await scene.refused(scene.world.send(CallContract(scene.cover, late), THIRD_PARTY))
         == "SoldAtTheStartOnly"

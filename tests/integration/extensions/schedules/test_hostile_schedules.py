@@ -9,14 +9,14 @@ from shared_chain import SharedChain
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
-from hourglass.testing.chain_under_test import ONE_PHASE, THIRD_PARTY, chain_with_contracts
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
+from hourglass.testing.chain_under_test import ONE_PHASE, THIRD_PARTY, open_anvil_chain
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import schedule
+from hourglass.workflow.schedules import build_schedule
 from hourglass.workflow.trigger_conditions import ChainEvent
 
 ETHER = 10**18
-LIMITS = Limits(ETHER, 100 * 10**9)
+LIMITS = SpendingLimits(ETHER, 100 * 10**9)
 LATE = 2**40 - 2
 MOVED = ChainEvent(Address(b"\x07" * 20), (b"\x4d" * 32,))
 
@@ -27,33 +27,35 @@ async def test_terms_that_cannot_be_read_or_shown_hide_no_other_schedule(
 ) -> None:
     async with (
         shared_chain.as_deployed() as (anvil, deployed),
-        chain_with_contracts(anvil, deployed) as world,
+        open_anvil_chain(anvil, deployed) as world,
     ):
         assert isinstance(world.chain, EvmChain)
         where = await deployed_beside(anvil, deployed.state_machine) if is_released else deployed.schedules
         schedules, me = EvmSchedules(world.chain, where), world.admin.address
         await world.register_workflow(ONE_PHASE)
         stranger, now = TransactionSender(world.chain, THIRD_PARTY), (await world.chain.head()).timestamp
-        every = schedule("1m", overlap="start")
+        every = build_schedule("1m", overlap="start")
         for name, terms in (("no text", every), ("late", replace(every, first_at=LATE))):
-            call = schedules.create(me, name, terms, LIMITS, now, ETHER)
+            call = schedules.build_create_timed_schedule_call(me, name, terms, LIMITS, now, ETHER)
             # The name is not UTF-8.
             await stranger.send(CallContract(where, call.data.replace(b"no text", b"\xff" * 7), ETHER))
-        waits = schedules.create_for_events(me, "no text", MOVED, LIMITS, ETHER)
+        waits = schedules.build_create_event_schedule_call(me, "no text", MOVED, LIMITS, ETHER)
         await stranger.send(CallContract(where, waits.data.replace(b"no text", b"\xff" * 7), ETHER))
 
-        await world.send(schedules.create(me, ONE_PHASE.name, every, LIMITS, now, ETHER))
-        await world.send(schedules.create_for_events(me, ONE_PHASE.name, MOVED, LIMITS, ETHER))
+        await world.send(
+            schedules.build_create_timed_schedule_call(me, ONE_PHASE.name, every, LIMITS, now, ETHER)
+        )
+        await world.send(schedules.build_create_event_schedule_call(me, ONE_PHASE.name, MOVED, LIMITS, ETHER))
         await world.advance(120)
         for _ in range(2):
-            timed = await schedules.list_served(for_events=False)
+            timed = await schedules.list_served_schedules(for_events=False)
             assert [(one.workflow, one.is_creator_owned) for one in timed] == [
                 (ONE_PHASE.name, True),
                 ("late", False),
             ]
-            (waiting,) = await schedules.list_served(for_events=True)
+            (waiting,) = await schedules.list_served_schedules(for_events=True)
             assert waiting.workflow == ONE_PHASE.name
         (due,) = await schedules.read_overviews([timed[0].schedule])
         assert due.due_at is not None
-        assert len(await schedules.overview()) == 2
-        assert len(await schedules.event_overview()) == 1
+        assert len(await schedules.list_timed_overviews()) == 2
+        assert len(await schedules.list_event_overviews()) == 1

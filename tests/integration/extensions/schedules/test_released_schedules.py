@@ -17,13 +17,13 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.extensions.schedules.contracts import lists
 from hourglass.extensions.schedules.contracts.calls import encode_restart, encode_start
-from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import (
     EventSchedule,
-    NotStarted,
     Occurrence,
     StartedExecution,
     StartOccurrence,
+    StartRejection,
 )
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
@@ -31,12 +31,12 @@ from hourglass.testing.chain_under_test import (
     ONE_PHASE,
     TIMEOUT_S,
     ChainUnderTest,
-    chain_with_contracts,
+    open_anvil_chain,
 )
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
-from hourglass.workflow.schedules import schedule
+from hourglass.workflow.schedules import build_schedule
 from hourglass.workflow.starting_event import (
     MAX_EVENT_AGE_S,
     PHASE_COMPLETED_TOPIC,
@@ -46,7 +46,7 @@ from hourglass.workflow.starting_event import (
 from hourglass.workflow.trigger_conditions import ChainEvent
 
 ETHER, GWEI = 10**18, 10**9
-LIMITS = Limits(ETHER, 100 * GWEI)
+LIMITS = SpendingLimits(ETHER, 100 * GWEI)
 EMITTER, MOVED = Address(b"\x07" * 20), b"\x4d" * 32
 
 
@@ -54,7 +54,7 @@ EMITTER, MOVED = Address(b"\x07" * 20), b"\x4d" * 32
 async def released(
     shared: SharedChain, version: Path = FIRST_VERSION
 ) -> AsyncIterator[tuple[DevelopmentChain, ChainUnderTest, EvmSchedules]]:
-    async with shared.as_deployed() as (anvil, deployed), chain_with_contracts(anvil, deployed) as world:
+    async with shared.as_deployed() as (anvil, deployed), open_anvil_chain(anvil, deployed) as world:
         assert isinstance(world.chain, EvmChain)
         address = await deployed_beside(anvil, deployed.state_machine, version)
         await world.register_workflow(ONE_PHASE)
@@ -63,7 +63,7 @@ async def released(
 
 async def waiting(world: ChainUnderTest, schedules: EvmSchedules) -> EventSchedule:
     me, event = world.admin.address, ChainEvent(EMITTER, (MOVED,))
-    await world.send(schedules.create_for_events(me, ONE_PHASE.name, event, LIMITS, ETHER))
+    await world.send(schedules.build_create_event_schedule_call(me, ONE_PHASE.name, event, LIMITS, ETHER))
     (made,) = await event_schedules(schedules)
     return made
 
@@ -77,22 +77,22 @@ async def test_it_pays_for_a_start_after_its_first_result_and_is_never_asked_for
         event = Occurrence(made.address, made.since, StartingEvent(EMITTER, b"\x05" * 32, 0, (MOVED,), b""))
         await anvil.request("anvil_setNextBlockBaseFeePerGas", hex(GWEI))
         await anvil.mine()
-        ready = await schedules.prepare(event, me)
+        ready = await schedules.prepare_start(event, me)
         assert isinstance(ready, StartOccurrence)
         assert not ready.is_paid
         receipt = await world.send(ready)
         (started,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted))
-        again = await schedules.prepare(event, me)
-        assert isinstance(again, NotStarted)
+        again = await schedules.prepare_start(event, me)
+        assert isinstance(again, StartRejection)
         assert (again.is_over, again.may_restart) == (True, False)
 
         begun = StartedExecution(made.address, started.execution_id)
-        await world.send(await world.submission(started.execution_id, FIRST, b"done"))
+        await world.send(await world.build_result_submission(started.execution_id, FIRST, b"done"))
         for is_paid in (False, True):
             (found,) = await schedules.started_executions((made,), me)
             assert (found, found.is_paid) == (begun, is_paid)
             payment = await schedules.prepare_payment(begun, me)
-            assert isinstance(payment, NotStarted) == is_paid
+            assert isinstance(payment, StartRejection) == is_paid
             if isinstance(payment, StartOccurrence):
                 await world.send(payment)
 
@@ -104,10 +104,12 @@ async def test_schedules_are_found_where_the_whole_list_is_too_much_for_the_endp
     async with released(shared_chain) as (anvil, world, schedules):
         me, now = world.admin.address, (await world.chain.head()).timestamp
         made = await waiting(world, schedules)
-        every = schedule("1h", overlap="start")
-        await world.send(schedules.create(me, ONE_PHASE.name, every, LIMITS, now, ETHER))
-        timed = await schedules.newest_of(me)
-        assert await schedules.newest_of(me, for_events=True) == made.address
+        every = build_schedule("1h", overlap="start")
+        await world.send(
+            schedules.build_create_timed_schedule_call(me, ONE_PHASE.name, every, LIMITS, now, ETHER)
+        )
+        timed = await schedules.latest_schedule_of_owner(me)
+        assert await schedules.latest_schedule_of_owner(me, for_events=True) == made.address
         # The lengths of both lists. The missing entries are zero.
         for slot in (0, 1):
             where = str(schedules.address), f"0x{slot:064x}"
@@ -115,10 +117,10 @@ async def test_schedules_are_found_where_the_whole_list_is_too_much_for_the_endp
         fresh = EvmSchedules(schedules.chain, schedules.address)
         for _ in range(2):
             assert await event_schedules(fresh) == (made,)
-        assert [one.schedule for one in await fresh.event_overview()] == [made.address]
+        assert [one.schedule for one in await fresh.list_event_overviews()] == [made.address]
         found: set[Address] = set()
         for _ in range(100):
-            found |= {one.schedule for one in await fresh.list_served(for_events=False)}
+            found |= {one.schedule for one in await fresh.list_served_schedules(for_events=False)}
         assert found == {timed}
 
 
@@ -127,15 +129,17 @@ async def test_a_result_that_it_takes_in_two_forms_is_worked_for_in_one(shared_c
         me, machine = world.admin.address, world.chain.state_machine
         done = await world.register_and_execute(ONE_PHASE)
         awaited = ChainEvent(machine, (PHASE_COMPLETED_TOPIC,))
-        await world.send(schedules.create_for_events(me, ONE_PHASE.name, awaited, LIMITS, ETHER))
+        await world.send(
+            schedules.build_create_event_schedule_call(me, ONE_PHASE.name, awaited, LIMITS, ETHER)
+        )
         (made,) = await event_schedules(schedules)
-        await world.send(await world.submission(done, FIRST, b"done"))
+        await world.send(await world.build_result_submission(done, FIRST, b"done"))
         (logged,) = (await schedules.scan_events((made,), None)).occurrences
         assert logged.event is not None
         named = replace(logged.event, topics=logged.event.topics + origin_topics(me, ONE_PHASE.name, "first"))
         judge = StartingEventChecks(world.chain)
         for event, is_refused in ((logged.event, False), (named, True)):
-            ready = await schedules.prepare(replace(logged, event=event), me)
+            ready = await schedules.prepare_start(replace(logged, event=event), me)
             assert isinstance(ready, StartOccurrence), "the contract takes both"
             started = (await world.send(ready)).events[0].event
             assert isinstance(started, WorkflowExecutionStarted)
@@ -153,8 +157,8 @@ async def test_second_version_restarts_an_early_start_once_it_has_failed_and_ope
         await world.send(CallContract(made.address, encode_start(Occurrence(made.address, 0, event))))
         await world.advance(1)
         happened = Occurrence(made.address, (await world.chain.head()).number, event)
-        running = await schedules.prepare(happened, me)
-        assert isinstance(running, NotStarted)
+        running = await schedules.prepare_start(happened, me)
+        assert isinstance(running, StartRejection)
         assert (running.is_over, running.may_restart) == (True, True)
 
         async def verdict(call: CallContract) -> tuple[ExecutionId, Reason | None]:
@@ -167,7 +171,7 @@ async def test_second_version_restarts_an_early_start_once_it_has_failed_and_ope
             return started, None if found is None else found.reason
 
         await world.advance(TIMEOUT_S + 1)
-        ready = await schedules.prepare(happened, me)
+        ready = await schedules.prepare_start(happened, me)
         assert isinstance(ready, StartOccurrence)
         timely, reason = await verdict(ready)
         assert reason is None

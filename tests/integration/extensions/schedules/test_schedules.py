@@ -20,21 +20,21 @@ from hourglass.chain.endpoints.block_ranges import RangeSize
 from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.schedules.contracts import client
-from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits, open_schedules
-from hourglass.extensions.schedules.contracts.port import NotStarted, Occurrence, StartOccurrence
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits, open_schedules
+from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence, StartRejection
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.deployment import Deployment
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address, BlockNumber
-from hourglass.workflow.schedules import schedule
+from hourglass.workflow.schedules import build_schedule
 from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 from hourglass.workflow.triggers import chain_event
 
 ETHER = 10**18
-LIMITS = Limits(ETHER, 100 * 10**9)
+LIMITS = SpendingLimits(ETHER, 100 * 10**9)
 COMING = 12
 EXPRESSIONS = 40
 KNOWN = (
@@ -91,15 +91,19 @@ async def test_the_contract_reads_cron_expressions_as_cron_does(shared_chain: Sh
     async with schedules_on(shared_chain) as (_, deployed, schedules, sender):
         for expression in (*KNOWN, *(drawn(draw) for _ in range(EXPRESSIONS))):
             now = (await schedules.chain.head()).timestamp
-            call = schedules.create(deployed.admin.address, "any", schedule(expression), LIMITS, now, 0)
+            call = schedules.build_create_timed_schedule_call(
+                deployed.admin.address, "any", build_schedule(expression), LIMITS, now, 0
+            )
             await sender.send(call)
-            made = await schedules.newest_of(deployed.admin.address)
+            made = await schedules.latest_schedule_of_owner(deployed.admin.address)
             since = datetime.fromtimestamp((await schedules.chain.head()).timestamp, UTC)
             expected = [int(one.timestamp()) for one in islice(CronSim(expression, since), COMING)]
             view = await schedules.view(made, COMING)
             assert list(view.upcoming) == expected, expression
             if "both" not in view.schedule.when:
-                assert schedule(view.schedule.when).cron == view.schedule.cron, "what is shown means the same"
+                assert build_schedule(view.schedule.when).cron == view.schedule.cron, (
+                    "what is shown means the same"
+                )
 
 
 async def test_an_occurrence_is_started_once_and_seen_afterwards(shared_chain: SharedChain) -> None:
@@ -108,21 +112,23 @@ async def test_an_occurrence_is_started_once_and_seen_afterwards(shared_chain: S
         await register(sender, workflow.compile())
         now = (await schedules.chain.head()).timestamp
         hourly = workflow.every("1h", payload=b"ETH/USD", overlap="start")
-        await sender.send(schedules.create(me, "service", hourly, LIMITS, now, ETHER))
-        made = await schedules.newest_of(me)
+        await sender.send(
+            schedules.build_create_timed_schedule_call(me, "service", hourly, LIMITS, now, ETHER)
+        )
+        made = await schedules.latest_schedule_of_owner(me)
         first = now + 3_600
         assert (await schedules.view(made)).upcoming == (first,)
-        assert isinstance(await schedules.prepare(Occurrence(made, 0), me), NotStarted)
+        assert isinstance(await schedules.prepare_start(Occurrence(made, 0), me), StartRejection)
         await anvil.increase_time(3 * 3_600)
 
         assert await due_occurrences(schedules) == (Occurrence(made, first + 2 * 3_600),)
-        ready = await schedules.prepare(Occurrence(made, 0), me)
+        ready = await schedules.prepare_start(Occurrence(made, 0), me)
         assert isinstance(ready, StartOccurrence)
         await sender.send(ready)
-        refused = await schedules.prepare(Occurrence(made, 0), me)
-        assert isinstance(refused, NotStarted)
+        refused = await schedules.prepare_start(Occurrence(made, 0), me)
+        assert isinstance(refused, StartRejection)
         assert (refused.reason, refused.is_over) == (Reason.NOT_DUE, True)
-        missed, started = await schedules.runs(made)
+        missed, started = await schedules.occurrence_outcomes(made)
         assert await schedules.latest_runs(made, 1) == (started,)
         assert (missed.outcome, missed.at, missed.until) == ("missed", first, first + 2 * 3_600)
         assert started.execution_id is not None
@@ -138,16 +144,18 @@ async def test_followed_lists_are_read_again_only_after_a_creation(shared_chain:
         workflow, me, chain = service(), deployed.admin.address, schedules.chain
         await register(sender, workflow.compile())
         head = await chain.head()
-        await schedules.creations.events_of(head)
-        assert await schedules.list_served(for_events=False) == ()
+        await schedules.creation_tracker.events_in_block(head)
+        assert await schedules.list_served_schedules(for_events=False) == ()
         for count in (1, 2):
             await sender.send(
-                schedules.create(me, "service", schedule("0 8 * * *"), LIMITS, head.timestamp, ETHER)
+                schedules.build_create_timed_schedule_call(
+                    me, "service", build_schedule("0 8 * * *"), LIMITS, head.timestamp, ETHER
+                )
             )
             if count == 1:
-                assert await schedules.list_served(for_events=False) == (), "the list is cached"
-                await schedules.creations.events_of(await chain.head())
-            assert len(await schedules.list_served(for_events=False)) == count
+                assert await schedules.list_served_schedules(for_events=False) == (), "the list is cached"
+                await schedules.creation_tracker.events_in_block(await chain.head())
+            assert len(await schedules.list_served_schedules(for_events=False)) == count
 
 
 @dataclass
@@ -170,13 +178,17 @@ class WatchedChain:
 async def test_its_latest_runs_need_no_block_from_before_its_creation(
     shared_chain: SharedChain, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(client, "wide_ranges", lambda: RangeSize(10))
+    monkeypatch.setattr(client, "sparse_search_range_size", lambda: RangeSize(10))
     async with schedules_on(shared_chain) as (anvil, deployed, schedules, sender):
         await anvil.request("anvil_mine", hex(100))
         before, me = await schedules.chain.head(), deployed.admin.address
         await register(sender, service().compile())
-        await sender.send(schedules.create(me, "service", schedule("1h"), LIMITS, before.timestamp, ETHER))
-        made, watched = await schedules.newest_of(me), WatchedChain(schedules.chain)
+        await sender.send(
+            schedules.build_create_timed_schedule_call(
+                me, "service", build_schedule("1h"), LIMITS, before.timestamp, ETHER
+            )
+        )
+        made, watched = await schedules.latest_schedule_of_owner(me), WatchedChain(schedules.chain)
         await sender.send(schedules.build_owner_call(made, "startNow"))
         await sender.send(schedules.build_owner_call(made, "setLimits", LIMITS.as_tuple()))
         runs = await EvmSchedules(cast(EvmChain, watched), schedules.address).latest_runs(made, 10)
@@ -194,13 +206,19 @@ async def test_what_cannot_be_paid_is_not_started_and_says_so(
         me = deployed.admin.address
         await register(sender, service().compile())
         now = (await schedules.chain.head()).timestamp
-        limits = Limits(per_day, LIMITS.max_gas_price_wei)
-        await sender.send(schedules.create(me, "service", schedule("1m"), limits, now, deposit))
+        limits = SpendingLimits(per_day, LIMITS.max_gas_price_wei)
+        await sender.send(
+            schedules.build_create_timed_schedule_call(
+                me, "service", build_schedule("1m"), limits, now, deposit
+            )
+        )
         # On an idle chain gas may be free, and then there is nothing to pay.
         await anvil.request("anvil_setNextBlockBaseFeePerGas", hex(10**9))
         await anvil.increase_time(60)
-        refused = await schedules.prepare(Occurrence(await schedules.newest_of(me), 0), me)
-        assert isinstance(refused, NotStarted)
+        refused = await schedules.prepare_start(
+            Occurrence(await schedules.latest_schedule_of_owner(me), 0), me
+        )
+        assert isinstance(refused, StartRejection)
         assert refused.reason is Reason.SCHEDULE_UNPAID
 
 
@@ -211,8 +229,10 @@ async def test_it_says_why_nothing_has_started_and_until_when_the_deposit_lasts(
         workflow, me = service(timeout=2 * 3_600), deployed.admin.address
         wanted = workflow.every("1h", payload=b"ETH/USD", overlap="wait")
         now = (await schedules.chain.head()).timestamp
-        await sender.send(schedules.create(me, "service", wanted, LIMITS, now, ETHER))
-        made = await schedules.newest_of(me)
+        await sender.send(
+            schedules.build_create_timed_schedule_call(me, "service", wanted, LIMITS, now, ETHER)
+        )
+        made = await schedules.latest_schedule_of_owner(me)
 
         async def said() -> str:
             return (await diagnose_schedule(schedules, made)).standing.sentence
@@ -224,20 +244,22 @@ async def test_it_says_why_nothing_has_started_and_until_when_the_deposit_lasts(
         assert "about to start" in await said()
         await anvil.increase_time(600)
         assert "no aggregator has sent" in await said()
-        ready = await schedules.prepare(Occurrence(made, 0), me)
+        ready = await schedules.prepare_start(Occurrence(made, 0), me)
         assert isinstance(ready, StartOccurrence)
         await sender.send(ready)
         await anvil.increase_time(3_600)
         assert "waits for execution 0x" in await said()
 
         await sender.send(
-            schedules.build_owner_call(made, "cancel", (await schedules.runs(made))[-1].execution_id)
+            schedules.build_owner_call(
+                made, "cancel", (await schedules.occurrence_outcomes(made))[-1].execution_id
+            )
         )
         await sender.send(schedules.build_owner_call(made, "setLimits", (1, LIMITS.max_gas_price_wei, 5)))
         await anvil.increase_time(2 * 86_400)
         assert "its daily limit is" in await said()
         await sender.send(schedules.build_owner_call(made, "setLimits", LIMITS.as_tuple()))
-        ready = await schedules.prepare(Occurrence(made, 0), me)
+        ready = await schedules.prepare_start(Occurrence(made, 0), me)
         assert isinstance(ready, StartOccurrence)
         await sender.send(ready)
         assert "were missed: its daily limit is" in await said(), "as the contract would have answered then"
@@ -261,17 +283,21 @@ async def test_start_reimburses_the_aggregator_for_no_more_than_its_gas(
         me, emitter, moved = deployed.admin.address, Address(b"\x07" * 20), b"\x4d" * 32
         await register(sender, service().compile())
         now = (await schedules.chain.head()).timestamp
-        await sender.send(schedules.create(me, "service", schedule("1h"), LIMITS, now, ETHER))
+        await sender.send(
+            schedules.build_create_timed_schedule_call(
+                me, "service", build_schedule("1h"), LIMITS, now, ETHER
+            )
+        )
         event = ChainEvent(emitter, (moved,))
-        await sender.send(schedules.create_for_events(me, "service", event, LIMITS, ETHER))
+        await sender.send(schedules.build_create_event_schedule_call(me, "service", event, LIMITS, ETHER))
         await anvil.request("anvil_setNextBlockBaseFeePerGas", hex(10**9))
         await anvil.increase_time(3_600)
-        due = [Occurrence(await schedules.newest_of(me), 0)]
+        due = [Occurrence(await schedules.latest_schedule_of_owner(me), 0)]
         for length in (32, 5_000):
             log = StartingEvent(emitter, b"\x05" * 32, 0, (moved, bytes(31) + b"\x01"), b"\x06" * length)
-            due.append(Occurrence(await schedules.newest_of(me, for_events=True), 0, log))
+            due.append(Occurrence(await schedules.latest_schedule_of_owner(me, for_events=True), 0, log))
         for occurrence in due:
-            ready = await schedules.prepare(occurrence, THIRD_PARTY.address)
+            ready = await schedules.prepare_start(occurrence, THIRD_PARTY.address)
             assert isinstance(ready, StartOccurrence)
             before = await schedules.chain.balance(occurrence.schedule)
             receipt = await TransactionSender(schedules.chain, THIRD_PARTY).send(ready)
@@ -288,8 +314,8 @@ async def test_schedules_for_events_are_told_like_the_others(shared_chain: Share
         await register(sender, service().compile())
         event = chain_event(machine, "Unpaused(address)")
         assert isinstance(event, ChainEvent)
-        await sender.send(schedules.create_for_events(me, "service", event, LIMITS, 0))
-        (stands,) = await schedules.event_overview()
+        await sender.send(schedules.build_create_event_schedule_call(me, "service", event, LIMITS, 0))
+        (stands,) = await schedules.list_event_overviews()
         assert (stands.starts, stands.owner, stands.next_at) == (f"event of {machine}", me, None)
         assert await schedules.get_overview(stands.schedule) == stands
         assert (await schedules.limits(stands.schedule)) == LIMITS

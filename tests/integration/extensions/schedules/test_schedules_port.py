@@ -29,12 +29,12 @@ from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import (
     CATCH_UP_S,
     EventSchedule,
-    Limits,
-    NotStarted,
     Occurrence,
-    Overview,
+    ScheduleOverview,
+    SpendingLimits,
     StartedExecution,
     StartOccurrence,
+    StartRejection,
 )
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
@@ -45,8 +45,8 @@ from hourglass.testing.chain_under_test import (
     TIMEOUT_S,
     TWO_PHASES,
     ChainUnderTest,
-    chain_in_memory,
-    chain_with_contracts,
+    open_anvil_chain,
+    open_memory_chain,
 )
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
@@ -54,7 +54,7 @@ from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.occurrences import next_occurrence_after
-from hourglass.workflow.schedules import Schedule, schedule
+from hourglass.workflow.schedules import Schedule, build_schedule
 from hourglass.workflow.start_rules import MinimumAmountEvent
 from hourglass.workflow.starting_event import (
     MAX_DATA_BYTES,
@@ -66,7 +66,7 @@ from hourglass.workflow.starting_event import (
 
 ETHER = 10**18
 GWEI = 10**9
-LIMITS = Limits(ETHER, 100 * GWEI)
+LIMITS = SpendingLimits(ETHER, 100 * GWEI)
 HOUR = 3_600
 MOVED = b"\x4d" * 32
 UNLISTED = Account(address_of(b"\x22" * 32), b"\x22" * 32)
@@ -89,7 +89,9 @@ class Scene:
     async def now(self) -> int:
         return (await self.world.chain.head()).timestamp
 
-    async def made(self, terms: Schedule, limits: Limits = LIMITS, deposit: int = ETHER) -> Overview:
+    async def made(
+        self, terms: Schedule, limits: SpendingLimits = LIMITS, deposit: int = ETHER
+    ) -> ScheduleOverview:
         """Its first occurrence is the next one."""
         call = build_create_call(
             self.schedules.address, self.me, ONE_PHASE.name, terms, limits, await self.now(), deposit
@@ -97,19 +99,19 @@ class Scene:
         await self.world.send(call)
         return await self.stands()
 
-    async def stands(self) -> Overview:
+    async def stands(self) -> ScheduleOverview:
         """The newest schedule."""
-        return (await self.schedules.overview())[-1]
+        return (await self.schedules.list_timed_overviews())[-1]
 
     async def due(self) -> tuple[Occurrence, ...]:
         """The due occurrences of all schedules, as the contract lists them."""
         if isinstance(self.schedules, EvmSchedules):
             return await due_occurrences(self.schedules)
-        found = await self.schedules.overview()
+        found = await self.schedules.list_timed_overviews()
         return tuple(Occurrence(one.schedule, one.due_at) for one in found if one.due_at is not None)
 
     async def by_owner(self, which: Address, function: str, *arguments: object) -> None:
-        data = load_contract("TimedSchedule").call(function, *arguments)
+        data = load_contract("TimedSchedule").encode_call(function, *arguments)
         await self.world.send(CallContract(which, data))
 
     async def until(self, moment: int) -> None:
@@ -118,18 +120,18 @@ class Scene:
     async def start(self, occurrence: Occurrence) -> ExecutionId | None:
         """By anybody. None: it was skipped."""
         await self.charge()
-        ready = await self.schedules.prepare(occurrence, THIRD_PARTY.address)
+        ready = await self.schedules.prepare_start(occurrence, THIRD_PARTY.address)
         assert isinstance(ready, StartOccurrence), ready
         return begun_by(await self.world.send(ready, THIRD_PARTY))
 
-    async def refusal(self, occurrence: Occurrence) -> NotStarted:
+    async def refusal(self, occurrence: Occurrence) -> StartRejection:
         await self.charge()
-        refused = await self.schedules.prepare(occurrence, THIRD_PARTY.address)
-        assert isinstance(refused, NotStarted)
+        refused = await self.schedules.prepare_start(occurrence, THIRD_PARTY.address)
+        assert isinstance(refused, StartRejection)
         return refused
 
     async def complete(self, execution: ExecutionId) -> None:
-        await self.world.send(await self.world.submission(execution, FIRST, b"done"))
+        await self.world.send(await self.world.build_result_submission(execution, FIRST, b"done"))
 
 
 def begun_by(receipt: Receipt) -> ExecutionId | None:
@@ -140,7 +142,7 @@ def begun_by(receipt: Receipt) -> ExecutionId | None:
 @pytest.fixture(params=["memory", "anvil"])
 async def scene(request: pytest.FixtureRequest, shared_chain: SharedChain) -> AsyncIterator[Scene]:
     if request.param == "memory":
-        async with chain_in_memory() as world:
+        async with open_memory_chain() as world:
             assert isinstance(world.chain, MemoryChain)
 
             async def charged() -> None:
@@ -151,7 +153,7 @@ async def scene(request: pytest.FixtureRequest, shared_chain: SharedChain) -> As
         return
     async with (
         shared_chain.as_deployed() as (anvil, deployed),
-        chain_with_contracts(anvil, deployed) as world,
+        open_anvil_chain(anvil, deployed) as world,
     ):
         assert isinstance(world.chain, EvmChain)
 
@@ -167,7 +169,7 @@ async def scene(request: pytest.FixtureRequest, shared_chain: SharedChain) -> As
 
 
 async def test_an_occurrence_is_started_once_by_anybody_and_the_deposit_pays(scene: Scene) -> None:
-    terms = schedule("1h", payload=b"ETH/USD", overlap="start")
+    terms = build_schedule("1h", payload=b"ETH/USD", overlap="start")
     made = await scene.made(terms)
     first = made.next_at
     assert first is not None
@@ -175,7 +177,7 @@ async def test_an_occurrence_is_started_once_by_anybody_and_the_deposit_pays(sce
     assert (made.is_paused, made.balance_wei) == (False, ETHER)
     at = Occurrence(made.schedule, first)
     early = await scene.refusal(at)
-    assert early == NotStarted(Reason.NOT_DUE, f"NotDue({first})", is_over=True)
+    assert early == StartRejection(Reason.NOT_DUE, f"NotDue({first})", is_over=True)
     assert await scene.due() == ()
 
     await scene.until(first + 2 * HOUR + 5)
@@ -196,7 +198,7 @@ async def test_an_occurrence_is_started_once_by_anybody_and_the_deposit_pays(sce
 async def test_while_an_execution_runs_the_next_is_skipped_waits_or_starts(
     scene: Scene, overlap: str
 ) -> None:
-    made = await scene.made(schedule("1m", overlap=overlap))
+    made = await scene.made(build_schedule("1m", overlap=overlap))
     assert made.next_at is not None
     await scene.until(made.next_at)
     before = await scene.start(Occurrence(made.schedule, made.next_at))
@@ -205,7 +207,7 @@ async def test_while_an_execution_runs_the_next_is_skipped_waits_or_starts(
     await scene.until(second.at)
     if overlap == "wait":
         refused = await scene.refusal(second)
-        assert refused == NotStarted(Reason.NOT_DUE, f"StillRunning(0x{before.hex()})")
+        assert refused == StartRejection(Reason.NOT_DUE, f"StillRunning(0x{before.hex()})")
         assert await scene.due() == ()
         await scene.complete(before)
     assert await scene.due() == (second,)
@@ -214,7 +216,7 @@ async def test_while_an_execution_runs_the_next_is_skipped_waits_or_starts(
 
 
 async def test_what_is_made_up_for_comes_in_order_within_its_window(scene: Scene) -> None:
-    made = await scene.made(schedule("1h", overlap="start", catch_up="2h"))
+    made = await scene.made(build_schedule("1h", overlap="start", catch_up="2h"))
     first = made.next_at
     assert first is not None
     await scene.until(first + 5 * HOUR + 60)
@@ -225,14 +227,14 @@ async def test_what_is_made_up_for_comes_in_order_within_its_window(scene: Scene
 
 
 async def test_it_ends_with_its_last_run_and_goes_on_after_a_pause_with_what_comes_next(scene: Scene) -> None:
-    made = await scene.made(schedule("1h", overlap="start"), replace(LIMITS, runs=1))
+    made = await scene.made(build_schedule("1h", overlap="start"), replace(LIMITS, runs=1))
     first = made.next_at
     assert first is not None
     await scene.by_owner(made.schedule, "setPaused", True)
     await scene.until(first + 5)
     assert (await scene.stands()).is_paused
     assert await scene.due() == ()
-    assert await scene.refusal(Occurrence(made.schedule, first)) == NotStarted(Reason.NOT_DUE, "Paused()")
+    assert await scene.refusal(Occurrence(made.schedule, first)) == StartRejection(Reason.NOT_DUE, "Paused()")
     await scene.by_owner(made.schedule, "setPaused", False)
     assert (await scene.stands()).next_at == first + HOUR
 
@@ -241,12 +243,12 @@ async def test_it_ends_with_its_last_run_and_goes_on_after_a_pause_with_what_com
     assert (await scene.stands()).next_at is None
     await scene.until(first + 3 * HOUR)
     refused = await scene.refusal(Occurrence(made.schedule, first + 2 * HOUR))
-    assert refused == NotStarted(Reason.NOT_DUE, "NotDue(0)", is_over=True)
+    assert refused == StartRejection(Reason.NOT_DUE, "NotDue(0)", is_over=True)
 
 
 @pytest.mark.parametrize("expression", ["*/7 3-5 * * *", "0 12 1-7 * 1", "30 4 29 2 *"])
 async def test_cron_expressions_come_round_as_the_contract_has_them(scene: Scene, expression: str) -> None:
-    terms, since = schedule(expression), await scene.now()
+    terms, since = build_schedule(expression), await scene.now()
     for _ in range(3):
         made = await scene.made(terms)
         assert made.next_at == next_occurrence_after(terms, since)
@@ -261,9 +263,9 @@ async def test_cron_expressions_come_round_as_the_contract_has_them(scene: Scene
     ids=["hardly a deposit", "a limit that is too low"],
 )
 async def test_what_cannot_be_paid_is_not_started(
-    scene: Scene, limits: Limits, deposit: int, says: str
+    scene: Scene, limits: SpendingLimits, deposit: int, says: str
 ) -> None:
-    made = await scene.made(schedule("1m"), limits, deposit)
+    made = await scene.made(build_schedule("1m"), limits, deposit)
     assert made.next_at is not None
     await scene.until(made.next_at)
     refused = await scene.refusal(Occurrence(made.schedule, made.next_at))
@@ -273,7 +275,7 @@ async def test_what_cannot_be_paid_is_not_started(
 
 
 async def test_a_schedule_without_ether_is_not_listed_as_due(scene: Scene) -> None:
-    made = await scene.made(schedule("1m"), deposit=0)
+    made = await scene.made(build_schedule("1m"), deposit=0)
     assert made.next_at is not None
     await scene.until(made.next_at)
     assert await scene.due() == ()
@@ -282,7 +284,7 @@ async def test_a_schedule_without_ether_is_not_listed_as_due(scene: Scene) -> No
 
 
 async def test_an_execution_past_its_deadline_keeps_no_occurrence_waiting(scene: Scene) -> None:
-    made = await scene.made(schedule("1h", overlap="wait"))
+    made = await scene.made(build_schedule("1h", overlap="wait"))
     assert made.next_at is not None
     await scene.until(made.next_at)
     before = await scene.start(Occurrence(made.schedule, made.next_at))
@@ -297,8 +299,8 @@ async def test_an_execution_past_its_deadline_keeps_no_occurrence_waiting(scene:
 
 
 async def test_only_its_owner_changes_it_and_takes_the_deposit_back(scene: Scene) -> None:
-    made = await scene.made(schedule("1h"))
-    call = CallContract(made.schedule, load_contract("TimedSchedule").call("withdraw", 2**256 - 1))
+    made = await scene.made(build_schedule("1h"))
+    call = CallContract(made.schedule, load_contract("TimedSchedule").encode_call("withdraw", 2**256 - 1))
     with pytest.raises(RevertedError):
         await TransactionSender(scene.world.chain, THIRD_PARTY).send(call)
     await scene.world.send(call)
@@ -355,7 +357,7 @@ async def test_each_event_starts_one_execution_that_tells_of_it(scene: Scene) ->
         made.address, early.block, StartingEvent(emitter, early.tx_hash, 0, (MOVED, b"\x01" * 32), b"early")
     )
     refused = await scene.refusal(occurrence)
-    assert refused == NotStarted(Reason.CALL_REFUSED, "OtherEvent()", is_over=True)
+    assert refused == StartRejection(Reason.CALL_REFUSED, "OtherEvent()", is_over=True)
 
     event = StartingEvent(emitter, b"\x07" * 32, 3, (MOVED, b"\x01" * 32, b"\x02" * 32), b"moved")
     wanted = Occurrence(made.address, head, event)
@@ -364,7 +366,7 @@ async def test_each_event_starts_one_execution_that_tells_of_it(scene: Scene) ->
     execution = await world.chain.execution(started)
     assert execution is not None
     assert (execution.initiator, decode_event_payload(execution.payload)) == (made.address, event)
-    running = NotStarted(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True, may_restart=True)
+    running = StartRejection(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True, may_restart=True)
     assert await scene.refusal(wanted) == running
     begun = StartedExecution(made.address, started)
     assert await schedules.started_executions((made,), THIRD_PARTY.address) == (begun,)
@@ -373,7 +375,7 @@ async def test_each_event_starts_one_execution_that_tells_of_it(scene: Scene) ->
     # Nothing is ever owed.
     await scene.complete(started)
     unpaid = await schedules.prepare_payment(begun, THIRD_PARTY.address)
-    assert isinstance(unpaid, NotStarted)
+    assert isinstance(unpaid, StartRejection)
     assert (unpaid.reason, unpaid.is_over) == (Reason.NOT_DUE, True)
 
 
@@ -390,7 +392,7 @@ async def test_the_schedule_pays_for_its_owner_and_listed_aggregators_alone(scen
     for number, who in enumerate((UNLISTED, THIRD_PARTY, world.admin)):
         before = await world.chain.balance(made.address)
         await scene.charge()
-        ready = await scene.schedules.prepare(moved(made, number), who.address)
+        ready = await scene.schedules.prepare_start(moved(made, number), who.address)
         assert isinstance(ready, StartOccurrence)
         await world.send(ready, who)
         paid.append(before - await world.chain.balance(made.address))
@@ -432,7 +434,7 @@ async def test_a_long_event_is_told_by_its_hash_and_started_again_like_any_other
     execution = await world.chain.execution(started)
     assert execution is not None
     assert execution.payload == encode_event_payload(long)
-    running = NotStarted(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True, may_restart=True)
+    running = StartRejection(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True, may_restart=True)
     assert await scene.refusal(happened) == running
     await world.advance(HOUR)
     await world.send(CheckPhaseTimeout(started, FIRST))
@@ -448,7 +450,7 @@ async def test_a_long_event_is_told_by_its_hash_and_started_again_like_any_other
 async def test_smaller_amounts_start_nothing(scene: Scene) -> None:
     made = await waiting_for(scene, Address(b"\x07" * 20), (MOVED,), at_least=1_000)
     refused = await scene.refusal(moved(made, 999))
-    assert refused == NotStarted(Reason.CALL_REFUSED, "OtherEvent()", is_over=True)
+    assert refused == StartRejection(Reason.CALL_REFUSED, "OtherEvent()", is_over=True)
     assert await scene.start(moved(made, 1_000)) is not None
 
 
@@ -462,29 +464,29 @@ async def test_a_log_has_one_form(scene: Scene) -> None:
 async def test_operators_learn_from_which_block_on_a_schedule_counts_events(scene: Scene) -> None:
     chain = scene.world.chain
     made = await waiting_for(scene, Address(b"\x07" * 20), (MOVED,))
-    timed = await scene.made(schedule("1h"))
+    timed = await scene.made(build_schedule("1h"))
     head = await chain.head()
-    assert await chain.schedule_since(made.address, head) == made.since
+    assert await chain.schedule_start_block(made.address, head) == made.since
     for other in (timed.schedule, scene.me, chain.state_machine):
-        assert await chain.schedule_since(other, head) is None
+        assert await chain.schedule_start_block(other, head) is None
     await scene.by_owner(made.address, "setPaused", True)
     await scene.by_owner(made.address, "setPaused", False)
     resumed = await chain.head()
-    assert await chain.schedule_since(made.address, resumed) == resumed.number
-    assert await chain.schedule_since(made.address, head) == made.since, "as of exactly that block"
+    assert await chain.schedule_start_block(made.address, resumed) == resumed.number
+    assert await chain.schedule_start_block(made.address, head) == made.since, "as of exactly that block"
 
 
 async def test_schedules_are_listed_with_what_they_have_due(scene: Scene) -> None:
-    made = await scene.made(schedule("1h", overlap="start"))
+    made = await scene.made(build_schedule("1h", overlap="start"))
     waits = await waiting_for(scene, Address(b"\x07" * 20), (MOVED,))
-    (timed,) = await scene.schedules.list_served(for_events=False)
+    (timed,) = await scene.schedules.list_served_schedules(for_events=False)
     assert (timed.schedule, timed.next_at, timed.due_at) == (made.schedule, made.next_at, None)
     assert timed.is_creator_owned
     assert made.next_at is not None
     await scene.until(made.next_at)
     (due,) = await scene.schedules.read_overviews([made.schedule])
     assert due.due_at == made.next_at
-    (listed,) = await scene.schedules.list_served(for_events=True)
+    (listed,) = await scene.schedules.list_served_schedules(for_events=True)
     assert listed.awaits == waits
 
 
@@ -495,29 +497,29 @@ async def test_an_event_is_acted_on_again_if_its_execution_fails_without_a_resul
     happened = Occurrence(made.address, made.since, StartingEvent(emitter, b"\x05" * 32, 0, (MOVED,), b""))
     await world.send(CallContract(UNLISTED.address, b"", ETHER))
     await scene.charge()
-    theirs = await schedules.prepare(happened, UNLISTED.address)
+    theirs = await schedules.prepare_start(happened, UNLISTED.address)
     assert isinstance(theirs, StartOccurrence)
     stranger_s = begun_by(await world.send(theirs, UNLISTED))
     # Nobody tells the state machine that its deadline has passed.
     await world.advance(TIMEOUT_S + 1)
-    ready = await schedules.prepare(happened, scene.me)
+    ready = await schedules.prepare_start(happened, scene.me)
     for _ in range(3):
         assert isinstance(ready, StartOccurrence), ready
         assert ready.is_paid
         executions.append(begun_by(await world.send(ready)))
-        running = await schedules.prepare(happened, scene.me)
-        assert isinstance(running, NotStarted)
+        running = await schedules.prepare_start(happened, scene.me)
+        assert isinstance(running, StartRejection)
         assert (running.is_over, running.may_restart) == (True, True)
         await world.advance(TIMEOUT_S + 1)
         assert executions[-1] is not None
         await world.send(CheckPhaseTimeout(executions[-1], FIRST))
-        waits = await schedules.prepare(happened, scene.me)
+        waits = await schedules.prepare_start(happened, scene.me)
         await world.advance(HOUR)
         await scene.charge()
-        ready = await schedules.prepare(happened, scene.me)
+        ready = await schedules.prepare_start(happened, scene.me)
     assert len({stranger_s, *executions}) == 4
-    assert isinstance(waits, NotStarted)
-    assert isinstance(ready, NotStarted), "three are the most"
+    assert isinstance(waits, StartRejection)
+    assert isinstance(ready, StartRejection), "three are the most"
     assert (ready.is_over, ready.may_restart) == (True, False)
 
 
@@ -610,15 +612,15 @@ async def test_an_early_start_that_completed_without_a_result_is_restarted(
 
     await scene.world.advance(TIMEOUT_S + 1)
     await scene.world.send(CheckPhaseTimeout(timely, FIRST))
-    ready = await scene.schedules.prepare(occurrence, THIRD_PARTY.address)
-    assert isinstance(ready, NotStarted) == is_skipped, "an unmet condition is final, an outage is not"
+    ready = await scene.schedules.prepare_start(occurrence, THIRD_PARTY.address)
+    assert isinstance(ready, StartRejection) == is_skipped, "an unmet condition is final, an outage is not"
 
 
 async def test_an_early_start_is_found_however_many_blocks_before_its_event(
     scene: Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(restarts, "MAX_PAGES", 1)
-    monkeypatch.setattr(restarts, "wide_ranges", lambda: RangeSize(1))
+    monkeypatch.setattr(restarts, "sparse_search_range_size", lambda: RangeSize(1))
     _, occurrence = await started_early(scene)
     await scene.world.advance(1)
     occurrence = replace(occurrence, at=occurrence.at + 1)

@@ -17,11 +17,13 @@ from hourglass.cli.common.arguments import (
     resolve_phase,
 )
 from hourglass.errors import ConfigError
-from hourglass.testing.chain_under_test import phase
+from hourglass.testing.chain_under_test import build_phase_definition
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ExecutionId
 
-DEFINITION = WorkflowDefinition("w", (phase("agree"), phase("1"), phase("update")))
+DEFINITION = WorkflowDefinition(
+    "w", (build_phase_definition("agree"), build_phase_definition("1"), build_phase_definition("update"))
+)
 
 
 def said(read: Callable[[], object]) -> str:
@@ -71,7 +73,7 @@ def test_a_phase_has_a_name_and_a_number(text: str, index: int) -> None:
 
 
 def test_a_name_that_looks_like_a_number_is_a_name_first() -> None:
-    crossed = WorkflowDefinition("w", (phase("1"), phase("0")))
+    crossed = WorkflowDefinition("w", (build_phase_definition("1"), build_phase_definition("0")))
     assert resolve_phase(crossed, "1") == 0
     assert resolve_phase(DEFINITION, "1") == 1
 

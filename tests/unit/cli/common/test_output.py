@@ -13,13 +13,13 @@ from rich.text import Text
 from hourglass.cli.common.output import (
     MAX_RESULT_CHARS,
     Format,
+    apply_style,
     format_result,
+    print_rows,
     print_wrapped,
-    show,
     show_record,
-    styled,
 )
-from hourglass.cli.common.screen import out, screen
+from hourglass.cli.common.screen import open_screen, out
 from hourglass.cli.executions.phase_tree import build_phase_tree
 
 HASH = "0x" + "5a" * 32
@@ -33,7 +33,7 @@ def test_a_table_that_fits_is_one_and_has_no_empty_columns(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("COLUMNS", "120")
-    show(Format.table, "2 operators", ROWS)
+    print_rows(Format.table, "2 operators", ROWS)
     title, _, head, _, first, *_ = capsys.readouterr().out.splitlines()
     assert title == "2 operators"
     assert [cell.strip() for cell in head.strip("┃").split("┃")] == ["operator", "set", "hash"]
@@ -44,7 +44,7 @@ def test_rows_that_are_too_wide_for_a_table_are_told_whole(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("COLUMNS", "80")
-    show(Format.table, "2 operators", ROWS)
+    print_rows(Format.table, "2 operators", ROWS)
     assert capsys.readouterr().out.splitlines() == [
         "2 operators",
         "operator operator-1 · set 1 · hash",
@@ -54,7 +54,7 @@ def test_rows_that_are_too_wide_for_a_table_are_told_whole(
 
 
 def test_of_no_rows_the_title_is_told(capsys: pytest.CaptureFixture[str]) -> None:
-    show(Format.table, "0 of 6 answers were late", [])
+    print_rows(Format.table, "0 of 6 answers were late", [])
     assert capsys.readouterr().out == "0 of 6 answers were late\n"
 
 
@@ -74,7 +74,7 @@ def test_on_a_narrow_terminal_an_execution_says_how_it_stands(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(out, "width", 60)
-    with screen(live=False) as draw:
+    with open_screen(live=False) as draw:
         draw(build_phase_tree(f"Execution {HASH}: COMPLETED", []))
     assert "COMPLETED" in capsys.readouterr().out
 
@@ -84,7 +84,7 @@ def test_a_table_looks_as_rich_draws_it(
 ) -> None:
     monkeypatch.setenv("COLUMNS", "120")
     rows = [{"a": "wide 日本 and é", "b": 1}, {"a": "two\nlines", "b": ""}, {"a": "", "b": "b"}]
-    show(Format.table, "", rows)
+    print_rows(Format.table, "", rows)
     table = Table("a", "b")
     for row in rows:
         table.add_row(*(Text(str(cell)) for cell in row.values()))
@@ -95,14 +95,14 @@ def test_a_table_looks_as_rich_draws_it(
 
 def test_who_wants_no_colours_gets_none(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TERM", "xterm")
-    assert styled("Error:", fg="red", bold=True) == "\x1b[31m\x1b[1mError:\x1b[0m"
+    assert apply_style("Error:", fg="red", bold=True) == "\x1b[31m\x1b[1mError:\x1b[0m"
     monkeypatch.setenv("NO_COLOR", "1")
-    assert styled("Error:", fg="red", bold=True) == "\x1b[1mError:\x1b[0m"
+    assert apply_style("Error:", fg="red", bold=True) == "\x1b[1mError:\x1b[0m"
 
 
 def test_no_text_of_others_is_an_order_to_the_terminal(capsys: pytest.CaptureFixture[str]) -> None:
     order = "a\x1b[2Jb"
-    show(Format.table, order, [{"operator": order}])
+    print_rows(Format.table, order, [{"operator": order}])
     show_record(Format.table, {"operator": order})
     print_wrapped(order)
     assert capsys.readouterr().out.count("a\N{REPLACEMENT CHARACTER}[2Jb") == 4

@@ -31,7 +31,7 @@ from hourglass.cli.doctor.journal import MEBIBYTE, check_disk_space, check_journ
 from hourglass.cli.doctor.keys import DAY_S, evaluate_expiry
 from hourglass.cli.doctor.operator_sets import check_table_freshness
 from hourglass.cli.doctor.resources import NodeKeys, NodeResources, OpenedResource
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, grade
+from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, compute_grade
 from hourglass.cli.doctor.running_node import check_running_node
 from hourglass.errors import HourglassError
 from hourglass.monitoring.readiness import Readiness, ReadinessCheck, readiness_report
@@ -63,7 +63,7 @@ ETHER = 10**18
 def test_the_worst_finding_decides_and_warnings_are_counted(
     verdicts: list[CheckStatus], expected: Grade, fit: bool
 ) -> None:
-    given = grade([CheckResult(one, "") for one in verdicts])
+    given = compute_grade([CheckResult(one, "") for one in verdicts])
     assert (given, given.is_ready) == (expected, fit)
 
 
@@ -262,7 +262,7 @@ async def journal_of(folder: Path) -> dict[str, CheckResult]:
 
 def used(folder: Path, hours_ago: int = 0) -> Path:
     with Journal.open(folder / "journal") as journal:
-        journal.record_time(ChainTime(int(time.time()) - hours_ago * HOUR_S), ChainTime(0))
+        journal.record_heartbeat_time(ChainTime(int(time.time()) - hours_ago * HOUR_S), ChainTime(0))
     return folder / "journal"
 
 
@@ -321,7 +321,7 @@ async def test_a_running_agent_that_shares_its_key_is_not_fit(reason: Reason | N
 
     async def ready(_: web.Request) -> web.Response:
         told = readiness_report(
-            await Readiness(lambda: None, (ReadinessCheck("bus key", alone, Reason.BUSY),)).failures()
+            await Readiness(lambda: None, (ReadinessCheck("bus key", alone, Reason.BUSY),)).run_checks()
         )
         return web.json_response(told, status=200 if told["ready"] else 503)
 

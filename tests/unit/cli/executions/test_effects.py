@@ -32,31 +32,34 @@ def completed(phase: PhaseIndex) -> PhaseCompleted:
 
 def test_a_result_that_its_contract_refuses_is_told_once_and_then_that_it_was_taken() -> None:
     effects = EventMessages(["oracle"], {FEED: "Feed"})
-    effects.message_for(ConsumerSet(ONE, UPDATE, Consumer(FEED)))
+    effects.message_for_event(ConsumerSet(ONE, UPDATE, Consumer(FEED)))
     effects.track(RUN, ONE, oracle.compile())
-    assert [effects.message_for(completed(phase)) for phase in (AGREE, UPDATE)] == [None, None]
-    assert effects.undelivered == {RUN}
+    assert [effects.message_for_event(completed(phase)) for phase in (AGREE, UPDATE)] == [None, None]
+    assert effects.undelivered_executions == {RUN}
 
     said = [effects.delivery_failure_message(RUN, UPDATE, error) for error in ("", "NotAPrice", "NotAPrice")]
     assert said == [None, "[red]✗[/red] oracle: Feed refuses `update`: NotAPrice", None]
-    assert effects.message_for(Delivered(RUN, UPDATE, FEED)) == (
+    assert effects.message_for_event(Delivered(RUN, UPDATE, FEED)) == (
         "[green]✓[/green] oracle: Feed has acted on `update`: 5"
     )
-    assert not effects.undelivered
+    assert not effects.undelivered_executions
 
 
 def test_other_workflows_are_nobody_s_business() -> None:
     effects = EventMessages(["another"], {})
     effects.track(RUN, ONE, oracle.compile())
-    assert effects.message_for(completed(UPDATE)) is None
-    assert effects.message_for(Delivered(RUN, UPDATE, FEED)) is None
+    assert effects.message_for_event(completed(UPDATE)) is None
+    assert effects.message_for_event(Delivered(RUN, UPDATE, FEED)) is None
 
 
 def test_a_workflow_s_name_may_look_like_markup() -> None:
     odd = "quote[/b]"
     effects = EventMessages([odd], {FEED: "Feed[/b]"})
     effects.track(RUN, ONE, replace(oracle.compile(), name=odd))
-    told = effects.message_for(Delivered(RUN, UPDATE, FEED)), effects.message_for(WorkflowFailed(RUN, UPDATE))
+    told = (
+        effects.message_for_event(Delivered(RUN, UPDATE, FEED)),
+        effects.message_for_event(WorkflowFailed(RUN, UPDATE)),
+    )
     assert [parse_markup(one or "").plain for one in told] == [
         "✓ quote[/b]: Feed[/b] has acted on `update`: its result",
         "✗ quote[/b] failed: hourglass why 0x02020202",

@@ -30,5 +30,5 @@ def test_the_aggregator_that_knows_most_is_told(monkeypatch, states, words, caus
         ((phase, told),) = delivery_states._fetch_feed_deliveries(
             SimpleNamespace(aggregators=order), bytes(32)
         )
-        assert told.sentence(phase).startswith(f"The value of phase 0 is {words} {FEED} on chain 8453")
-        assert (told.cause if told.has_failed else None) is cause
+        assert told.describe(phase).startswith(f"The value of phase 0 is {words} {FEED} on chain 8453")
+        assert (told.failure_reason if told.has_failed else None) is cause

@@ -28,14 +28,14 @@ FEED = Address(b"\x01" * 20)
     ],
 )
 def test_a_price_is_brought_if_it_has_moved_or_the_feed_s_is_old(price: int, time: int, is_due: bool) -> None:
-    assert RULE.is_due(TimedPrice(price, time), TimedPrice(100_000, 1_000)) is is_due
+    assert RULE.is_update_due(TimedPrice(price, time), TimedPrice(100_000, 1_000)) is is_due
 
 
 def test_the_first_price_is_always_due_and_an_equal_one_never_has_moved() -> None:
-    assert RULE.is_due(TimedPrice(0, 1), TimedPrice(0, 0))
+    assert RULE.is_update_due(TimedPrice(0, 1), TimedPrice(0, 0))
     every_move = UpdateRule(BasisPoints(0), 3_600)
-    assert not every_move.is_due(TimedPrice(7, 2), TimedPrice(7, 1))
-    assert every_move.is_due(TimedPrice(8, 2), TimedPrice(7, 1))
+    assert not every_move.is_update_due(TimedPrice(7, 2), TimedPrice(7, 1))
+    assert every_move.is_update_due(TimedPrice(8, 2), TimedPrice(7, 1))
 
 
 def proof(price: int, time: int) -> Any:

@@ -21,7 +21,7 @@ from hourglass.chain.signature_checks import EthAccount
 from hourglass.cli.keys import files as key_files
 from hourglass.cli.keys.app import app
 from hourglass.errors import ConfigError
-from hourglass.keystores.bn254 import Bn254Keystore, kind_of, read_keystore
+from hourglass.keystores.bn254 import Bn254Keystore, detect_keystore_format, read_keystore
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
 
 QUICK = 16
@@ -107,7 +107,7 @@ def test_devkit_s_key_is_imported_and_goes_back() -> None:
     )
     assert back == imported | {"keystore": "back.json", "form": "legacy"}
     written = Path("back.json").read_bytes()
-    assert kind_of(json.loads(written)) is Bn254Keystore.LEGACY
+    assert detect_keystore_format(json.loads(written)) is Bn254Keystore.LEGACY
     opened = read_keystore(written, DEVKIT["password"], default_backend())
     assert opened.scalar == int(DEVKIT["effective_scalar"])
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from hourglass.cli.local.dev import _describe_timing, network_plan, parse_stakes, require_known_sets
+from hourglass.cli.local.dev import _describe_timing, network_plan, parse_stakes, require_known_operator_sets
 from hourglass.errors import ConfigError
 
 WORKFLOW = f"{Path(__file__).parents[4]}/examples/price_agreement/workflow.py:oracle"
@@ -26,11 +26,11 @@ def test_handlers_see_what_the_author_gives_them_each_with_its_operator_s_name()
 
 def test_a_set_that_an_option_names_is_one_that_a_workflow_uses() -> None:
     plan = network_plan("http://feed", (WORKFLOW,), 1, {})
-    require_known_sets(plan, (1,), {1: (5,)})
+    require_known_operator_sets(plan, (1,), {1: (5,)})
     with pytest.raises(ConfigError, match="--ecdsa-set 99"):
-        require_known_sets(plan, (99,), {})
+        require_known_operator_sets(plan, (99,), {})
     with pytest.raises(ConfigError, match="--stake 99"):
-        require_known_sets(plan, (), {99: (5,)})
+        require_known_operator_sets(plan, (), {99: (5,)})
 
 
 @pytest.mark.parametrize("command", ["dev", "demo"])

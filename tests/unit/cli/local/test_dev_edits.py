@@ -23,7 +23,7 @@ class Operators:
         for log in self.logs:
             log.write_text('{"event": "from before"}\n', "utf-8")
         self.agents = [
-            SimpleNamespace(name=log.name, process=SimpleNamespace(log=log, running=True))
+            SimpleNamespace(name=log.name, process=SimpleNamespace(log=log, is_running=True))
             for log in self.logs
         ]
 
@@ -57,7 +57,7 @@ async def test_an_edit_is_told_once_and_when_every_running_operator_has_it(
     mended = {"event": RELOADED, "code": "2", "files": [FILE], "redefined": [f"{FILE}:wf"]}
     operators.say(0, **mended)
     assert await told() == ""
-    operators.agents[2].process.running = False
+    operators.agents[2].process.is_running = False
     operators.say(1, **mended)
     said = await told()
     assert "workflow.py has changed: all 2 operators run the new code." in said

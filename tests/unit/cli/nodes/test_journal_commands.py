@@ -28,7 +28,7 @@ def signed(path: Path, result: bytes, who: int = 0) -> None:
     with Journal.open(path) as journal:
         signer = Signer(journal, samples.operator_keys(who))
         signer.attest(samples.unsigned(result))
-        journal.record_time(ChainTime(20), ChainTime(10))
+        journal.record_heartbeat_time(ChainTime(20), ChainTime(10))
 
 
 def test_a_journal_moves_with_its_key(tmp_path: Path) -> None:

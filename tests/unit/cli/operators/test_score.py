@@ -86,7 +86,9 @@ def test_one_by_one_only_what_lowers_a_score_is_listed(
     ended = [judged(attempt(signers), said) for signers in ((0, 1, 2), None)]
     unjudged = {one.standing for one in ended[1].participations if not one.standing.counts}
     assert unjudged == {ParticipationOutcome.UNDECIDED}
-    monkeypatch.setattr("hourglass.cli.operators.score._judge_attempts", AsyncMock(return_value=ended))
+    monkeypatch.setattr(
+        "hourglass.cli.operators.score._classify_participation", AsyncMock(return_value=ended)
+    )
     # The runner's streams are closed behind it, and other tests log, too.
     monkeypatch.setattr("hourglass.cli.operators.score.set_up_lazy_logs", lambda _: None)
     chain = {"rpc_url": "http://127.0.0.1:1", "chain_id": 1, "state_machine": str(MACHINE)}

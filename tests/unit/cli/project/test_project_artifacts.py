@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from hourglass.chain.create2 import address_of_creation
+from hourglass.chain.create2 import compute_create2_address
 from hourglass.cli.project.artifacts import compiled_contract
 from hourglass.cli.project.contracts import creation_code
 from hourglass.cli.project.settings import load_project
@@ -104,11 +104,11 @@ def test_libraries_come_first_and_their_addresses_into_the_code(tmp_path: Path) 
     compiled(out, "src/Till.sol", "Till", f"60{place}{place}{place}ff", both)
 
     first = b"\x0a"
-    second = b"\x73" + address_of_creation(first)
+    second = b"\x73" + compute_create2_address(first)
     found = compiled_contract(tmp_path, "Till")
     assert found.libraries == (first, second)
-    dates = address_of_creation(second)
-    assert found.contract.bytecode == b"\x60" + address_of_creation(first) + dates + dates + b"\xff"
+    dates = compute_create2_address(second)
+    assert found.contract.bytecode == b"\x60" + compute_create2_address(first) + dates + dates + b"\xff"
 
     (out / "Dates.sol" / "Dates.json").unlink()
     with pytest.raises(ConfigError, match=r"calls the library src/Dates\.sol:Dates, which .* lacks"):

@@ -7,11 +7,11 @@ from typing import Any, cast
 
 import pytest
 
-from hourglass.chain.create2 import address_of_creation
+from hourglass.chain.create2 import compute_create2_address
 from hourglass.cli.local import project as local_project
 from hourglass.cli.local.project import LocalProject
 from hourglass.cli.project.changes import changed_contracts
-from hourglass.cli.project.contracts import creation_code, salt_of
+from hourglass.cli.project.contracts import create2_salt, creation_code
 from hourglass.project.contract_addresses import LOCAL_CHAIN, write_addresses
 from hourglass.workflow.identifiers import Address
 
@@ -29,7 +29,7 @@ def project(tmp_path: Path) -> Path:
     """A project whose feed is deployed as its settings say."""
     (tmp_path / "hourglass.yaml").write_text(SETTINGS.format(decimals=2))
     code = creation_code(tmp_path, "PriceFeed", ["$deliveries", "$creator", "prices", 2, "ETH / USD"], NAMED)
-    feed = address_of_creation(code, salt_of("Feed"))
+    feed = compute_create2_address(code, create2_salt("Feed"))
     write_addresses(tmp_path, LOCAL_CHAIN, {"Feed": feed, "Unknown": BY_HAND})
     return tmp_path
 

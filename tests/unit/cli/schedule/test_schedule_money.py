@@ -3,14 +3,16 @@
 import pytest
 
 from hourglass.cli.schedule.funding import funding_warnings
-from hourglass.extensions.schedules.contracts.port import Limits
+from hourglass.extensions.schedules.contracts.port import SpendingLimits
 
 GWEI, ETHER = 10**9, 10**18
 START = ETHER // 1000
 
 
 def told(starts: float, per_day: int, deposit: int = ETHER, most_for_gas: int = 50 * GWEI) -> str:
-    return " ".join(funding_warnings(starts, START, 10 * GWEI, Limits(per_day, most_for_gas), deposit))
+    return " ".join(
+        funding_warnings(starts, START, 10 * GWEI, SpendingLimits(per_day, most_for_gas), deposit)
+    )
 
 
 def test_what_suffices_is_not_spoken_of() -> None:

@@ -9,8 +9,8 @@ from typer.testing import CliRunner
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.project.workflow_files import load_workflow
-from hourglass.workflow.drawing.diagram import mermaid
-from hourglass.workflow.drawing.svg import svg
+from hourglass.workflow.drawing.diagram import render_mermaid
+from hourglass.workflow.drawing.svg import render_svg
 
 MODULE = """
 from hourglass import Context, Workflow
@@ -30,13 +30,13 @@ def spec(tmp_path: Path) -> str:
 def test_mermaid_is_printed_as_it_is(spec: str) -> None:
     result = CliRunner().invoke(app, ["workflow", "graph", spec])
     assert result.exit_code == 0
-    assert result.stdout == mermaid(load_workflow(spec).compile())
+    assert result.stdout == render_mermaid(load_workflow(spec).compile())
     without_name = CliRunner().invoke(app, ["workflow", "graph", spec.removesuffix(":workflow")])
     assert without_name.stdout == result.stdout
 
 
 def test_an_svg_is_printed_or_written(spec: str, tmp_path: Path) -> None:
-    drawn = svg(load_workflow(spec).compile())
+    drawn = render_svg(load_workflow(spec).compile())
     assert CliRunner().invoke(app, ["workflow", "graph", spec, "--format", "svg"]).stdout == drawn
     result = CliRunner().invoke(
         app, ["workflow", "graph", spec, "-f", "svg", "--out", str(tmp_path / "w.svg")]

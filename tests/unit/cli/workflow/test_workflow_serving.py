@@ -11,7 +11,7 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.cli.workflow.serving_operators import evaluate_serving_stake, query_serving_operators
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.workflow.definition import WorkflowDefinition
-from messages.subjects import PHASES, agent_consumer, serving_metadata
+from messages.subjects import PHASES, agent_consumer_name, serving_metadata
 
 DEFINITION = WorkflowDefinition("w", (samples.phase(),))
 
@@ -61,7 +61,7 @@ async def bus() -> AsyncIterator[MemoryBus]:
     async with AsyncExitStack() as listening:
         for operator, said in zip(OPERATORS, notes, strict=True):
             subscribed = MemoryBus(hub).subscribe(
-                PHASES.name, agent_consumer(operator), ("phase.x",), lambda said=said: said
+                PHASES.name, agent_consumer_name(operator), ("phase.x",), lambda said=said: said
             )
             if operator == OPERATORS[4]:
                 async with subscribed as deliveries:

@@ -52,7 +52,7 @@ class Chain:
     """`Deliveries` and its state machine. A block comes every other second."""
 
     address = Address(b"\xde" * 20)
-    heads = None
+    head_notifier = None
 
     def __init__(self) -> None:
         self.told: list[tuple[Address, ExecutionId]] = []
@@ -116,22 +116,22 @@ class Chain:
             for index, event in enumerate(self.blocks[number])
         )
 
-    async def events_of(self, block: Block) -> tuple[Any, ...]:
+    async def events_in_block(self, block: Block) -> tuple[Any, ...]:
         return await self.events(block.number, block.number)
 
     async def aggregators(self) -> tuple[Address, ...]:
         return AGGREGATORS
 
-    async def executions_before(self, block: BlockNumber) -> int:
+    async def count_executions_before(self, block: BlockNumber) -> int:
         return sum(isinstance(one, WorkflowExecutionStarted) for told in self.blocks[:block] for one in told)
 
-    async def workflow_of(self, execution: ExecutionId) -> WorkflowId | None:
+    async def get_workflow_id(self, execution: ExecutionId) -> WorkflowId | None:
         return WORKFLOW
 
-    async def number_of(self, execution: ExecutionId) -> int:
+    async def get_execution_number(self, execution: ExecutionId) -> int:
         return int.from_bytes(execution, "big")
 
-    async def consumer_of(self, workflow: WorkflowId, phase: PhaseIndex) -> Consumer | None:
+    async def get_consumer(self, workflow: WorkflowId, phase: PhaseIndex) -> Consumer | None:
         return Consumer(FEED, 100_000)
 
     def delivered(self, where: list[list[Any]] | None = None) -> list[int]:
@@ -143,7 +143,9 @@ class Chain:
             if isinstance(event, Delivered)
         ]
 
-    async def prepare(self, arguments: DeliveryArguments, sender: Address) -> DeliverResult | DeliveryRefusal:
+    async def prepare_delivery(
+        self, arguments: DeliveryArguments, sender: Address
+    ) -> DeliverResult | DeliveryRefusal:
         await asyncio.sleep(0.05)
         if arguments.number in self.delivered():
             return DeliveryRefusal(RefusalOutcome.DELIVERED, "")

@@ -64,11 +64,11 @@ class Chain:
         self.say(completed, WorkflowCompleted(which))
 
     def only(self) -> PendingDelivery:
-        (one,) = self.owed.undelivered()
+        (one,) = self.owed.iter_undelivered()
         return one
 
     def numbers(self) -> list[int]:
-        return [one.arguments.number for one in self.owed.undelivered()]
+        return [one.arguments.number for one in self.owed.iter_undelivered()]
 
 
 @pytest.fixture
@@ -81,7 +81,9 @@ def test_results_are_owed_from_the_naming_of_a_consumer_on(chain: Chain) -> None
     chain.name()
     chain.run(2, QUIET)
     chain.run(3)
-    assert [(one.arguments.number, one.arguments.result) for one in chain.owed.undelivered()] == [(3, b"3")]
+    assert [(one.arguments.number, one.arguments.result) for one in chain.owed.iter_undelivered()] == [
+        (3, b"3")
+    ]
 
 
 def test_what_is_delivered_is_not_owed_whoever_did_it(chain: Chain) -> None:
@@ -89,7 +91,7 @@ def test_what_is_delivered_is_not_owed_whoever_did_it(chain: Chain) -> None:
     chain.run(1)
     chain.say(Delivered(execution(1), PHASE, FEED.account))
     assert chain.numbers() == []
-    assert [one.state for one in chain.owed.of_execution(execution(1))] == ["delivered"]
+    assert [one.state for one in chain.owed.deliveries_for_execution(execution(1))] == ["delivered"]
 
 
 def test_nothing_is_owed_before_it_is_known_how_many_executions_came_before(chain: Chain) -> None:
@@ -135,7 +137,7 @@ def test_a_deep_reorg_is_refused(chain: Chain) -> None:
 def test_naming_a_consumer_again_has_everything_tried_again(chain: Chain) -> None:
     chain.name()
     chain.run(1)
-    chain.only().progress.end(WorkState.GIVEN_UP, "NotAPrice(0x)")
+    chain.only().progress.mark_terminal(WorkState.GIVEN_UP, "NotAPrice(0x)")
     chain.name(Consumer(STRANGER, 1))
     assert (chain.only().progress.state, chain.only().progress.tries) == (WorkState.DUE, 0)
 
@@ -150,7 +152,7 @@ def test_what_is_over_is_forgotten_in_time_strangers_results_first(chain: Chain)
     for number in range(2, count):
         chain.run(number, by=STRANGER if number % 2 else ME)
         latest = next(reversed(chain.owed.deliveries.values()))
-        latest.progress.end(WorkState.DECLINED, "")
+        latest.progress.mark_terminal(WorkState.DECLINED, "")
         if number % 4 == 0:
             chain.say(Delivered(execution(number), PHASE, FEED.account))
     states = [one.state for one in chain.owed.deliveries.values()]
@@ -174,7 +176,7 @@ def test_a_result_knows_of_later_ones_that_its_consumer_acted_on(chain: Chain) -
     chain.name()
     chain.run(1)
     chain.run(2)
-    older, newer = chain.owed.undelivered()
+    older, newer = chain.owed.iter_undelivered()
     assert chain.owed.superseding_execution(older) is None
     chain.owed.mark_processed(newer)
     assert (chain.owed.superseding_execution(older), chain.owed.superseding_execution(newer)) == (2, None)
@@ -233,14 +235,15 @@ def test_reading_the_past_last_gives_what_reading_all_in_order_gives(
         book.record_consumer(place, named)
     for last in range(start, -size, -size):
         part = [(block, one) for block, one in events if last - size <= block < last]
-        book.add_earlier(part, 0.0, is_last=last - size <= 0)
+        book.add_backfilled(part, 0.0, is_last=last - size <= 0)
     assert book.is_backfill_complete
     assert _owed(book) == _owed(whole)
 
 
 def _owed(book: PendingDeliveries) -> list[tuple[Any, ...]]:
     return [
-        (one.arguments, one.completed, book.consumer_of(*one.workflow_phase)) for one in book.undelivered()
+        (one.arguments, one.completed, book.get_consumer(*one.workflow_phase))
+        for one in book.iter_undelivered()
     ]
 
 
@@ -291,12 +294,12 @@ def test_a_reorg_soon_after_a_restart_leaves_a_result_owed(
     for block, event in mined:
         if block >= first:
             owed.add(block, event, 0.0)
-    owed.add_earlier([one for one in mined if one[0] < first], 0.0, is_last=True)
+    owed.add_backfilled([one for one in mined if one[0] < first], 0.0, is_last=True)
     owed.set_execution_count(started_before)
-    assert not list(owed.undelivered())
+    assert not list(owed.iter_undelivered())
 
     owed.rewind(BlockNumber(first_removed), 0.0)
     for block, event in mined[:-1]:
         if block >= first_removed:
             owed.add(BlockNumber(8), event, 0.0)
-    assert [one.arguments.number for one in owed.undelivered()] == [1]
+    assert [one.arguments.number for one in owed.iter_undelivered()] == [1]

@@ -10,7 +10,7 @@ import samples
 
 from aggregator.leader_rotation import TimingConfig
 from hourglass.bls.signatures import sign
-from hourglass.certificate.certification import verify_any
+from hourglass.certificate.certification import verify_certificate_for_curve
 from hourglass.certificate.digests import message_hash
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.jobs.report_signatures import CertifiedReport, ReportSignatures
@@ -64,7 +64,7 @@ def test_a_quorum_s_certificate_holds() -> None:
     scene = Scene(lambda _: [signed(number) for number in (0, 1, 3)])
     made = run_simulated(scene.certified, 1)
     assert made.report == REPORT
-    assert verify_any(made.certificate, samples.TABLE, samples.BACKEND) == (770,)
+    assert verify_certificate_for_curve(made.certificate, samples.TABLE, samples.BACKEND) == (770,)
     assert run_simulated(scene.certified, 1) == made, "remembered"
     assert len(scene.asked) == 1
 
@@ -90,7 +90,7 @@ def test_a_bad_signature_is_dropped() -> None:
         return [signed(0), signed(1, with_key=2)] if not request.wanted else [signed(2), signed(3)]
 
     made = run_simulated(Scene(answer).certified, 1)
-    assert verify_any(made.certificate, samples.TABLE, samples.BACKEND) == (670,)
+    assert verify_certificate_for_curve(made.certificate, samples.TABLE, samples.BACKEND) == (670,)
 
 
 def test_whoever_sends_bad_signatures_without_end_holds_up_nothing() -> None:
@@ -104,7 +104,7 @@ def test_whoever_sends_bad_signatures_without_end_holds_up_nothing() -> None:
 
     scene = Scene(lambda _: [signed(number) for number in (0, 1, 3)])
     made = run_simulated(spoiled, 1)
-    assert verify_any(made.certificate, samples.TABLE, samples.BACKEND)
+    assert verify_certificate_for_curve(made.certificate, samples.TABLE, samples.BACKEND)
 
 
 def test_other_reports_and_others_answers_do_not_count() -> None:

@@ -30,7 +30,7 @@ from hourglass.extensions.delivery.jobs.reports import (
     CrossChainDeliveries,
     ReportWork,
 )
-from hourglass.extensions.delivery.metrics import remote_delivery_families
+from hourglass.extensions.delivery.metrics import remote_delivery_metric_families
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
@@ -76,7 +76,7 @@ class Home:
 
     chain_id: ChainId = samples.CHAIN_ID
     address: Address = REPORTS
-    heads: None = None
+    head_notifier: None = None
     blocks: list[list[Any]] = field(default_factory=lambda: [[]])
     pool: list[Any] = field(default_factory=list)
     lacks_table: bool = False
@@ -115,7 +115,7 @@ class Home:
             number, hash_of(number), hash_of(max(0, number - 1)), ChainTime(2 * number + self.skipped_s)
         )
 
-    async def finalized(self) -> BlockNumber:
+    async def finalized_block_number(self) -> BlockNumber:
         self.finality_reads += 1
         return BlockNumber(self.final)
 
@@ -133,13 +133,13 @@ class Home:
                 )
         return tuple(found)
 
-    async def events_of(self, block: Block) -> tuple[Any, ...]:
+    async def events_in_block(self, block: Block) -> tuple[Any, ...]:
         return await self.events(block.number, block.number)
 
     async def aggregators(self) -> tuple[Address, ...]:
         return (ME,)
 
-    async def executions_before(self, block: BlockNumber) -> int:
+    async def count_executions_before(self, block: BlockNumber) -> int:
         return sum(isinstance(one, WorkflowExecutionStarted) for told in self.blocks[:block] for one in told)
 
     async def is_sponsored_initiator(self, *_: object) -> bool:
@@ -171,7 +171,7 @@ class Elsewhere:
     to_predecessor: set[int] = field(default_factory=set)
     """Results that a kept report delivered to a replaced consumer."""
 
-    async def terms(self) -> RemoteDeliveriesConfig:
+    async def read_config(self) -> RemoteDeliveriesConfig:
         self._answer()
         return RemoteDeliveriesConfig(
             samples.CHAIN_ID, self.reports, Address(bytes(20)), samples.SET, samples.THRESHOLD, self.limits
@@ -195,7 +195,7 @@ class Elsewhere:
         self.asked.append(request)
         return CertifiedReport(request.number.to_bytes(32, "big"), CERTIFICATE)
 
-    async def prepare(
+    async def prepare_delivery(
         self, execution: ExecutionId, report: bytes, *_: object
     ) -> DeliverReport | DeliveryRefusal:
         self._answer()
@@ -357,7 +357,7 @@ def test_a_chain_that_is_down_gets_its_results_later_and_says_so_meanwhile() -> 
         await asyncio.sleep(120)
         (told,) = work.status(ExecutionId((1).to_bytes(32, "big")))
         assert "Chain 8453: no answer." in told["error"]
-        waits = {one.name: one.samples for one in remote_delivery_families([work])}
+        waits = {one.name: one.samples for one in remote_delivery_metric_families([work])}
         assert waits["hourglass_aggregator_remote_delivery_wait_seconds"][0].value > 100
         there.is_down = False
         await asyncio.sleep(300)

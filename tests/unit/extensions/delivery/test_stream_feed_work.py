@@ -18,7 +18,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
 from hourglass.extensions.delivery.jobs.stream_feeds import MAX_VALUE_AGE_S, StreamFeedWork
-from hourglass.extensions.delivery.metrics import feed_families
+from hourglass.extensions.delivery.metrics import feed_metric_families
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order
@@ -54,7 +54,7 @@ class Scene:
 
         async def send(call: Any) -> Any:
             receipt = await self.chain.send(call)
-            (proof,) = load_contract("StreamFeed").arguments("update", call.data)
+            (proof,) = load_contract("StreamFeed").decode_arguments("update", call.data)
             self.chain.latest = decode_price(StreamProof.decode(proof).signed)
             self.updates.append((turn, self.chain.latest.time))
             return receipt
@@ -159,7 +159,7 @@ def test_a_feed_that_gets_nothing_is_told_with_the_cause(changes: Any, state: st
 
     async def story() -> None:
         await scene.stream(1, 2, 3)
-        (family,) = feed_families(scene.works[:1])
+        (family,) = feed_metric_families(scene.works[:1])
         assert {one.labels["state"] for one in family.samples if one.value} == {state}
 
     play(scene, story)

@@ -6,7 +6,7 @@ from aggregator.console.rendering import render_page
 from hourglass import Context, Workflow
 from hourglass.extensions.schedules.console_pages import TEMPLATES
 from hourglass.extensions.schedules.console_view import add_trigger_names, build_schedule_page
-from hourglass.extensions.schedules.contracts.port import EventSchedule, Limits, Overview
+from hourglass.extensions.schedules.contracts.port import EventSchedule, ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import PossibleStart, describe_schedule
 from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus
@@ -16,7 +16,9 @@ from hourglass.workflow.starting_event import AwaitedResult
 NOW, ETHER = ChainTime(1_790_000_000), 10**18
 WHICH, OWNER = Address(b"\x01" * 20), Address(b"\x02" * 20)
 FRAME = {"here": "schedules", "head": None, "has_tasks": False, "links": ()}
-HOURLY = Overview(WHICH, OWNER, OWNER, "<prices>", NOW - 600, False, 5, "1h", limits=Limits(ETHER, 10**9))
+HOURLY = ScheduleOverview(
+    WHICH, OWNER, OWNER, "<prices>", NOW - 600, False, 5, "1h", limits=SpendingLimits(ETHER, 10**9)
+)
 RUN = ExecutionState(ExecutionId(b"\7" * 32), WorkflowId(bytes(32)), WHICH, b"", ExecutionStatus.COMPLETED)
 
 

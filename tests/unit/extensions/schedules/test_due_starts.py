@@ -69,15 +69,15 @@ def test_started_events_that_are_looked_at_again_are_limited() -> None:
 
 def test_what_is_no_longer_due_is_forgotten_unless_it_is_under_way() -> None:
     starts = DueStarts()
-    starts.update_timed([FIRST, SECOND], [Occurrence(FIRST, 5), Occurrence(SECOND, 5)], 0.0)
+    starts.update_timed_occurrences([FIRST, SECOND], [Occurrence(FIRST, 5), Occurrence(SECOND, 5)], 0.0)
     (begun,) = starts.by_schedule[FIRST].values()
     begun.progress.is_in_flight = True
-    starts.update_timed([FIRST, SECOND], [Occurrence(SECOND, 10)], 1.0)
+    starts.update_timed_occurrences([FIRST, SECOND], [Occurrence(SECOND, 10)], 1.0)
     assert {one.at for one in starts.by_schedule[FIRST]} | {one.at for one in starts.by_schedule[SECOND]} == {
         5,
         10,
     }
     begun.progress.is_in_flight = False
-    starts.update_timed([FIRST], [], 2.0)
+    starts.update_timed_occurrences([FIRST], [], 2.0)
     starts.retain_schedules([SECOND])
     assert list(starts.by_schedule) == [SECOND]

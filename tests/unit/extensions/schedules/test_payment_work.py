@@ -8,9 +8,9 @@ from aggregator.leader_rotation import LeaderRotation
 from hourglass.chain.calls import Call, Receipt
 from hourglass.extensions.schedules.contracts.port import (
     EventSchedule,
-    NotStarted,
     StartedExecution,
     StartOccurrence,
+    StartRejection,
 )
 from hourglass.extensions.schedules.jobs.payments import PaymentWork
 from hourglass.reasons import Reason
@@ -19,7 +19,7 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, Tx
 
 ME, SCHEDULE = Address(b"\1" * 20), Address(b"\3" * 20)
 WAITING = (EventSchedule(SCHEDULE, "service", SCHEDULE, (), BlockNumber(0)),)
-NOTHING_OWED = NotStarted(Reason.NOT_DUE, "NothingOwed()")
+NOTHING_OWED = StartRejection(Reason.NOT_DUE, "NothingOwed()")
 
 
 @dataclass
@@ -37,7 +37,9 @@ class Contract:
     ) -> tuple[StartedExecution, ...]:
         return tuple(self.started)
 
-    async def prepare_payment(self, begun: StartedExecution, sender: Address) -> StartOccurrence | NotStarted:
+    async def prepare_payment(
+        self, begun: StartedExecution, sender: Address
+    ) -> StartOccurrence | StartRejection:
         if self.ended:
             return replace(NOTHING_OWED, is_over=True)
         return StartOccurrence(SCHEDULE, begun.execution_id) if self.vouched else NOTHING_OWED
@@ -86,11 +88,11 @@ def test_a_start_counts_as_unpaid_until_the_schedule_has_paid_and_for_good_witho
     contract = Contract([one, other], vouched=False)
 
     def pay(work: PaymentWork) -> None:
-        assert work.count_unpaid(SCHEDULE) == 2
+        assert work.count_unpaid_starts(SCHEDULE) == 2
         contract.started = [replace(one, is_paid=True), other]
         contract.ended = True
 
     def look(work: PaymentWork) -> None:
-        assert work.count_unpaid(SCHEDULE) == 1
+        assert work.count_unpaid_starts(SCHEDULE) == 1
 
     collected(contract, lambda _: None, pay, look, look)

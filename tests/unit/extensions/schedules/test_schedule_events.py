@@ -4,7 +4,7 @@ from collections import Counter
 
 from hourglass.extensions.schedules.contracts.events import MAX_EVENTS_PER_SCAN
 from hourglass.extensions.schedules.contracts.port import EventSchedule
-from hourglass.testing.chain_under_test import THIRD_PARTY, chain_in_memory
+from hourglass.testing.chain_under_test import THIRD_PARTY, open_memory_chain
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.workflow.identifiers import BlockNumber
@@ -13,7 +13,7 @@ MOVED = b"\x4d" * 32
 
 
 async def test_a_transaction_is_read_once_unless_its_block_is_replaced() -> None:
-    async with chain_in_memory() as world:
+    async with open_memory_chain() as world:
         assert isinstance(world.chain, MemoryChain)
         asked: Counter[str] = Counter()
 
@@ -33,7 +33,7 @@ async def test_a_transaction_is_read_once_unless_its_block_is_replaced() -> None
 
 
 async def test_events_that_are_too_small_cost_no_request_of_their_own() -> None:
-    async with chain_in_memory() as world:
+    async with open_memory_chain() as world:
         assert isinstance(world.chain, MemoryChain)
         asked: Counter[str] = Counter()
 
@@ -51,7 +51,7 @@ async def test_events_that_are_too_small_cost_no_request_of_their_own() -> None:
 
 
 async def test_very_many_events_are_read_a_part_at_a_time_and_none_is_left_out() -> None:
-    async with chain_in_memory() as world:
+    async with open_memory_chain() as world:
         assert isinstance(world.chain, MemoryChain)
         for number in range(3 * MAX_EVENTS_PER_SCAN):
             emitter = await world.log([MOVED], number.to_bytes(32, "big"))

@@ -13,7 +13,7 @@ from hourglass.extensions.schedules.contracts.listing import (
     ScheduleList,
     serving_priority,
 )
-from hourglass.extensions.schedules.contracts.port import Overview
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
@@ -28,7 +28,7 @@ def numbered(number: int) -> Address:
 class Contract:
     """Schedules by address, of which some take too much gas to read."""
 
-    schedules: dict[Address, Overview]
+    schedules: dict[Address, ScheduleOverview]
     costly: frozenset[Address] = frozenset()
     asked: list[int] = field(default_factory=list)
     checked: list[tuple[Address, str]] = field(default_factory=list)
@@ -36,7 +36,7 @@ class Contract:
     async def candidates(self) -> Sequence[Address]:
         return list(self.schedules)
 
-    async def stand(self, which: Sequence[Address]) -> Sequence[Overview]:
+    async def stand(self, which: Sequence[Address]) -> Sequence[ScheduleOverview]:
         self.asked.append(len(which))
         if self.costly & set(which):
             raise RevertedError(Reason.CALL_REFUSED, "unknown")
@@ -52,18 +52,18 @@ class Contract:
 
 def made(
     number: int, owner: Address, wei: int, creator: Address = CREATOR, name: str = "service"
-) -> Overview:
-    return Overview(numbered(number), owner, creator, name, None, False, wei, can_pay=wei > 0)
+) -> ScheduleOverview:
+    return ScheduleOverview(numbered(number), owner, creator, name, None, False, wei, can_pay=wei > 0)
 
 
-def of(*schedules: Overview, costly: Sequence[int] = ()) -> Contract:
+def of(*schedules: ScheduleOverview, costly: Sequence[int] = ()) -> Contract:
     return Contract({one.schedule: one for one in schedules}, frozenset(map(numbered, costly)))
 
 
 def test_every_page_of_a_long_list_has_its_turn_and_the_newest_is_always_read() -> None:
     pages, seen = PageRotation(), set()
     for _ in range(10):
-        now = pages.next(95 * PAGE_SIZE + 7, PAGE_SIZE)
+        now = pages.next_page_starts(95 * PAGE_SIZE + 7, PAGE_SIZE)
         assert len(now) == MAX_PAGES_PER_POLL
         assert now[0] == 94 * PAGE_SIZE + 8
         seen |= {number for first in now for number in range(first, first + PAGE_SIZE)}
@@ -71,11 +71,11 @@ def test_every_page_of_a_long_list_has_its_turn_and_the_newest_is_always_read() 
     for _ in range(2):
         seen |= {
             number
-            for first in pages.next(95 * PAGE_SIZE + 7, PAGE_SIZE)
+            for first in pages.next_page_starts(95 * PAGE_SIZE + 7, PAGE_SIZE)
             for number in range(first, first + PAGE_SIZE)
         }
     assert set(range(1, 95 * PAGE_SIZE + 8)) <= seen
-    assert PageRotation().next(0, PAGE_SIZE) == []
+    assert PageRotation().next_page_starts(0, PAGE_SIZE) == []
 
 
 async def test_a_creator_s_own_comes_before_a_thousand_that_only_look_like_it() -> None:
@@ -125,7 +125,7 @@ async def test_a_workflow_that_is_registered_is_asked_about_once() -> None:
 
 
 async def test_an_endpoint_that_is_down_is_an_error() -> None:
-    async def down(_: Sequence[Address]) -> Sequence[Overview]:
+    async def down(_: Sequence[Address]) -> Sequence[ScheduleOverview]:
         raise ChainError(Reason.CHAIN_UNREACHABLE)
 
     contract = of(made(1, CREATOR, 5))

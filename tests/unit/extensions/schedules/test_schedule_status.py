@@ -4,7 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from hourglass.extensions.schedules.contracts.port import EventSchedule, Limits, Overview, Run
+from hourglass.extensions.schedules.contracts.port import (
+    EventSchedule,
+    OccurrenceOutcome,
+    ScheduleOverview,
+    SpendingLimits,
+)
 from hourglass.extensions.schedules.contracts.status import (
     MissedOccurrence,
     PossibleStart,
@@ -16,7 +21,9 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 
 NOW, ETHER = 1_790_000_000, 10**18
 WHICH, OWNER = Address(b"\x01" * 20), Address(b"\x02" * 20)
-HOURLY = Overview(WHICH, OWNER, OWNER, "prices", NOW + 600, False, ETHER, "1h", limits=Limits(ETHER, 10**9))
+HOURLY = ScheduleOverview(
+    WHICH, OWNER, OWNER, "prices", NOW + 600, False, ETHER, "1h", limits=SpendingLimits(ETHER, 10**9)
+)
 AWAITS = EventSchedule(WHICH, "prices", OWNER, (b"\4" * 32,), BlockNumber(0))
 BY_EVENTS = replace(
     HOURLY,
@@ -24,9 +31,9 @@ BY_EVENTS = replace(
     starts="event of 0x03",
     awaits=AWAITS,
 )
-SKIPPED = Run(NOW - 3_000, "skipped", ExecutionId(b"\7" * 32))
-MISSED = Run(NOW - 9_000, "missed", until=NOW - 2_999)
-STARTED = Run(NOW - 2_000, "started", ExecutionId(b"\7" * 32))
+SKIPPED = OccurrenceOutcome(NOW - 3_000, "skipped", ExecutionId(b"\7" * 32))
+MISSED = OccurrenceOutcome(NOW - 9_000, "missed", until=NOW - 2_999)
+STARTED = OccurrenceOutcome(NOW - 2_000, "started", ExecutionId(b"\7" * 32))
 LATE = PossibleStart(NOW - 600)
 
 
@@ -84,7 +91,7 @@ def test_what_is_in_the_way_is_named_with_its_remedy(
         (replace(HOURLY, next_at=NOW - 9_000), None, None, "has missed", Reason.SCHEDULE_UNSERVED),
         (replace(HOURLY, is_paused=True), LATE, None, "is paused", Reason.NOT_DUE),
         (replace(HOURLY, next_at=None), None, None, "has ended", Reason.NOT_DUE),
-        (replace(BY_EVENTS, limits=Limits(ETHER, 1, 0)), None, None, "has ended", Reason.NOT_DUE),
+        (replace(BY_EVENTS, limits=SpendingLimits(ETHER, 1, 0)), None, None, "has ended", Reason.NOT_DUE),
         (replace(BY_EVENTS, balance_wei=0), None, None, "has no deposit", Reason.SCHEDULE_UNPAID),
         (
             replace(HOURLY, can_pay=False),
@@ -128,7 +135,7 @@ def test_what_is_in_the_way_is_named_with_its_remedy(
     ],
 )
 def test_what_it_waits_for_is_one_sentence(
-    one: Overview,
+    one: ScheduleOverview,
     due: PossibleStart | None,
     before: MissedOccurrence | None,
     words: str,

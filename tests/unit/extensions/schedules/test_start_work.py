@@ -19,11 +19,11 @@ from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
     EventScan,
     EventSchedule,
-    NotStarted,
     Occurrence,
-    Overview,
+    ScheduleOverview,
     StartedExecution,
     StartOccurrence,
+    StartRejection,
 )
 from hourglass.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
 from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot, StartWork, rotation_seed
@@ -45,22 +45,24 @@ from hourglass.workflow.starting_event import StartingEvent
 ME, OTHER, SCHEDULE, STRANGER = (Address(bytes([digit]) * 20) for digit in (1, 2, 3, 4))
 NEVER_S = 600.0
 ETHER = 10**18
-OVER = NotStarted(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
+OVER = StartRejection(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
 
 
 def numbered(number: int) -> Address:
     return Address(number.to_bytes(20, "big"))
 
 
-def timed(schedule: Address = SCHEDULE, owner: Address = OTHER, **changes: Any) -> Overview:
+def timed(schedule: Address = SCHEDULE, owner: Address = OTHER, **changes: Any) -> ScheduleOverview:
     """It has something due. The workflow is OTHER's."""
-    usual = Overview(schedule, owner, OTHER, "service", 1_000, False, 5, due_at=1_000)
+    usual = ScheduleOverview(schedule, owner, OTHER, "service", 1_000, False, 5, due_at=1_000)
     return replace(usual, **changes)
 
 
-def for_events(schedule: Address, owner: Address = OTHER, at_least: int | None = 0, wei: int = 5) -> Overview:
+def for_events(
+    schedule: Address, owner: Address = OTHER, at_least: int | None = 0, wei: int = 5
+) -> ScheduleOverview:
     awaits = EventSchedule(schedule, "service", numbered(99), (), BlockNumber(0), at_least)
-    return Overview(schedule, owner, OTHER, "service", None, False, wei, awaits=awaits)
+    return ScheduleOverview(schedule, owner, OTHER, "service", None, False, wei, awaits=awaits)
 
 
 def events(schedule: Address, count: int) -> tuple[Occurrence, ...]:
@@ -73,9 +75,9 @@ def events(schedule: Address, count: int) -> tuple[Occurrence, ...]:
 class Contract:
     """What the contract knows, and who has called it."""
 
-    schedules: list[Overview] = field(default_factory=lambda: [timed()])
+    schedules: list[ScheduleOverview] = field(default_factory=lambda: [timed()])
     happen: dict[Address, tuple[Occurrence, ...]] = field(default_factory=dict)
-    refusals: dict[Address, NotStarted] = field(default_factory=dict)
+    refusals: dict[Address, StartRejection] = field(default_factory=dict)
     fails: frozenset[object] = frozenset()
     """Reads that never succeed: of a kind of schedules, or of the events for one."""
     starts_take_s: float = 0.0
@@ -87,13 +89,13 @@ class Contract:
     shown: tuple[ScheduleSnapshot, ...] = ()
     """What people see in the end."""
 
-    async def list_served(self, for_events: bool) -> tuple[Overview, ...]:
+    async def list_served_schedules(self, for_events: bool) -> tuple[ScheduleOverview, ...]:
         self._answer(for_events)
         return tuple(one for one in self.schedules if one.is_for_events == for_events)
 
     async def read_overviews(
         self, which: Sequence[Address], for_events: bool = False
-    ) -> tuple[Overview, ...]:
+    ) -> tuple[ScheduleOverview, ...]:
         self.asked.update(which)
         return tuple(one for one in self.schedules if one.schedule in which)
 
@@ -112,14 +114,18 @@ class Contract:
     ) -> tuple[StartedExecution, ...]:
         return ()
 
-    async def prepare_payment(self, begun: StartedExecution, sender: Address) -> StartOccurrence | NotStarted:
+    async def prepare_payment(
+        self, begun: StartedExecution, sender: Address
+    ) -> StartOccurrence | StartRejection:
         return (
             StartOccurrence(begun.schedule, b"pay")
             if self.pays
-            else NotStarted(Reason.NOT_DUE, "NothingOwed()")
+            else StartRejection(Reason.NOT_DUE, "NothingOwed()")
         )
 
-    async def prepare(self, occurrence: Occurrence, sender: Address) -> StartOccurrence | NotStarted:
+    async def prepare_start(
+        self, occurrence: Occurrence, sender: Address
+    ) -> StartOccurrence | StartRejection:
         self.calls.append((sender, occurrence))
         if occurrence in self.started:
             return OVER
@@ -194,7 +200,7 @@ def test_the_next_one_steps_in_for_one_that_is_gone() -> None:
 
 
 def test_what_cannot_be_started_is_tried_again_ever_later_and_seen() -> None:
-    contract = Contract(refusals={SCHEDULE: NotStarted(Reason.SCHEDULE_UNPAID, "DepositTooSmall(5, 0)")})
+    contract = Contract(refusals={SCHEDULE: StartRejection(Reason.SCHEDULE_UNPAID, "DepositTooSmall(5, 0)")})
     work(contract, first_and_second(AT)[0])
     assert len(contract.calls) == 3, "at once, after 5 s, and 10 s later"
     (shown,) = contract.shown
@@ -305,7 +311,7 @@ def test_what_another_aggregator_was_faster_with_keeps_nothing_back() -> None:
     contract.send = lose  # type: ignore[method-assign]
     (worker,) = work(contract, ME, turn_s=0.0)
     assert worker._revert_backoff._by_address == {}
-    assert all(one.is_started and not one.progress.error for one in worker.starts.all())
+    assert all(one.is_started and not one.progress.error for one in worker.starts.iter_occurrences())
 
 
 # ── Schedules of the first release ────────────────────────────────────────────────────────────────────
