@@ -21,6 +21,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
 from importlib import import_module
+from importlib.machinery import PathFinder
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -389,6 +390,8 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
 
     release = None if options["release"] is None else bytes.fromhex(options["release"])
     sys.path[:0] = import_paths = options.get("import_paths", [])
+    if release is not None:
+        _unload_locked_packages(import_paths)
     sources = track_source_hashes(specs, import_paths)
     try:
         workflows = [load_for_handlers(spec) for spec in specs]
@@ -445,6 +448,17 @@ def _exit_if_threads_exhausted(threads: HandlerThreadPool) -> None:
         )
         faulthandler.dump_traceback(sys.stdout)
         os.killpg(0, signal.SIGKILL)
+
+
+def _unload_locked_packages(import_paths: list[str]) -> None:
+    """Make a release import its locked version of a package that the worker has already imported, such as msgpack.
+
+    The worker keeps using its own copy.
+    """
+    loaded = {name.partition(".")[0] for name in sys.modules} - sys.stdlib_module_names
+    locked = {name for name in loaded - {"hourglass", "__main__"} if PathFinder.find_spec(name, import_paths)}
+    for name in [name for name in sys.modules if name.partition(".")[0] in locked]:
+        del sys.modules[name]
 
 
 async def _read_requests(reader: asyncio.StreamReader) -> AsyncIterator[Message]:

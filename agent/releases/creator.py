@@ -1,7 +1,7 @@
 """Follows one creator's announcements, and installs, starts and stops that creator's releases.
 
-Creators share no task, queue or limit, so one cannot delay another. Two loops run per creator: one reads the chain, and
-one applies the policy, so that a rejection takes effect while the RPC endpoint is down. Each release has at most one
+Creators share no task, queue or limit, so one cannot delay another. Separate loops read the chain, apply the policy and
+tidy the folder, so that a rejection waits for neither the RPC endpoint nor file work. Each release has at most one
 `Job`, which downloads it, installs it and then owns its process.
 """
 
@@ -10,6 +10,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Protocol
 
 import structlog
@@ -104,6 +105,8 @@ class Job:
     """True while the job does not count towards `max_processes`."""
     is_outdated: bool = False
     """True if the process has earlier settings. It finishes its calls and gets no new ones."""
+    may_use_mirrors: bool = False
+    """True during a download that can fall back to the release's mirrors."""
     code: LoadedCode | None = None
     settled: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when the code has loaded or the job has ended."""
@@ -119,6 +122,10 @@ class Job:
         """End the job and its process. A second cancellation would interrupt the cleanup."""
         if not self.task.cancelling():
             self.task.cancel()
+
+
+class _MirrorsBusyError(Exception):
+    """The bus lacks the bundle, and another background job is using the creator's mirrors."""
 
 
 def _coarse(records: Mapping[bytes, Record]) -> dict[bytes, Record]:
@@ -142,6 +149,7 @@ class CreatorReleases:
         self._log = log.bind(creator=config.address)
         self._tasks = asyncio.TaskGroup()
         self._wake = asyncio.Event()
+        self._needs_tidying = asyncio.Event()
         self._announced: dict[bytes, Announcement] = {}
         """The current announcements, latest first."""
         self._has_read = False
@@ -170,6 +178,7 @@ class CreatorReleases:
             async with self._tasks:
                 self._tasks.create_task(self._follow_chain())
                 self._tasks.create_task(self._follow_policy())
+                self._tasks.create_task(self._keep_folder_tidy())
         finally:
             self._installer.close()
             await self._close_retired()
@@ -336,10 +345,10 @@ class CreatorReleases:
 
     def _forget_withdrawn(self) -> None:
         needed = {*self._announced, *(job.digest for job in self._jobs)}
-        withdrawn = sorted(
-            self._records.keys() - needed, key=lambda digest: self._records[digest].announced_at
-        )
-        for digest in withdrawn[: max(len(self._records) - MAX_RECORDS, 0)]:
+        # Rejections are kept for good, or the creator could flush one out with new announcements.
+        unrejected = {digest for digest, record in self._records.items() if not record.is_rejected}
+        withdrawn = sorted(unrejected - needed, key=lambda digest: self._records[digest].announced_at)
+        for digest in withdrawn[: max(len(unrejected) - MAX_RECORDS, 0)]:
             del self._records[digest]
             self._retries.pop(digest, None)
             self._decisions.pop(digest, None)
@@ -357,14 +366,13 @@ class CreatorReleases:
                 self._advertise()
                 if not any(job.is_outdated for job in self._jobs):
                     await self._close_retired()
-                await self._tidy_folder()
+                self._needs_tidying.set()
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._shared.poll_interval_s):
                     await self._wake.wait()
 
     async def _read_decisions(self, digests: Collection[bytes]) -> None:
-        read = self._installer.folder.read_decision
-        decisions = await self._installer.in_thread(lambda: {digest: read(digest) for digest in digests})
+        decisions = await self._installer.read_decisions(digests)
         self._decisions.update(decisions)
         for digest, decision in decisions.items():
             if decision is not None and digest in self._records:
@@ -433,6 +441,13 @@ class CreatorReleases:
         if states != self.advertised:
             self.advertised = states
 
+    async def _keep_folder_tidy(self) -> None:
+        while True:
+            await self._needs_tidying.wait()
+            self._needs_tidying.clear()
+            async with self._reporting("cannot update the folder of a creator's releases"):
+                await self._tidy_folder()
+
     async def _tidy_folder(self) -> None:
         if not self._has_read:
             return
@@ -488,12 +503,14 @@ class CreatorReleases:
                 if job.is_background and not self._keep_warm(job):
                     job.stop()
                 await asyncio.Future()
+        except _MirrorsBusyError:
+            self._schedule_retry(job.digest, Reason.BUNDLE_UNAVAILABLE)
         except Exception as error:
             self._fail(job.digest, *self._describe(error))
 
     async def _prepare(self, job: Job, announcement: Announcement) -> Installation | None:
         """Download the release, and install it if the job may run it."""
-        bundle = await self._installer.bundle(announcement, self._runtime.download, self._room())
+        bundle = await self._installer.bundle(announcement, partial(self._download, job), self._room())
         self._records[job.digest] = policy.downloaded(self._records[job.digest], bundle.manifest)
         self._read_secrets()
         if not job.runs_code:
@@ -502,6 +519,22 @@ class CreatorReleases:
         if not job.runs_code or not self._is_allowed(job):
             return None
         return await self._installer.install(bundle, self._shared.index, self._room())
+
+    async def _download(self, job: Job, announcement: Announcement) -> bytes:
+        """Download the bundle. Only one background job may use mirrors, so slow ones cannot occupy every slot."""
+        is_slot_taken = any(other.is_background and other.may_use_mirrors for other in self._jobs)
+        if announcement.mirrors and job.is_background and is_slot_taken:
+            try:
+                return await self._runtime.download(replace(announcement, mirrors=()))
+            except HourglassError as error:
+                if error.reason is Reason.BUNDLE_UNAVAILABLE:
+                    raise _MirrorsBusyError from error
+                raise
+        job.may_use_mirrors = bool(announcement.mirrors)
+        try:
+            return await self._runtime.download(announcement)
+        finally:
+            job.may_use_mirrors = False
 
     def _room(self) -> int:
         return self._installer.room(self.config, self._pinned())
@@ -521,10 +554,13 @@ class CreatorReleases:
         job.is_background = len(self._counted_jobs()) >= self.config.max_processes
         return not job.is_background
 
-    def _fail(self, digest: bytes, reason: Reason, detail: str) -> None:
+    def _schedule_retry(self, digest: bytes, reason: Reason) -> None:
         failures = self._retries.get(digest, (0, 0.0))[0] + 1
         retry_s = policy.retry_after_s(reason, failures)
         self._retries[digest] = failures, asyncio.get_running_loop().time() + retry_s
+
+    def _fail(self, digest: bytes, reason: Reason, detail: str) -> None:
+        self._schedule_retry(digest, reason)
         if reason is Reason.SANDBOX_UNAVAILABLE:
             self._unchecked.update(self._announced)
         if self._records[digest].failure != (reason, detail):

@@ -15,7 +15,7 @@ import structlog
 from agent.releases import seal
 from agent.releases.config import CreatorConfig
 from agent.releases.folder import CreatorFolder, write_atomically
-from agent.releases.policy import evictions
+from agent.releases.policy import Decision, evictions
 from hourglass.chain.releases import Announcement
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
@@ -65,6 +65,13 @@ class Installer:
         """The fingerprints of the installations whose content was verified since the agent started."""
         self._wheels = asyncio.Lock()
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="releases")
+        self._decision_thread = ThreadPoolExecutor(1, thread_name_prefix="decisions")
+
+    async def read_decisions(self, digests: Collection[bytes]) -> dict[bytes, Decision | None]:
+        """Read the operator's decisions on a separate thread, because the creator can keep the others busy."""
+        return await asyncio.get_running_loop().run_in_executor(
+            self._decision_thread, lambda: {digest: self.folder.read_decision(digest) for digest in digests}
+        )
 
     async def in_thread(self, work: Callable[..., T], *arguments: Any) -> T:
         """Run blocking work. On cancellation, wait for it, so that it cannot write after a cleanup."""
@@ -79,6 +86,7 @@ class Installer:
     def close(self) -> None:
         """Release the threads."""
         self._threads.shutdown(wait=False)
+        self._decision_thread.shutdown(wait=False)
 
     async def scan(self) -> None:
         """Find the releases on disk, and delete whatever an interrupted agent left incomplete."""

@@ -2,10 +2,11 @@
 
 import asyncio
 import shutil
+import threading
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +16,8 @@ from effort import PATIENCE
 from release_samples import hash_of, release, source
 from wheel_samples import locked, write_wheel
 
-from agent.releases import policy
+from agent.releases import creator as creator_module
+from agent.releases import installer, policy
 from agent.releases.config import ReleasesConfig
 from agent.releases.creator import Sources
 from agent.releases.folder import CreatorFolder
@@ -25,6 +27,7 @@ from agent.releases.port import ReleaseId
 from agent.releases.runtime import ConfinedRuntime
 from agent.sandbox import confinement
 from agent.sandbox.shared_slots import SharedSlots
+from hourglass.bus import fetch
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.releases import Announcement
 from hourglass.errors import ChainError, ConfigError, HandlerError
@@ -245,6 +248,79 @@ async def test_rejection_outlasts_the_loss_of_the_decisions_folder(world: World)
         world.folder.write_decision(ONE.digest, Decision.APPROVED)
         await world.reaches(ReleaseStatus.READY, ONE)
         world.manager.require_accepted(ReleaseId(ALICE, ONE.digest))
+
+
+async def test_creator_cannot_flush_a_remembered_rejection(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(creator_module, "MAX_RECORDS", 1)
+    world.folder.write_decision(ONE.digest, Decision.REJECTED)
+    async with world.agent(delay_s=None):
+        for bundle in (ONE, TWO, THREE):
+            world.announced[ALICE].clear()
+            world.publish(bundle)
+            await until(lambda digest=bundle.digest: digest in world.folder.read_records())
+            await world.passes(1)
+    assert world.folder.read_records().keys() == {ONE.digest, THREE.digest}
+    shutil.rmtree(world.folder.directory / "decisions")
+    world.publish(ONE)
+    async with world.agent(delay_s=None):
+        assert await world.call(ONE) is Reason.RELEASE_REJECTED
+
+
+async def test_rejection_does_not_wait_for_file_work(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    unpacking, may_finish = threading.Event(), threading.Event()
+    monkeypatch.setattr(installer, "THREADS", 1)
+    world.publish(ONE)
+    async with world.agent():
+        assert await world.call(ONE) == b"one"
+        monkeypatch.setattr(installer, "unpack", lambda *_: (unpacking.set(), may_finish.wait()))
+        try:
+            world.publish(TWO)
+            await until(unpacking.is_set)
+            # The first rejection changes the records, whose write then waits for the busy thread.
+            for bundle in (TWO, ONE):
+                world.folder.write_decision(bundle.digest, Decision.REJECTED)
+                await world.reaches(ReleaseStatus.REJECTED, bundle)
+            assert await world.call(ONE) is Reason.RELEASE_REJECTED
+        finally:
+            may_finish.set()
+
+
+async def test_slow_mirror_does_not_hold_up_a_release_on_the_bus(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    requested, may_respond = list[str](), asyncio.Event()
+    mirrored = {"https://mirror.invalid/one": ONE, "https://mirror.invalid/two": TWO}
+
+    async def download(url: str, *_: object) -> bytes:
+        requested.append(url)
+        await may_respond.wait()
+        return mirrored[url].data
+
+    monkeypatch.setattr(fetch, "_download", download)
+    monkeypatch.setattr(policy, "retry_after_s", lambda *_: 0.05)
+    for url, bundle in mirrored.items():
+        world.publish(bundle)
+        del world.store.objects[ALICE, bundle.digest]
+        world.announced[ALICE][-1] = replace(world.announced[ALICE][-1], mirrors=(url,))
+    async with world.agent(delay_s=100):
+        await until(lambda: requested)
+        world.publish(THREE)
+        await world.downloads(THREE)
+        assert len(requested) == 1
+        assert not any(record.failure for record in world.folder.read_records().values())
+        may_respond.set()
+        for bundle in mirrored.values():
+            await world.downloads(bundle)
+
+
+async def test_locked_package_replaces_one_that_the_worker_has_imported(world: World) -> None:
+    wheel = write_wheel(world.directory / "wheels", "msgpack", {"msgpack/__init__.py": "NAME = b'locked'"})
+    code = "import msgpack\n" + source("msgpack.NAME")
+    world.publish(bundle := release("", dependencies=(locked(wheel),), code=code))
+    async with world.agent():
+        assert await world.call(bundle) == b"locked"
 
 
 async def test_secrets_of_a_held_release_are_not_polled(
