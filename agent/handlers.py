@@ -10,7 +10,12 @@ from agent.performers.code_files import CodeFiles
 from agent.performers.port import Performer, PerformerCall, Reduction
 from agent.read_point import ReadPoint
 from agent.releases.port import NoReleases, Releases
-from agent.stream_values import decode_stream_observations, encode_stream_observation, value_count_after_tick
+from agent.stream_values import (
+    as_tick_observations,
+    decode_stream_observations,
+    encode_stream_observation,
+    value_count_after_tick,
+)
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
@@ -179,9 +184,7 @@ class Handlers:
         streamed = None
         if tick and snapshot.schedule.keeps_latest:
             streamed = decode_stream_observations(observations)
-            observations = [
-                (TickValue(False, stream_value.value).encode(), weight) for stream_value, weight in streamed
-            ]
+            observations = as_tick_observations(streamed, sum(weight for _, weight in observations))
         reduction = Reduction(view.definition_hash, proposal.slot.phase_index, snapshot.phase, observations)
         value = await self._performer_for(snapshot).reduce(reduction, REDUCE_TIMEOUT_S)
         # Reject an oversized value now, while it can still be diagnosed: an oversized series could never be submitted.

@@ -12,6 +12,7 @@ from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainTime, StakeWeight, Tick
 from hourglass.workflow.reducers import Weighed, stake_weighted_median
+from hourglass.workflow.series import TickValue
 from hourglass.workflow.streams import MAX_STREAM_VALUE_BYTES, StreamValue
 
 WeightedObservation = tuple[bytes, StakeWeight]
@@ -42,6 +43,15 @@ def decode_stream_observations(
     if not found:
         raise HandlerError(Reason.REDUCER_FAILED, "None of the observations is a valid stream value.")
     return found
+
+
+def as_tick_observations(
+    streamed: Sequence[tuple[StreamValue, StakeWeight]], proposed_stake: int
+) -> list[WeightedObservation]:
+    """Strip the stream headers. Skipped stake becomes one invalid observation, so that it counts as dropped."""
+    ticks = [(TickValue(False, value.value).encode(), weight) for value, weight in streamed]
+    skipped = StakeWeight(proposed_stake - sum(weight for _, weight in streamed))
+    return [*ticks, (b"", skipped)] if skipped else ticks
 
 
 def value_count_after_tick(observations: Sequence[tuple[StreamValue, StakeWeight]], tick: Tick) -> int:

@@ -85,6 +85,8 @@ class PythonPerformer:
     """The source file hashes from the most recent load attempt, which may have failed."""
     definitions: dict[str, bytes] = field(default_factory=dict)
     """The definition hash of each workflow spec. Workflows that have only a task handler are omitted."""
+    plain_definitions: dict[str, bytes | None] = field(default_factory=dict)
+    """The definition hash of each workflow spec, without the release."""
     _poll_intervals: dict[tuple[bytes, int], int] = field(default_factory=dict)
     """The condition polling intervals that workflows specify, by definition hash and phase index."""
     _task_workflow_index: int | None = None
@@ -467,6 +469,7 @@ class PythonPerformer:
         self.workflow_egress |= self._egress_of(hello.loaded)
         self._task_workflow_index = task_handlers[0] if task_handlers else None
         self.definitions = definitions
+        self.plain_definitions = {spec: workflow.plain_definition for spec, workflow in loaded.items()}
         indices = {definition: self.specs.index(spec) for spec, definition in definitions.items()}
         self._workflow_indices = dict.fromkeys(self._workflow_indices) | indices
         self._poll_intervals = {

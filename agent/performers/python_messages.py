@@ -145,6 +145,8 @@ class LoadedWorkflow(StrictModel):
 
     takes_tasks: Annotated[bool, Field(strict=True)]
     definition: Annotated[bytes, Field(strict=True, min_length=32, max_length=32)] | None
+    plain_definition: Annotated[bytes, Field(strict=True, min_length=32, max_length=32)] | None = None
+    """The definition hash without the release."""
     look_every: Annotated[
         list[
             tuple[

@@ -39,7 +39,7 @@ from hourglass.project.handler_sources import (
 )
 from hourglass.project.workflow_files import load_for_handlers
 from hourglass.reasons import Reason
-from hourglass.workflow.authored_phase import ConditionCache, call_when_function
+from hourglass.workflow.authored_phase import ConditionCache, Phase, call_when_function
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.chain_reads import (
     ChainReader,
@@ -50,6 +50,7 @@ from hourglass.workflow.chain_reads import (
 )
 from hourglass.workflow.compiling import validate_dynamic_condition
 from hourglass.workflow.context import Context, EarlyStop, SpeculativeContext, TaskContext
+from hourglass.workflow.field_reducers import reduce_remaining, require_lengths
 from hourglass.workflow.http import HttpRefusedError
 from hourglass.workflow.http_access import HttpSession
 from hourglass.workflow.identifiers import Address, StakeWeight
@@ -118,12 +119,13 @@ class HandlerThreadPool(ThreadPoolExecutor):
 
 def describe_workflow(workflow: Workflow, release: bytes | None = None) -> Message:
     """Describe a loaded workflow for the agent. A workflow that has only a task handler has no definition hash."""
-    definition = None if workflow.has_only_tasks else workflow.compile()
+    definition = plain = None if workflow.has_only_tasks else workflow.compile()
     if definition is not None and release is not None:
         definition = with_release(definition, release)
     return {
         "takes_tasks": workflow.task_handler is not None,
         "definition": None if definition is None else definition_hash(definition),
+        "plain_definition": None if plain is None else definition_hash(plain),
         "hosts": workflow.hosts,
         "secrets": workflow.secrets,
         "look_every": [
@@ -173,6 +175,8 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
     if not PLANS[phase.phase_type].observes:
         _reraise_failed_chain_read(context)
     encoded: bytes = phase.value_type.encode(value)
+    if PLANS[phase.phase_type].observes:
+        _require_reducible(phase, encoded)
     if PLANS[phase.phase_type].ticks:
         return TickValue(stop, encoded).encode()
     if stop:
@@ -180,6 +184,21 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
             Reason.HANDLER_FAILED, "The handler raised EarlyStop, which is only for CONTINUOUS phases."
         )
     return encoded
+
+
+def _require_reducible(phase: Phase[Any], encoded: bytes) -> None:
+    """Refuse an observation that reducers would drop: its stake would count toward the quorum, but not the result."""
+    try:
+        value = phase.value_type.decode(encoded)
+    except ValueError as error:
+        # Do not quote the error: the detail is published on the bus, and `__post_init__` may quote a secret.
+        raise HandlerError(
+            Reason.HANDLER_WRONG_TYPE,
+            f"The observation does not decode as {phase.value_type.name}: `__post_init__` must accept the fields of "
+            "an existing instance, and leave them unchanged.",
+        ) from error
+    if phase.reducer is not None:
+        require_lengths(phase.reducer, value)
 
 
 def _reraise_failed_chain_read(context: Context) -> None:
@@ -284,7 +303,7 @@ def reduce(workflow: Workflow, request: Message) -> bytes:
     stakes = [(raw, StakeWeight(int(weight))) for raw, weight in request["observations"]]
     observations = decode_observations(stakes, phase.phase_type, phase.value_type)
     try:
-        reduced = phase.reducer.reduce(observations)
+        reduced = reduce_remaining(phase.reducer, observations, sum(weight for _, weight in stakes))
     except BaseException as error:
         raise HandlerError(Reason.REDUCER_FAILED, exception_text(error)[:MAX_ERROR_LENGTH]) from error
     try:

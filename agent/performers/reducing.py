@@ -14,6 +14,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow import abi
 from hourglass.workflow.chain_reads import SeenEvent
 from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.field_reducers import reduce_remaining
 from hourglass.workflow.identifiers import PhaseIndex, StakeWeight
 from hourglass.workflow.observation_limits import LARGE_PREFIX
 from hourglass.workflow.phases import PLANS
@@ -103,7 +104,9 @@ def apply_builtin_reducer(phase: PhaseDefinition, observations: Sequence[tuple[b
     reducer, value_type = BUILTIN_REDUCERS[name]
     decoded = decode_observations(observations, phase.phase_type, value_type)
     try:
-        return value_type.encode(reducer.reduce(decoded))
+        return value_type.encode(
+            reduce_remaining(reducer, decoded, sum(weight for _, weight in observations))
+        )
     except ValueError as error:
         raise HandlerError(Reason.REDUCER_FAILED, f"{name}: {error}"[:200]) from error
 

@@ -1,7 +1,7 @@
 """Connects one creator's releases to the sandbox, the operator's HTTP policy and the bundle store."""
 
-from collections.abc import Mapping
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 from agent.egress.egress import Egress
@@ -16,7 +16,10 @@ from hourglass.bus.fetch import fetch_bundle
 from hourglass.bus.store import BundleStore
 from hourglass.chain.releases import MAX_ANNOUNCEMENTS, Announcement
 from hourglass.common.bounded_cache import BoundedCache
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
+from hourglass.releases.text import quoted
 from hourglass.runtime.address_guard import AddressGuard
 from hourglass.secrets.files import build_client_tls_context
 from hourglass.secrets.known import KnownSecrets
@@ -83,7 +86,8 @@ class ConfinedRuntime(Downloader):
             self._egresses.put_most_recent((hosts, secrets), Egress(hosts, secrets, self._gateway))
         return self._egresses[hosts, secrets].missing_secrets()
 
-    def start(self, installation: Installation) -> AbstractAsyncContextManager[PythonPerformer]:
+    @asynccontextmanager
+    async def start(self, installation: Installation) -> AsyncIterator[PythonPerformer]:
         """Load the release in the sandbox, with the permissions in its manifest. Raises ConfigError."""
         manifest = installation.manifest
         confinement = Confinement(
@@ -93,12 +97,26 @@ class ConfinedRuntime(Downloader):
             protected=self._protected,
             directory=installation.code,
         )
-        return PythonPerformer.start(
+        async with PythonPerformer.start(
             manifest.specs(installation.code),
             self._environment,
             confinement=confinement,
             release=installation.digest,
             egress=Egress(manifest.hosts, manifest.secrets, self._gateway),
+        ) as code:
+            differing = [
+                entry.name
+                for entry, spec in zip(manifest.workflows, code.specs, strict=True)
+                if entry.definition and code.plain_definitions[spec] != bytes.fromhex(entry.definition)
+            ]
+            if not differing:
+                yield code
+                return
+        # Raised outside the performer's task group, which would wrap it in an exception group.
+        raise ConfigError(
+            Reason.INVALID_DEFINITION,
+            f"{quoted(differing[0])} compiles to another definition than its author built: its declarations must not "
+            "depend on environment variables or the machine.",
         )
 
     async def close(self) -> None:

@@ -33,6 +33,7 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionState, IllegalTransitionError, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.observation_limits import has_room_for_certificates
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, can_run_speculatively
 from messages.fields import MAX_SPECULATIVE_CERTIFICATES
 
@@ -276,7 +277,10 @@ class SpeculativeExecutor:
         ):
             return
         table = await self.source.chain.operator_table(view.operator_set, view.reference_timestamp)
-        if index in speculative.running_phases:
+        sizes = (len(each.result) + len(each.certificate) for each in certified)
+        if index in speculative.running_phases or not has_room_for_certificates(
+            phase, len(table.operators), sizes
+        ):
             return
         speculative.running_phases.add(index)
         self.open(

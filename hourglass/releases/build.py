@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from hourglass.certificate.digests import definition_hash
 from hourglass.errors import ConfigError, ReleaseError
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
@@ -14,12 +15,13 @@ from hourglass.releases.manifest import Dependency, Manifest, WorkflowEntry
 from hourglass.releases.requirements import parse_requirements
 from hourglass.releases.selection import read_project, read_requirements
 from hourglass.releases.text import escaped, quoted
+from hourglass.workflow.authoring import Workflow
 
 
 def build_bundle(
     folder: Path, specs: Sequence[str] = ("workflow.py",), config: ReleaseConfig | None = None
 ) -> Bundle:
-    """Build a project's bundle. This imports the workflows, to read their names, hosts and secrets.
+    """Build a project's bundle. This imports the workflows, to read their definitions, hosts and secrets.
 
     Args:
         folder: The project folder.
@@ -41,7 +43,7 @@ def build_bundle(
     workflows = {spec: load_workflow(str(root / spec)) for spec in sorted(relative_specs)}
     _check_imports(root, set(sys.modules) - modules_before, files)
     manifest = Manifest(
-        tuple(sorted(WorkflowEntry(workflow.name, spec) for spec, workflow in workflows.items())),
+        tuple(sorted(_entry(workflow, spec) for spec, workflow in workflows.items())),
         tuple(sorted({host for workflow in workflows.values() for host in workflow.hosts})),
         tuple(sorted({name for workflow in workflows.values() for name in workflow.secrets})),
         dependencies,
@@ -56,6 +58,11 @@ def rebuild_bundle(folder: Path, declared: Manifest, config: ReleaseConfig | Non
     """
     files, dependencies = _read(folder, config)
     return pack_bundle(replace(declared, dependencies=dependencies), files)
+
+
+def _entry(workflow: Workflow, spec: str) -> WorkflowEntry:
+    definition = "" if workflow.has_only_tasks else definition_hash(workflow.compile()).hex()
+    return WorkflowEntry(workflow.name, spec, definition)
 
 
 def _read(folder: Path, config: ReleaseConfig | None) -> tuple[dict[str, bytes], tuple[Dependency, ...]]:

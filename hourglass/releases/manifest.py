@@ -44,11 +44,15 @@ class WorkflowEntry:
     """The name under which the workflow is registered."""
     spec: str
     """FILE.py or FILE.py:NAME, relative to the bundle's root."""
+    definition: str = ""
+    """The hash, in hex, of the definition that the author compiled, without a release. Empty if there is none."""
 
     def __post_init__(self) -> None:
         _check("workflow name", self.name, _WORKFLOW_NAME.fullmatch)
         _check("workflow file", self.spec, _SPEC.fullmatch)
         check_path(self.path)
+        if self.definition != "":
+            _check("definition hash", self.definition, _SHA256.fullmatch)
 
     @property
     def path(self) -> str:
@@ -112,7 +116,11 @@ class Manifest:
 
     def encode(self) -> bytes:
         """Return the canonical JSON: ASCII, with sorted keys and no whitespace."""
-        return json.dumps({"format": FORMAT, **asdict(self)}, sort_keys=True, separators=(",", ":")).encode()
+        fields = asdict(self)
+        for entry in fields["workflows"]:
+            if not entry["definition"]:
+                del entry["definition"]
+        return json.dumps({"format": FORMAT, **fields}, sort_keys=True, separators=(",", ":")).encode()
 
     @classmethod
     def decode(cls, data: bytes) -> "Manifest":

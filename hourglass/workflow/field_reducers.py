@@ -7,13 +7,22 @@ import hashlib
 import json
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fractions import Fraction
 from typing import Any
 
-from hourglass.errors import DefinitionError
-from hourglass.workflow.reducers import Reducer, Tolerance, Weighed, majority, with_stake, zero_tolerance
+from hourglass.errors import DefinitionError, HandlerError
+from hourglass.reasons import Reason
+from hourglass.workflow.reducers import (
+    Reducer,
+    Tolerance,
+    Weighed,
+    majority,
+    require_stake_majority,
+    with_stake,
+    zero_tolerance,
+)
 from hourglass.workflow.struct_layout import Layout
 from hourglass.workflow.value_codecs import MAX_ITEMS, sort_key
 
@@ -31,6 +40,40 @@ class CompositeReducer(Reducer[Any]):
     """The reducer of each field by name. For a list, the reducer of its items under "", if it has one."""
     counts_stake: bool = field(default=False, kw_only=True, repr=False, compare=False)
     """True if an empty list counts as a vote against every item, as in `common_items`."""
+    length: int | None = field(default=None, kw_only=True, repr=False, compare=False)
+    """The length that `by_element` requires of a list, if it is fixed."""
+    reduce_subset: Callable[[Sequence[Weighed[Any]], int], Any] | None = field(
+        default=None, kw_only=True, repr=False, compare=False
+    )
+    """Like `reduce`, but also takes the stake of the whole proposal. Set if the reducer or a part may drop stake."""
+
+
+def reduce_remaining(reducer: Reducer[Any], kept: Sequence[Weighed[Any]], proposed_stake: int) -> Any:
+    """Reduce the observations that remain of a proposal. Raises ValueError unless they hold most of its stake.
+
+    Every level of nesting compares with the whole proposal, because a majority of a majority can be a minority.
+    """
+    require_stake_majority(kept, proposed_stake, "that are valid")
+    if isinstance(reducer, CompositeReducer) and reducer.reduce_subset is not None:
+        return reducer.reduce_subset(kept, proposed_stake)
+    return reducer.reduce(kept)
+
+
+def require_lengths(reducer: Reducer[Any], value: Any, path: str = "The observation") -> None:
+    """Raise HandlerError(HANDLER_WRONG_TYPE) if `by_element` would drop a list in this value for its length."""
+    if not isinstance(reducer, CompositeReducer):
+        return
+    if reducer.length is not None and len(value) != reducer.length:
+        raise HandlerError(
+            Reason.HANDLER_WRONG_TYPE,
+            f"{path} has {len(value)} items, but its reducer requires exactly {reducer.length}.",
+        )
+    for name, part in reducer.parts.items():
+        if name:
+            require_lengths(part, getattr(value, name), f"{path}'s `{name}`")
+        else:
+            for index, item in enumerate(value):
+                require_lengths(part, item, f"{path}'s item {index}")
 
 
 def by_field(**reducers: Reducer[Any]) -> Reducer[Any]:
@@ -57,9 +100,13 @@ def by_field(**reducers: Reducer[Any]) -> Reducer[Any]:
     """
     _require_reducers("by_field", reducers)
 
-    def reduce(observations: Sequence[Weighed[Any]]) -> Any:
+    def reduce(observations: Sequence[Weighed[Any]], proposed_stake: int = 0) -> Any:
         backed = with_stake(observations)
-        values = {name: part.reduce(_column(backed, name)) for name, part in sorted(reducers.items())}
+        stake = proposed_stake or _stake(backed)
+        values = {
+            name: reduce_remaining(part, _column(backed, name), stake)
+            for name, part in sorted(reducers.items())
+        }
         return replace(backed[0].value, **values)
 
     return CompositeReducer(
@@ -67,6 +114,7 @@ def by_field(**reducers: Reducer[Any]) -> Reducer[Any]:
         reduce,
         tolerance=_weakest(part.tolerance for _, part in sorted(reducers.items())),
         parts={**reducers},
+        reduce_subset=reduce,
     )
 
 
@@ -101,13 +149,17 @@ def by_majority(key: str, /, **reducers: Reducer[Any]) -> Reducer[Any]:
         name for name, part in reducers.items() if isinstance(part, CompositeReducer) and part.counts_stake
     }
 
-    def reduce(observations: Sequence[Weighed[Any]]) -> Any:
+    def reduce(observations: Sequence[Weighed[Any]], proposed_stake: int = 0) -> Any:
         backed = with_stake(observations)
+        stake = proposed_stake or _stake(backed)
         winner = sort_key(majority.reduce(_column(backed, key)))
         winners = [one for one in backed if sort_key(getattr(one.value, key)) == winner]
-        losers = Weighed[Any]([], sum(one.weight for one in backed) - sum(one.weight for one in winners))  # type: ignore[arg-type]
+        require_stake_majority(winners, stake, f"that agree on `{key}`")
+        losers = Weighed[Any]([], _stake(backed) - _stake(winners))  # type: ignore[arg-type]
         values = {
-            name: part.reduce(_column(winners, name) + ([losers] if name in counting else []))
+            name: reduce_remaining(
+                part, _column(winners, name) + ([losers] if name in counting else []), stake
+            )
             for name, part in sorted(reducers.items())
         }
         return replace(winners[0].value, **values)
@@ -121,18 +173,21 @@ def by_majority(key: str, /, **reducers: Reducer[Any]) -> Reducer[Any]:
         reduce,
         tolerance=_weakest([majority.tolerance, *tolerances]),
         parts={key: majority, **reducers},
+        reduce_subset=reduce,
     )
 
 
 def by_element(reduce: Reducer[Any], *, length: int | None = None) -> Reducer[Any]:
     """Reduce lists position by position, ignoring lists of another length.
 
+    There is no result unless the remaining lists hold more than half of the observing stake.
+
     With `length`, it tolerates as much Byzantine stake as `reduce`. Without it, the length is decided by `majority`,
     which halves the tolerance if honest operators observe different lengths.
 
     Args:
         reduce: The reducer for each position.
-        length: The number of items that every honest operator returns.
+        length: The number of items in every list. An operator whose handler returns another number signs nothing.
 
     Returns:
         A reducer for lists.
@@ -149,11 +204,14 @@ def by_element(reduce: Reducer[Any], *, length: int | None = None) -> Reducer[An
     if length is not None and (type(length) is not int or not 1 <= length <= MAX_ITEMS):
         raise DefinitionError(f"by_element: `length` must be 1 to {MAX_ITEMS:,}, not {length!r}.")
 
-    def reduce_lists(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
+    def reduce_lists(observations: Sequence[Weighed[list[Any]]], proposed_stake: int = 0) -> list[Any]:
+        stake = proposed_stake or _stake(observations)
         count = length or majority.reduce([Weighed(len(one.value), one.weight) for one in observations])
-        lists = with_stake([one for one in observations if len(one.value) == count])
+        lists = [one for one in with_stake(observations) if len(one.value) == count]
+        require_stake_majority(lists, stake, f"with {count} items")
         return [
-            reduce.reduce([Weighed(one.value[index], one.weight) for one in lists]) for index in range(count)
+            reduce_remaining(reduce, [Weighed(one.value[index], one.weight) for one in lists], stake)
+            for index in range(count)
         ]
 
     return CompositeReducer(
@@ -161,6 +219,8 @@ def by_element(reduce: Reducer[Any], *, length: int | None = None) -> Reducer[An
         reduce_lists,
         tolerance=reduce.tolerance if length else _halved(reduce.tolerance),
         parts={"": reduce},
+        length=length,
+        reduce_subset=reduce_lists,
     )
 
 
@@ -232,6 +292,10 @@ def leaf_reducers(reducer: Reducer[Any]) -> list[Reducer[Any]]:
     if not isinstance(reducer, CompositeReducer):
         return [reducer]
     return [leaf for part in reducer.parts.values() for leaf in leaf_reducers(part)]
+
+
+def _stake(observations: Iterable[Weighed[Any]]) -> int:
+    return sum(one.weight for one in observations)
 
 
 def _column(observations: Iterable[Weighed[Any]], name: str) -> list[Weighed[Any]]:

@@ -4,10 +4,12 @@ A phase opts in to large observations through its definition. Nodes of earlier r
 one, so without the opt-in a single operator could stall an existing workflow in a network of mixed releases.
 """
 
+from collections.abc import Iterable
+
 from hourglass.errors import DefinitionError
 from hourglass.workflow import abi
 from hourglass.workflow.definition import MAX_LARGE_OBSERVATION_BYTES, MAX_OBSERVATION_BYTES, PhaseDefinition
-from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.phases import PLANS, PhaseType
 
 LARGE_PREFIX = "observations=large "
 """The prefix of the reducer name in the metadata of a COORDINATION phase that allows large observations."""
@@ -15,6 +17,10 @@ PROPOSAL_BYTES = 1_048_576
 """The size limit of a message on the bus."""
 ENTRY_OVERHEAD_BYTES = 128
 """An entry's address, signature and framing take 93 bytes. The rest is its share of the proposal's other fields."""
+ENTRY_BYTES = 93
+FIXED_BYTES = 2_048
+"""An upper bound on a proposal's fixed fields and its message's headers."""
+CERTIFICATE_FRAMING_BYTES = 64
 
 
 def encode_coordination(reducer: str, is_large: bool) -> bytes:
@@ -36,3 +42,11 @@ def observation_limit(phase: PhaseDefinition, operators: int) -> int:
         return MAX_OBSERVATION_BYTES
     share = PROPOSAL_BYTES // max(operators, 1) - ENTRY_OVERHEAD_BYTES
     return max(MAX_OBSERVATION_BYTES, min(share, MAX_LARGE_OBSERVATION_BYTES))
+
+
+def has_room_for_certificates(phase: PhaseDefinition, operators: int, sizes: Iterable[int]) -> bool:
+    """Return True if every proposal of the phase can also carry certified results of these sizes in bytes."""
+    if not PLANS[phase.phase_type].observes:
+        return True
+    entries = operators * (observation_limit(phase, operators) + ENTRY_BYTES)
+    return FIXED_BYTES + entries + sum(size + CERTIFICATE_FRAMING_BYTES for size in sizes) <= PROPOSAL_BYTES

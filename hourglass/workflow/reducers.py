@@ -67,8 +67,8 @@ class Reducer(Generic[T]):
     Byzantine operators, which can report any value.
 
     Attributes:
-        reduce: The function. Observations of the wrong type are removed first, so its input may be empty. It may raise
-            ValueError if the observations do not determine a value.
+        reduce: The function. Observations of the wrong type are removed first, and it is not called if they hold half
+            of the stake or more. It may raise ValueError if the observations do not determine a value.
 
     Raises:
         DefinitionError: The name is empty.
@@ -141,6 +141,18 @@ def with_stake(observations: Sequence[Weighed[T]]) -> list[Weighed[T]]:
     if not backed:
         raise ValueError("no observations with stake")
     return backed
+
+
+def require_stake_majority(kept: Sequence[Weighed[Any]], proposed_stake: int, description: str) -> None:
+    """Raise ValueError if stake was dropped, and the kept observations hold at most half of the proposal's stake.
+
+    Call this wherever observations are dropped, or an arbitrarily small stake could decide the result alone.
+    """
+    stake = sum(observation.weight for observation in kept)
+    if stake < proposed_stake and 2 * stake <= proposed_stake:
+        raise ValueError(
+            f"the observations {description} hold {stake} of {proposed_stake} stake, which is not more than half"
+        )
 
 
 # ── Agreement on a value ────────────────────────────────────────────────────────────────────────────────

@@ -161,7 +161,10 @@ class TickValue:
 def decode_observations(
     observations: Iterable[tuple[bytes, StakeWeight]], phase_type: PhaseType, value_type: ValueType[T]
 ) -> list[Weighed[T]]:
-    """Decode raw observations for a reducer, dropping any that are not valid values of `value_type`."""
+    """Decode raw observations for a reducer, dropping any that are not valid values of `value_type`.
+
+    Reduce the result with `reduce_remaining`, which checks how much stake was dropped.
+    """
     decoded = []
     for raw, weight in observations:
         try:

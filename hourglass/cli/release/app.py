@@ -132,7 +132,7 @@ async def publish(
     other executions finish on their own code.
 
     Run the command again to resume after an interruption, or to restore the bundle on a wiped bus. Exits with 4 if a
-    wait times out.
+    wait times out, and with 1 if the replacement of a stream cannot start.
     """
     from hourglass.cli.project.settings import require_project
     from hourglass.cli.release.publishing import publish_project
@@ -166,7 +166,7 @@ async def rollback(
 
     Needs no source, and runs none of the release's code. Schedules and streams switch as with `release publish`.
     Repeating the command resumes the same rollback; to go further back, name a digest. Exits with 4 if a wait times
-    out.
+    out, and with 1 if the replacement of a stream cannot start.
     """
     from hourglass.cli.release.rollback import roll_back
     from hourglass.cli.release.switching import show_switch

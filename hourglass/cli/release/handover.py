@@ -21,6 +21,7 @@ from hourglass.cli.release.history import events_since
 from hourglass.client.connection import Connection
 from hourglass.client.execution import start
 from hourglass.client.streaming import verified_proofs
+from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.records.sources import Sources
@@ -55,7 +56,7 @@ class Handover:
     """The outcome for one execution of an earlier version."""
 
     old: ExecutionId
-    state: Literal["replaced", "kept", "waiting"]
+    state: Literal["replaced", "kept", "waiting", "failed"]
     new: ExecutionId | None = None
     detail: str = ""
 
@@ -69,9 +70,10 @@ class StreamMover:
     max_fee: str | None = None
 
     async def move(self, timeout_s: float) -> list[Handover]:
-        """Replace the running streams of earlier versions. Raises ChainError, or ConfigError(FEE_NOT_MET).
+        """Replace the running streams of earlier versions. Raises ChainError.
 
-        An old execution keeps running if its replacement has no certified value within `timeout_s`.
+        An old execution keeps running if its replacement cannot be started, or has no certified value within
+        `timeout_s`. That does not affect the other streams.
         """
         running = [stream async for stream in self._running_streams()]
         replacements = {
@@ -86,10 +88,15 @@ class StreamMover:
             if reason := self._reason_to_keep(stream):
                 outcomes.append(Handover(stream.start.execution_id, "kept", detail=reason))
                 continue
-            moving.append(stream.start)
             if stream.start.payload not in replacements:
-                replacements[stream.start.payload] = await self._start_replacement(stream)
+                try:
+                    replacements[stream.start.payload] = await self._start_replacement(stream)
+                except (RevertedError, ConfigError) as error:
+                    detail = f"its replacement did not start. {error.detail.removesuffix('.')}"
+                    outcomes.append(Handover(stream.start.execution_id, "failed", detail=detail))
+                    continue
                 mark_last_call_rerun_safe()
+            moving.append(stream.start)
         if not moving:
             return outcomes
         print_note(f"Waiting for the first certified values of version {self.latest.version}.")
@@ -161,7 +168,11 @@ class StreamMover:
 
     async def _start_replacement(self, stream: RunningStream) -> ExecutionId:
         payer, old = self.payer, stream.start
-        if stream.starter == "creator":
+        schedules = (
+            None if stream.starter == "creator" else await open_schedules(payer.chain, payer.network.chain)
+        )
+        # A replacement outlasts the old execution, so a skipping schedule that saw it would skip its next occurrence.
+        if schedules is None or await schedules.skips_overlaps(old.initiator):
             return await start(payer.chain, payer.sender, self.latest, old.payload, self.max_fee, print_fee)
         # Through the schedule, so that its deposit pays and its overlap policy sees the new execution.
         receipt = await payer.send(EvmSchedules.build_owner_call(old.initiator, "startNow"))

@@ -43,6 +43,16 @@ class ReleaseHistory:
             other.version <= version.version for other in self.versions if other.definition.name == name
         )
 
+    def release_before(self, version: RegisteredWorkflow) -> bytes | None:
+        """Return the last other release that this workflow ran before this version, if any."""
+        name, own = version.definition.name, release_of(version.definition)
+        earlier = (
+            release_of(other.definition)
+            for other in reversed(self.versions)
+            if other.definition.name == name and other.version < version.version
+        )
+        return next((digest for digest in earlier if digest not in (None, own)), None)
+
     def find(self, text: str) -> Announcement:
         """Return the announcement with this digest, or digest prefix. Raises ConfigError."""
         prefix = text.lower().removeprefix("0x").removeprefix("sha256:")

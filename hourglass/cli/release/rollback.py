@@ -37,6 +37,12 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
         print_note(
             f"Release {short_digest(target.digest)} is already current. To go further back, name a digest."
         )
+        # The chain cannot tell a finished rollback from an earlier source that was published again by mistake.
+        if replaced := next(filter(None, map(history.release_before, versions.values())), None):
+            print_note(
+                f"It replaced release {short_digest(replaced)}. If that was a mistake, run "
+                f"`hourglass release rollback {short_digest(replaced)}`."
+            )
     else:
         listing = ", ".join(f"{name} version {version.version}" for name, version in versions.items())
         print_note(f"Returning to release {short_digest(target.digest)} of {target.project}: {listing}.")

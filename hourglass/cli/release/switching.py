@@ -57,7 +57,9 @@ class Switch:
     schedules: list[dict[str, Any]] = field(default_factory=list)
 
     def exit_code(self, options: SwitchOptions) -> Exit:
-        """Return TIMEOUT if a wait ended before the switch was complete."""
+        """Return FAILED if a stream's replacement did not start, or TIMEOUT if a wait ended too early."""
+        if any(step.state == "failed" for step in self.handovers):
+            return Exit.FAILED
         is_late = options.wait and not self.registrations
         return (
             Exit.TIMEOUT if is_late or any(step.state == "waiting" for step in self.handovers) else Exit.FINE
@@ -156,6 +158,10 @@ def show_switch(switch: Switch, output: Format) -> None:
             print_note(f"! The stream 0x{step.old.hex()} continues on its own version: {step.detail}.")
         if step.state == "waiting" and step.new is not None:
             print_note(f"→ hourglass why 0x{step.new.hex()}, then run this command again.")
+        elif step.state == "failed":
+            print_note("→ Remove the cause, then run this command again.")
+    if any(step.state != "replaced" for step in switch.handovers):
+        print_note("! Readers that start now get no values from those streams, only from the latest version.")
     if not switch.registrations:
         print_note(
             "No quorum is ready, so nothing was registered. → Follow it with `hourglass release status`, and run "

@@ -32,6 +32,7 @@ from hourglass.certificate.slots import ContractKind
 from hourglass.chain.releases import Announcement
 from hourglass.errors import ChainError, ConfigError, HandlerError
 from hourglass.reasons import Reason
+from hourglass.releases.build import build_bundle
 from hourglass.releases.bundle import Bundle
 from hourglass.testing.fakes.store import MemoryStore
 from hourglass.workflow.identifiers import Address, ChainTime
@@ -484,3 +485,20 @@ async def test_flood_cannot_evict_a_bundle_that_awaits_review(world: World) -> N
         await world.reaches(ReleaseStatus.WAITING_FOR_DELAY, second)
         await until(lambda: "release_storage_failed" in world.manager.states()[ALICE][second.digest].detail)
         assert [file.stem for file in world.folder.bundles.iterdir()] == [first.digest.hex()]
+
+
+async def test_a_release_is_ready_only_if_it_compiles_to_the_author_s_definition(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    world, bundles = World(tmp_path), []
+    code = "import os\n" + source("b'x'").replace("timeout=600", "timeout=int(os.environ.get('WAIT', 600))")
+    for timeout in ("600", "300"):
+        monkeypatch.setenv("WAIT", timeout)
+        (project := tmp_path / timeout).mkdir()
+        (project / "workflow.py").write_text(code)
+        bundles.append(build_bundle(project))
+        world.publish(bundles[-1])
+    async with world.agent():
+        await world.reaches(ReleaseStatus.READY, bundles[0])
+        assert await world.call(bundles[0]) == b"x"
+        assert Reason.INVALID_DEFINITION.code in await world.reaches(ReleaseStatus.FAILED, bundles[1])

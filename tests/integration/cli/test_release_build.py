@@ -45,6 +45,7 @@ def test_another_checkout_rebuilds_the_digest_and_shows_differences(project: Pat
         "hourglass.yaml",
         "second.py",
     ]
+    assert len({bytes.fromhex(entry.pop("definition")) for entry in built["workflows"]}) == 2
     assert built["workflows"] == [
         {"name": "first", "spec": "first.py:flow"},
         {"name": "second", "spec": "second.py"},

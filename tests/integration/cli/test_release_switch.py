@@ -11,13 +11,15 @@ from typing import Any
 
 import pytest
 import yaml
+from fee_vaults import open_vault
 from shared_chain import SharedChain
 from typer.testing import CliRunner
 
-from hourglass.chain.calls import Call, Receipt
+from hourglass.chain.calls import Call, CallContract, Receipt
 from hourglass.chain.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
+from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import Payer, describe_call, open_silent_payer
 from hourglass.cli.release.handover import StreamMover
@@ -223,3 +225,73 @@ async def test_commands_keep_insurance_away_from_a_withdrawn_release(
         assert "Offer 0 insures a withdrawn release" in await author.run("cover", "list")
         for command in (offer, ("cover", "renew", "0")):
             assert "is withdrawn" in await author.run(*command, is_refused=True)
+
+
+@pytest.fixture
+def live_streams(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def all_are_live(_: StreamMover, payloads: set[bytes], timeout_s: float) -> set[bytes]:
+        return payloads
+
+    monkeypatch.setattr(StreamMover, "_live_payloads", all_are_live)
+
+
+async def test_rollback_names_the_release_that_a_republished_source_replaced(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        one, two = author.publishing(1, "audit"), author.publishing(2, "audit")
+        await one()
+        second = await two()
+        await one()
+        prefix = f"0x{second.digest.hex()[:12]}"
+        assert f"hourglass release rollback {prefix}" in await author.run("release", "rollback", "--force")
+        assert (await roll_back(author.payer, prefix, None, FORCED)).registrations["audit"].version == 4
+
+
+@pytest.mark.usefixtures("live_streams")
+async def test_an_empty_schedule_does_not_block_the_handover_of_other_streams(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        payer = author.payer
+        await open_vault(payer.chain, payer.sender.account)
+        first = await author.publishing(1, "ticker", deposit="1")()
+        await author.publishing(2, "ticker")()
+        schedule = Address.parse(first.schedules[0]["schedule"])
+        faulty = await payer.chain.latest_workflow(payer.address, "ticker")
+        assert faulty is not None
+        await payer.send(EvmSchedules.build_owner_call(schedule, "startNow"))
+        own = await start(payer.chain, payer.sender, faulty, b"own")
+        await payer.send(EvmSchedules.build_owner_call(schedule, "withdraw", 2**256 - 1))
+        switch = await roll_back(payer, None, None, FORCED)
+        assert [step.state for step in switch.handovers] == ["failed", "replaced"]
+        assert "DepositTooSmall" in switch.handovers[0].detail
+        assert switch.exit_code(FORCED) is Exit.FAILED
+        assert not await StreamMover(payer, faulty)._is_running(own)
+
+
+@pytest.mark.usefixtures("live_streams")
+async def test_a_handover_does_not_make_a_schedule_skip_its_next_occurrence(
+    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    hourly = SOURCE.replace('"@daily", overlap="start"', '"1h"').replace('timeout="1h"', 'timeout="59m"')
+    monkeypatch.setitem(globals(), "SOURCE", hourly)
+    async with author_on(shared_chain, tmp_path) as author:
+        payer, chain, timed = author.payer, author.payer.chain, load_contract("TimedSchedule")
+        schedule = Address.parse(
+            (await author.publishing(1, "ticker", deposit="1")()).schedules[0]["schedule"]
+        )
+
+        async def move_to(timestamp: int) -> None:
+            await chain.rpc.request("evm_setNextBlockTimestamp", hex(timestamp))
+            await chain.rpc.request("evm_mine")
+
+        ((first,),) = await chain.view(timed, schedule, "upcoming", 1)
+        await move_to(first)
+        await payer.send(CallContract(schedule, timed.encode_call("start")))
+        await move_to(first + 300)
+        assert [step.state for step in (await author.publishing(2, "ticker")()).handovers] == ["replaced"]
+        await move_to(first + 3_600)
+        assert (await payer.send(CallContract(schedule, timed.encode_call("start")))).events, (
+            "no execution started"
+        )

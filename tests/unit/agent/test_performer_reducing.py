@@ -50,7 +50,7 @@ def test_rules_that_compare_need_no_type(name: str) -> None:
 
 
 def test_votes_are_texts() -> None:
-    observations = seen((b"yes", 5), (b"no", 4), (b"\xff", 90))
+    observations = seen((b"yes", 5), (b"no", 4), (b"\xff", 8))
     assert apply_builtin_reducer(naming("weighted_vote"), observations) == b"yes"
 
 
@@ -61,7 +61,7 @@ def test_ticks_are_reduced_without_their_first_byte() -> None:
 
 
 def test_an_observation_of_another_shape_is_left_out() -> None:
-    observations = seen((b"short", 99), (word(4), 1))
+    observations = seen((b"short", 49), (word(4), 51))
     assert apply_builtin_reducer(naming("stake_weighted_median"), observations) == word(4)
     assert reason_of(naming("stake_weighted_median"), seen((b"short", 99))) is Reason.REDUCER_FAILED
 

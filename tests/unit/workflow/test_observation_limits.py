@@ -13,11 +13,17 @@ from aggregator.leader_rotation import TimingConfig
 from hourglass import Context, Workflow, majority
 from hourglass.certificate.digests import SignedObservation, observation_digest
 from hourglass.certificate.ecdsa import sign_digest
+from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.errors import DefinitionError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import StakeWeight
-from hourglass.workflow.observation_limits import LARGE_PREFIX, encode_coordination, observation_limit
+from hourglass.workflow.observation_limits import (
+    LARGE_PREFIX,
+    encode_coordination,
+    has_room_for_certificates,
+    observation_limit,
+)
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.release import phase_with_release
 from messages import wire
@@ -45,6 +51,18 @@ def test_a_proposal_of_the_largest_observations_fits_in_a_message(operators: int
     data = wire.encode(proposal)
     assert len(data) + HEADER_ROOM_BYTES <= wire.MAX_MESSAGE_BYTES
     assert wire.decode(data) == proposal
+
+
+@pytest.mark.parametrize(("phase", "operators"), [(LARGE, 60), (LARGE, 63), (LARGE, 100), (SMALL, 1_024)])
+def test_a_speculative_proposal_fits_in_a_message(phase: PhaseDefinition, operators: int) -> None:
+    entry = SignedObservation(samples.OPERATORS[0], bytes(observation_limit(phase, operators)), bytes(65))
+    proposal = replace(samples.proposal(samples.AGGREGATORS[0], {0: 1}), observations=(entry,) * operators)
+    size = max(n for n in range(16_385) if has_room_for_certificates(phase, operators, [n + 96] * 4))
+    certified = (PhaseCertificate(0, 0, bytes(size), bytes(96)),) * 4
+    assert size < 16_384
+    assert (
+        len(wire.encode(replace(proposal, certified=certified))) + HEADER_ROOM_BYTES <= wire.MAX_MESSAGE_BYTES
+    )
 
 
 @pytest.mark.parametrize(

@@ -53,7 +53,7 @@ from hourglass.extensions.schedules.contracts.port import (
 from hourglass.extensions.schedules.contracts.port import SpendingLimits as SpendingLimits
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, TxHash
-from hourglass.workflow.schedules import Schedule
+from hourglass.workflow.schedules import Overlap, Schedule
 from hourglass.workflow.starting_event import ResultEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 
@@ -331,6 +331,11 @@ class EvmSchedules(LogBasedSchedules):
                 f"Reading the terms of {address} takes more gas than the endpoint allows.",
             )
         return await self._with_minimum_value(found[0]) if for_events else found[0]
+
+    async def skips_overlaps(self, schedule: Address) -> bool:
+        """Return True if a time-based schedule skips an occurrence while its last execution is running."""
+        ((*_, overlap, _cron),) = await self._read_schedule(schedule, "terms")
+        return Overlap(overlap) is Overlap.SKIP
 
     async def due_timestamp(self, schedule: Address) -> int | None:
         """Return the timestamp of a time-based schedule's due occurrence, or None if nothing is due."""
