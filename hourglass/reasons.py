@@ -1232,8 +1232,8 @@ class Reason(Enum):
     BUCKET_UNAVAILABLE = (
         "bucket_unavailable", Fault.WORLD,
         "The bus has no usable bucket for this creator's bundles.",
-        "The creator is not an author on this bus, the bus set-up predates releases, or the bucket is too small.",
-        "Ask the bus administrator to run `hourglass bus init` with `--author`, or publish to an HTTPS mirror.",
+        "The creator is not an author on this bus, or the bucket is missing or too small.",
+        "Ask the bus administrator to run `hourglass bus init --author` and `bus buckets`, or publish to a mirror.",
     )
     BUS_FULL = (
         "bus_full", Fault.WORLD,

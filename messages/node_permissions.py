@@ -55,11 +55,25 @@ def author_access(creator: Address, bucket_bytes: int = DEFAULT_BUCKET_BYTES) ->
     return Access(lists=(PHASES.name,), inspects=(PHASES.name,), bucket=Bucket(creator, bucket_bytes))
 
 
+def bucket_admin_name(creator: Address) -> str:
+    """Return the name under which the bus administrator configures an author's bucket."""
+    return f"bucket-{creator.hex()}"
+
+
+def bucket_admin_access(creator: Address, bucket_bytes: int = DEFAULT_BUCKET_BYTES) -> Access:
+    """Return the access with which the bus administrator creates and resizes an author's bucket."""
+    return Access(bucket=Bucket(creator, bucket_bytes), configures_bucket=True)
+
+
 def observer_access(creator: Address | None = None) -> Access:
     """Return read-only access to all stored and new messages, as used by the console.
 
-    With `creator`, the same key may also upload that creator's bundles, which suits a development network's only user.
+    With `creator`, the same key may also create and write that creator's bucket. This suits only a development
+    network's user, who is also its administrator.
     """
     return Access(
-        reads=STREAM_NAMES, inspects=STREAM_NAMES, bucket=None if creator is None else Bucket(creator)
+        reads=STREAM_NAMES,
+        inspects=STREAM_NAMES,
+        bucket=None if creator is None else Bucket(creator),
+        configures_bucket=creator is not None,
     )

@@ -12,7 +12,14 @@ from hourglass.bus.permissions import Access
 from hourglass.bus.secured_bus import NODES, BusMember, write_bus_config
 from hourglass.bus.topology import MONITOR_PORT, Leaf, Server, Topology
 from hourglass.workflow.identifiers import Address, OperatorSetId
-from messages.node_permissions import agent_access, aggregator_access, author_access, author_name
+from messages.node_permissions import (
+    agent_access,
+    aggregator_access,
+    author_access,
+    author_name,
+    bucket_admin_access,
+    bucket_admin_name,
+)
 from messages.subjects import agent_consumer_name, aggregator_consumer_name
 
 FILES = ("nats.conf", "links.conf", "users.conf")
@@ -25,6 +32,7 @@ KEYS = {
     agent_consumer_name(BOB): "UDQ2TXK6OSN63EGCLRTEYFPR7GRAPNUL3RMG3KXDSDLIVGAI6NTOCF7G",
     aggregator_consumer_name(AGGREGATOR): "UAYS3JMH57MAKRC7DV2ODUPH5DVTETQ3KXHYLFYKIJME4L3OBOD4UTT7",
     author_name(AUTHOR): "UBXDERE7EKFPX3NB5ZXQ224QXQOPSP4WAWN5FHXMEHII5Z7WBUVPMV6G",
+    bucket_admin_name(AUTHOR): "UCY7OYT7CM4EZUEXJXG2PZGUONXAQLOBJLXR56A2G7P7UPDZA76L4RYG",
     "leaf-site": "UDVST2NUNPJXIT7PVME5RVFWZ4FHJE4RYU6LVX7CLYBQYRR2NOT323WD",
 }
 """Example public keys. No one holds their seeds, so an unchanged copy of the files grants no access."""
@@ -85,4 +93,5 @@ def _members() -> tuple[BusMember, ...]:
     }
     plans[aggregator_consumer_name(AGGREGATOR)] = aggregator_access(AGGREGATOR, OPERATOR_SETS)
     plans[author_name(AUTHOR)] = author_access(AUTHOR)
+    plans[bucket_admin_name(AUTHOR)] = bucket_admin_access(AUTHOR)
     return tuple(BusMember(name, plan) for name, plan in plans.items())

@@ -65,7 +65,7 @@ class NatsStore:
     """The time limit for reading one bundle."""
 
     async def put(self, creator: bytes, data: bytes, progress: Progress | None = None) -> bytes:
-        """See `BundleStore.put`. Creates the bucket if it is missing."""
+        """See `BundleStore.put`. Creates a missing bucket if this node may, as on an unsecured bus."""
         bucket, digest = Bucket(creator), sha256(data).digest()
         offsets = range(0, len(data), CHUNK_BYTES)
         with _explain_denial(bucket):
@@ -100,6 +100,12 @@ class NatsStore:
                 bucket.metadata_subject(digest), json.dumps(info).encode(), {"Nats-Rollup": "sub"}
             )
         return digest
+
+    async def configure_bucket(self, creator: bytes) -> int:
+        """Create the bucket, or reset its configuration, and return its capacity in bytes. Raises BusError."""
+        bucket = Bucket(creator)
+        with _explain_denial(bucket):
+            return await self.connection.retry(partial(self._configure_bucket, bucket))
 
     async def get(self, creator: bytes, digest: bytes, max_bytes: int) -> bytes | None:
         """See `BundleStore.get`."""
@@ -177,7 +183,14 @@ class NatsStore:
             return await self.connection.retry(request)
 
     async def _ensure_bucket(self, bucket: Bucket) -> int:
-        """Create the bucket, or adapt it to the account's limit and the cluster. Return its capacity in bytes."""
+        """Create the bucket if it is missing. Return its capacity in bytes."""
+        if (found := await self.connection.fetch_stream_info(bucket.stream)) is None:
+            return await self._configure_bucket(bucket)
+        capacity: int = found["config"]["max_bytes"]
+        return capacity if capacity > 0 else bucket.max_bytes
+
+    async def _configure_bucket(self, bucket: Bucket) -> int:
+        """Fit the bucket to the account's limit and the cluster. Return its capacity in bytes."""
         found = await self.connection.fetch_stream_info(bucket.stream)
         limits = (await self._request(ACCOUNT_INFO, None))["limits"]
         replicas = min(self.connection.config.replicas or BUCKET_REPLICAS, BUCKET_REPLICAS)
@@ -185,14 +198,6 @@ class NatsStore:
         # Only an account with room for a single stream is the author's own, so that the bucket may fill it.
         has_quota = limits["max_streams"] == 1 and limits["max_storage"] > 0
         capacity: int = limits["max_storage"] // replicas - HEADROOM_BYTES if has_quota else bucket.max_bytes
-        if found is not None:
-            if has_quota and found["config"]["max_bytes"] != capacity:
-                await self._request(
-                    stream_update_subject(bucket.stream), found["config"] | {"max_bytes": capacity}
-                )
-            elif found["config"]["max_bytes"] > 0:
-                capacity = found["config"]["max_bytes"]
-            return capacity
         config = {
             "name": bucket.stream,
             "subjects": bucket.subjects,
@@ -204,7 +209,8 @@ class NatsStore:
             "allow_direct": True,
             "num_replicas": replicas,
         }
-        await self._request(stream_create_subject(bucket.stream), config)
+        subject = stream_create_subject if found is None else stream_update_subject
+        await self._request(subject(bucket.stream), config)
         return capacity
 
     async def _append(self, subject: str, payload: bytes, headers: dict[str, str]) -> int:
@@ -240,8 +246,9 @@ def _explain_denial(bucket: Bucket) -> Iterator[None]:
             raise
         creator = f"0x{bucket.creator.hex()}"
         detail = (
-            f"This bus key has no permission for the bucket of {creator}. The bus administrator adds an author with "
-            f"`hourglass bus init --author {creator}`; only that author's key can upload."
+            f"This bus key has no permission for the bucket of {creator}, or the bucket is missing. The bus "
+            f"administrator adds an author with `hourglass bus init --author {creator}`, and creates the bucket with "
+            "`hourglass bus buckets`. Only that author's key can upload."
         )
         raise BusError(Reason.BUCKET_UNAVAILABLE, detail) from error
 

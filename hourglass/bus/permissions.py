@@ -34,7 +34,9 @@ class Access:
     lists: tuple[str, ...] = ()
     """The streams whose consumers the node may list and inspect, without reading any message."""
     bucket: Bucket | None = None
-    """The bucket that the node may create and write. `server_users` confines such a node to an account of its own."""
+    """The bucket that the node may write. `server_users` confines such a node to the bucket's account."""
+    configures_bucket: bool = False
+    """True if the node may also create and update the bucket. Some stream options escape the storage limit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,17 +74,12 @@ def permissions_for(access: Access, inbox: str) -> Permissions:
     return Permissions((*access.publishes, *api_subjects), (f"{inbox}.>",))
 
 
-def upload_subjects(bucket: Bucket) -> tuple[str, ...]:
-    """Return the subjects for creating and writing a bucket. They are safe only in an account with no other stream."""
+def bucket_subjects(bucket: Bucket, *, configures: bool) -> tuple[str, ...]:
+    """Return the subjects for using a bucket. Configuring it is safe only in an account with no other stream."""
     stream = bucket.stream
-    return (
-        *bucket.subjects,
-        ACCOUNT_INFO,
-        stream_info_subject(stream),
-        stream_create_subject(stream),
-        stream_update_subject(stream),
-        get_message(stream),
-    )
+    upload = (*bucket.subjects, stream_info_subject(stream), get_message(stream))
+    configure = (ACCOUNT_INFO, stream_create_subject(stream), stream_update_subject(stream))
+    return (*upload, *configure) if configures else upload
 
 
 def node_inbox_prefix(public_key: str) -> str:

@@ -194,6 +194,7 @@ def _build_server_user(member: BusMember, key: str) -> User:
         permissions_for(access, node_inbox_prefix(key)),
         is_guest=not access.creates,
         bucket=access.bucket,
+        configures_bucket=access.configures_bucket,
     )
 
 

@@ -48,8 +48,6 @@ jetstream {{
   # Acknowledged messages survive a power cut. By default NATS syncs to disk only every two minutes, and in a cluster
   # servers that lost acknowledged messages can outvote the one that still has them.
   sync_interval: always
-  # The server keeps message IDs in memory for this long. Without a limit, each author chooses it for their bucket.
-  limits {{ duplicate_window: "2m" }}
 }}"""
 NO_STORE = """\
 # No JetStream here: the nodes' requests go to the cluster. A local store would answer them instead."""

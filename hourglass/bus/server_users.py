@@ -8,9 +8,10 @@ they may publish on.
 Permissions are not enough for a site's leaf node, because NATS (up to at least 2.12) relies on the leaf node to enforce
 them. Each site therefore has its own account.
 
-Permissions cannot restrict a stream's configuration either, so whoever creates a stream can copy from and republish to
-anything in its account. Each author therefore has its own account, with a storage limit and room for one stream. The
-account exports a single subject, on which guests read the bucket.
+Permissions cannot restrict a stream's configuration either, and some options, such as atomic batches, use disk space
+beyond every limit. An author therefore only writes to a bucket, which the administrator creates with a separate key.
+Both keys belong to an account of the author's own, with a storage limit and room for one stream. The account exports a
+single subject, on which guests read the bucket.
 """
 
 import re
@@ -23,9 +24,9 @@ from hourglass.bus.permissions import (
     FORWARDED_JS_API_PREFIX,
     JS_API_PREFIX,
     Permissions,
+    bucket_subjects,
     forwarded_subject,
     is_pull_subject,
-    upload_subjects,
 )
 from hourglass.bus.server_settings import quote, quote_list
 
@@ -113,6 +114,7 @@ class User:
     """True if the node does not create streams, and therefore belongs to the guest account."""
     bucket: Bucket | None = None
     """An author's bucket. An author belongs to the bucket's account instead of the guest account."""
+    configures_bucket: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,11 +187,13 @@ def _author_account(
     replicas: int,
 ) -> str:
     """Render an author's account. Requests on `imported` go to the main account, and all others stay in this one."""
-    publish = (*map(forwarded_subject, imported), *upload_subjects(bucket))
-    users = {
-        name: replace(user, permissions=replace(user.permissions, publish=publish))
-        for name, user in owners.items()
-    }
+    users = {}
+    for name, user in owners.items():
+        publish = (
+            *map(forwarded_subject, user.permissions.publish),
+            *bucket_subjects(bucket, configures=user.configures_bucket),
+        )
+        users[name] = replace(user, permissions=replace(user.permissions, publish=publish))
     # A mapping carries over a trailing `>`, but not a `*`.
     mapped = (re.sub(r"\*$", ">", subject) for subject in imported)
     return AUTHOR.format(

@@ -11,6 +11,7 @@ from hourglass.bus.node_keys import new_seed, public_key
 from hourglass.bus.secured_bus import BusChanges, write_bus_config
 from hourglass.bus.server_files import MAIN_CONFIG, has_monitoring_port, server_folder
 from hourglass.bus.topology import MONITOR_PORT, Topology
+from hourglass.cli.bus.buckets import buckets
 from hourglass.cli.bus.members import NamedMembers, find_members
 from hourglass.cli.bus.renewing import renew
 from hourglass.cli.bus.saved_options import load_options, save_options
@@ -22,6 +23,7 @@ from hourglass.cli.keys.files import write_private_file
 
 app = typer.Typer()
 app.command()(renew)
+app.command()(buckets)
 
 
 @app.command()
@@ -219,6 +221,11 @@ async def init(
     print_rows(output, f"Nodes of the bus in {folder}", _format_change_rows(changes))
     if output is Format.table:
         typer.echo(_format_next_steps(folder, topology, changes))
+        if options.authors:
+            typer.echo(
+                f"Keep {folder}/nodes/bucket-* to yourself. Once the servers run with these files, create the "
+                f"authors' buckets: hourglass bus buckets {folder}"
+            )
 
 
 def _format_change_rows(changes: BusChanges) -> list[dict[str, str]]:

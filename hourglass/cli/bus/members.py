@@ -19,6 +19,8 @@ from messages.node_permissions import (
     aggregator_access,
     author_access,
     author_name,
+    bucket_admin_access,
+    bucket_admin_name,
     observer_access,
 )
 from messages.subjects import agent_consumer_name, aggregator_consumer_name
@@ -77,10 +79,9 @@ async def find_members(
         f"observer-{_validate_observer_name(name)}": observer_access(creators.get(name))
         for name in named.observers
     }
-    plans |= {
-        author_name(creator): author_access(creator, named.bucket_bytes)
-        for creator in map(parse_address_argument, named.authors)
-    }
+    for creator in map(parse_address_argument, named.authors):
+        plans[author_name(creator)] = author_access(creator, named.bucket_bytes)
+        plans[bucket_admin_name(creator)] = bucket_admin_access(creator, named.bucket_bytes)
     keys = dict(map(_parse_public_key, named.public_keys))
     if unknown_nodes := sorted(keys.keys() - plans.keys()):
         raise unknown_name_error(

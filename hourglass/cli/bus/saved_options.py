@@ -64,7 +64,7 @@ class BusOptions(StrictModel):
                 f"--behind {observers[0]}: an observer would miss messages on a leaf server, which receives only the "
                 "messages that its clients subscribe to. Connect the observer to a main server."
             )
-        if authors := sorted(node for node in site_by_node if node.startswith("author-")):
+        if authors := sorted(node for node in site_by_node if node.startswith(("author-", "bucket-"))):
             raise invalid_config_error(
                 f"--behind {authors[0]}: the nodes of a site share one NATS account, but an author needs its own. "
                 "Connect the author to a main server."

@@ -2,8 +2,9 @@
 
 import asyncio
 import json
+import subprocess
+import sys
 from collections.abc import AsyncIterator
-from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
 from random import Random
@@ -43,7 +44,13 @@ from hourglass.errors import BusError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import NatsServer, free_port
 from hourglass.workflow.identifiers import Address
-from messages.node_permissions import author_access, author_name, observer_access
+from messages.node_permissions import (
+    author_access,
+    author_name,
+    bucket_admin_access,
+    bucket_admin_name,
+    observer_access,
+)
 from messages.subjects import STREAMS, agent_consumer_name
 
 CAROL, DAVE = Address(b"\xcc" * 20), Address(b"\xdd" * 20)
@@ -55,7 +62,20 @@ def author(creator: Address, mib: int = 1) -> BusMember:
     return BusMember(author_name(creator), author_access(creator, mib * MIB))
 
 
-MEMBERS = (*EVERYBODY, author(CAROL), author(DAVE))
+def admin(creator: Address, mib: int = 1) -> BusMember:
+    return BusMember(bucket_admin_name(creator), bucket_admin_access(creator, mib * MIB))
+
+
+def admitted(creator: Address, mib: int = 1) -> tuple[BusMember, BusMember]:
+    return author(creator, mib), admin(creator, mib)
+
+
+MEMBERS = (*EVERYBODY, *admitted(CAROL), *admitted(DAVE))
+
+
+async def configure(bus: SecuredBus, *creators: Address) -> None:
+    for creator in creators:
+        await (await store_of(bus, admin(creator), publish_timeout_s=ELECTION_S)).configure_bucket(creator)
 
 
 def bundle(seed: int, size: int = 300_000) -> bytes:
@@ -73,6 +93,7 @@ async def read(store: NatsStore, creator: Address, data: bytes) -> bytes | None:
 @pytest.fixture
 async def bus(tmp_path: Path) -> AsyncIterator[SecuredBus]:
     async with secured_bus(tmp_path, *MEMBERS) as bus:
+        await configure(bus, CAROL, DAVE)
         yield bus
 
 
@@ -82,7 +103,7 @@ async def store_of(bus: SecuredBus, member: BusMember, **changes: Any) -> NatsSt
 
 async def test_both_operators_read_both_authors_bundles(bus: SecuredBus) -> None:
     readers = [await store_of(bus, agent(operator)) for operator in (ALICE, BOB)]
-    assert await read(readers[0], CAROL, bundle(0)) is None, "the bucket does not exist yet"
+    assert await read(readers[0], CAROL, bundle(0)) is None
     for seed, creator in enumerate((CAROL, DAVE)):
         writer, progress = await store_of(bus, author(creator)), Mock()
         for _ in range(2):
@@ -108,19 +129,22 @@ async def test_full_bucket_evicts_only_its_own_oldest_bundles(bus: SecuredBus) -
     with pytest.raises(BusError, match="does not fit in the bucket of 1 MiB"):
         await carol.put(CAROL, bundle(5, MIB))
     assert await alice.has(CAROL, digests[2]), "a rejected upload evicts nothing"
-    await bus.change(*EVERYBODY, author(CAROL, 2), author(DAVE))
+    await bus.change(*EVERYBODY, *admitted(CAROL, 2), *admitted(DAVE))
+    await configure(bus, CAROL)
     await carol.put(CAROL, bundle(5, MIB))
     assert await read(alice, CAROL, bundle(5, MIB)) == bundle(5, MIB)
 
 
 @pytest.mark.parametrize("restart", [False, True])
 async def test_bucket_can_shrink_below_its_contents(bus: SecuredBus, restart: bool) -> None:
-    await bus.change(*EVERYBODY, author(CAROL, 4))
+    await bus.change(*EVERYBODY, *admitted(CAROL, 4))
+    await configure(bus, CAROL)
     await (await store_of(bus, author(CAROL))).put(CAROL, bundle(5, 3 * MIB))
-    await bus.change(*EVERYBODY, author(CAROL))
+    await bus.change(*EVERYBODY, *admitted(CAROL))
     if restart:
         await bus.server.stop()
         await bus.server.start_process()
+    await configure(bus, CAROL)
     await (await store_of(bus, author(CAROL))).put(CAROL, bundle(6))
     assert await read(await store_of(bus, agent(BOB)), CAROL, bundle(6)) == bundle(6)
 
@@ -134,6 +158,9 @@ async def test_publishing_again_restores_a_wiped_bus(bus: SecuredBus) -> None:
     bus.server.delete_store()
     await bus.server.start_process()
     assert await read(alice, CAROL, bundle(0)) is None
+    with pytest.raises(BusError, match="hourglass bus buckets"):
+        await carol.put(CAROL, bundle(0))
+    await configure(bus, CAROL)
     await carol.put(CAROL, bundle(0))
     assert await read(alice, CAROL, bundle(0)) == bundle(0)
 
@@ -186,7 +213,7 @@ async def test_author_reads_readiness_but_cannot_reach_phase_traffic(bus: Secure
         with pytest.raises(BusError, match="No permission"):
             await carol.api_request(subject, b"{}")
 
-    # The author controls the bucket's configuration, but it takes effect only in the author's account.
+    # Even the administrator's key for the bucket reaches only the author's account.
     config = {
         "name": BUCKET.stream,
         "max_bytes": MIB,
@@ -194,7 +221,9 @@ async def test_author_reads_readiness_but_cannot_reach_phase_traffic(bus: Secure
         "sources": [{"name": "RESPONSES"}, {"name": "PHASES", "external": {"api": "$JS.hourglass.API"}}],
         "republish": {"src": BUCKET.chunk_subject("x"), "dest": request()},
     }
-    await carol.api_request(stream_create_subject(BUCKET.stream), json.dumps(config).encode())
+    await (await bus.connect(admin(CAROL))).api_request(
+        stream_update_subject(BUCKET.stream), json.dumps(config).encode()
+    )
     for target in (
         request(),
         answer(BOB),
@@ -216,31 +245,68 @@ async def test_author_reads_readiness_but_cannot_reach_phase_traffic(bus: Secure
     assert payloads.isdisjoint({b"request", b"response", b"later"})
 
 
-async def test_author_cannot_exceed_the_storage_limit(bus: SecuredBus) -> None:
+async def test_author_cannot_configure_a_stream(bus: SecuredBus) -> None:
     carol = await bus.connect(author(CAROL))
-    config = {"name": BUCKET.stream, "subjects": BUCKET.subjects, "max_bytes": MIB}
-    for change in (
-        {"max_bytes": -1},
-        {"max_bytes": 3 * MIB},
-        {"storage": "memory"},
-        {"duplicate_window": 10**12},
+    before = await carol.fetch_stream_info(BUCKET.stream)
+    assert before is not None
+    config = json.dumps(before["config"] | {"allow_atomic": True}).encode()
+    stored = await carol.jetstream.publish(BUCKET.chunk_subject("x"), config)
+    for operation in (
+        *("STREAM.CREATE", "STREAM.UPDATE", "STREAM.RESTORE", "STREAM.SNAPSHOT"),
+        *("CONSUMER.CREATE", "DIRECT.GET"),
     ):
-        with pytest.raises(nats.js.errors.APIError):
-            await carol.api_request(
-                stream_create_subject(BUCKET.stream), json.dumps(config | change).encode()
-            )
-    await carol.api_request(stream_create_subject(BUCKET.stream), json.dumps(config).encode())
-    for max_bytes in (-1, 0, 100 * MIB):
-        with suppress(nats.js.errors.APIError):
-            await carol.api_request(
-                stream_update_subject(BUCKET.stream), json.dumps(config | {"max_bytes": max_bytes}).encode()
-            )
-        for _ in range(20):
-            with suppress(nats.js.errors.APIError):
-                await carol.jetstream.publish(BUCKET.chunk_subject("x"), bytes(CHUNK_BYTES))
-        stored = await carol.fetch_stream_info(BUCKET.stream)
-        assert stored is not None
-        assert MIB // 2 < stored["state"]["bytes"] <= 2 * MIB
+        subject = f"$JS.API.{operation}.{BUCKET.stream}"
+        with pytest.raises(BusError, match="No permission"):
+            await carol.api_request(subject, config)
+        # The server publishes replies with its own privileges, but wraps the stored message.
+        query = json.dumps({"seq": stored.seq}).encode()
+        await carol.client.publish(get_message(BUCKET.stream), query, reply=subject)
+        await carol.client.publish(f"$JS.API.STREAM.INFO.{BUCKET.stream}", b"", reply=subject)
+    await asyncio.sleep(SETTLED_S)
+    after = await carol.fetch_stream_info(BUCKET.stream)
+    assert after is not None
+    assert (after["config"], after["state"]["consumer_count"]) == (before["config"], 0)
+
+
+async def test_author_cannot_exceed_the_storage_limit(bus: SecuredBus) -> None:
+    carol, subject = await bus.connect(author(CAROL)), BUCKET.chunk_subject("x")
+    for headers in (
+        {"Nats-Batch-Id": "uncommitted", "Nats-Batch-Sequence": "1"},
+        {"Nats-Schedule": "@every 1s", "Nats-Schedule-Target": BUCKET.chunk_subject("y")},
+        {"Nats-Incr": "+1"},
+        {"Nats-TTL": "never"},
+    ):
+        reply = await carol.client.request(subject, b"", 3, headers=headers)
+        assert b"disabled" in reply.data, headers
+    for _ in range(40):
+        await carol.jetstream.publish(subject, bytes(CHUNK_BYTES))
+    stored = await carol.fetch_stream_info(BUCKET.stream)
+    assert stored is not None
+    assert MIB // 2 < stored["state"]["bytes"] <= MIB
+
+
+async def test_administrator_creates_buckets_with_the_command(tmp_path: Path) -> None:
+    async def hourglass(*arguments: str) -> Any:
+        command = (str(Path(sys.executable).with_name("hourglass")), "bus", *arguments, "-o", "json")
+        done = await asyncio.to_thread(subprocess.run, command, capture_output=True, check=False)
+        assert done.returncode == 0, done.stderr
+        return json.loads(done.stdout)
+
+    port = await free_port()
+    await hourglass(
+        *("init", str(tmp_path), "--port", str(port), "--operator-set", f"{ALICE}/1", "--bucket-mib", "2"),
+        *("--operator", str(ALICE), "--aggregator", str(BOB), "--author", str(CAROL), "--author", str(DAVE)),
+    )
+    async with NatsServer.start(tmp_path, port, secured=True):
+        rows = await hourglass("buckets", str(tmp_path))
+        assert [(row["bucket"], row["mib"]) for row in rows] == [(BUCKET.name, 2), (Bucket(DAVE).name, 2)]
+        files = tmp_path / "nodes" / author_name(CAROL)
+        tls = {"ca_file": files / "authority.pem"}
+        config = BusConfig(url=f"tls://localhost:{port}", nkey_seed_file=files / "bus.nk", tls=tls)
+        async with NatsBus.connect(config) as carol:
+            digest = await NatsStore(carol).put(CAROL, bundle(0))
+            assert await hourglass("buckets", str(tmp_path)) == rows
+            assert await NatsStore(carol).has(CAROL, digest)
 
 
 async def test_invalid_object_is_rejected_and_replaced_by_the_next_upload(bus: SecuredBus) -> None:
@@ -278,6 +344,7 @@ async def test_bus_without_authors_explains_itself_and_gains_them(tmp_path: Path
             await fetch_bundle(CAROL, digest_of(bundle(0)), 300_000, (), alice, max_bytes=MIB)
         await bus.change(*MEMBERS)
         await bus.server.reload()
+        await configure(bus, CAROL)
         carol = await store_of(bus, author(CAROL))
         await carol.put(CAROL, bundle(0))
         assert await read(alice, CAROL, bundle(0)) == bundle(0)
@@ -297,6 +364,7 @@ async def test_agent_behind_a_leaf_reads_buckets_and_nothing_more(tmp_path: Path
         members = (aggregator(), author(CAROL), agent(BOB))
         sender, carol, bob = [await bus.connect(member, publish_timeout_s=ELECTION_S) for member in members]
         await sender.ensure_streams(STREAMS)
+        await configure(bus, CAROL)
         for seed in range(5):
             await NatsStore(carol).put(CAROL, bundle(seed))
         await bob.publish(answer(BOB), b"response")

@@ -218,7 +218,10 @@ def test_authors_are_added_to_an_existing_bus_and_saved(tmp_path: Path) -> None:
     creator = "cc" * 20
     answer("init", str(tmp_path), *NAMED)
     rows = answer("init", str(tmp_path), *NAMED, "--author", f"0x{creator}", "--bucket-mib", "9")
-    assert [row["node"] for row in rows if row["change"] != "stays"] == [f"author-{creator}"]
+    assert [row["node"] for row in rows if row["change"] != "stays"] == [
+        f"author-{creator}",
+        f"bucket-{creator}",
+    ]
     assert {row["change"] for row in answer("init", str(tmp_path), *NAMED)} == {"stays"}
     assert f"max_file: {10 * 2**20}," in (tmp_path / "users.conf").read_text()
     assert (tmp_path / "nodes" / f"author-{creator}" / "bus.nk").exists()
