@@ -13,6 +13,7 @@ from typing import TypeVar
 from agent.read_point import ReadPoint
 from hourglass.chain.block_time import first_block_since, require_block
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.provider_errors import RESPONSE_TOO_LONG
 from hourglass.chain.port import Block, ChainLog
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -21,7 +22,7 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
 
 MAX_READS = 100
 MAX_BYTES = 1_048_576
-"""Maximum total number of bytes that one handler call may read."""
+"""Maximum total number of bytes that one handler call may read, including revert data."""
 MAX_BLOCKS, MAX_LOOK_BACK_S = 500_000, 7 * 86_400
 """Limits on how far back an event query may reach, in blocks and in seconds. A query must stay within at least one of
 them. Seconds are measured by block timestamps, so all operators get the same result.
@@ -119,6 +120,9 @@ class ChainReads:
 
     def _count_response_bytes(self, size: int) -> None:
         self.bytes_read += size
+        self._require_within_byte_limit()
+
+    def _require_within_byte_limit(self) -> None:
         if self.bytes_read > MAX_BYTES:
             raise ChainReadError(
                 Reason.TOO_MANY_READS,
@@ -132,12 +136,16 @@ class ChainReads:
         try:
             async with asyncio.timeout_at(self.until):
                 while True:
+                    self._require_within_byte_limit()
                     try:
                         return await read(await self._fetch_pinned_block())
                     except RevertedError as error:
+                        self._count_response_bytes(len(error.data))
                         raise ContractError(error.detail) from error
                     except ChainError as error:
                         failed = error
+                    if failed.reason is Reason.ENDPOINT_REFUSED and RESPONSE_TOO_LONG in failed.detail:
+                        self._count_response_bytes(MAX_BYTES + 1)
                     if failed.reason is not Reason.ENDPOINT_LAGS:
                         await self._require_state_available(failed)
                         retry_until = min(retry_until, loop.time() + RETRY_TIMEOUT_S)

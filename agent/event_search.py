@@ -110,6 +110,9 @@ class EventSearch:
         slot, view = code.request.slot, code.snapshot.view
         if awaited.chain_id is not None:
             delivery_key = view.workflow_id, slot.execution_id, producer_index
+            # The destination chain's connection is shared, so first take a request from the source chain's budget.
+            if code.snapshot.release is not None:
+                await self.chain.block(view.block)
             # A remote delivery has no source-chain block that operators agree on, so use the attempt's start block.
             return (
                 view.started_block

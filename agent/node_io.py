@@ -1,7 +1,7 @@
 """Implements a duty's I/O with the chain, handlers, signer and bus, and records metrics and traces for each step."""
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import structlog
 
@@ -31,13 +31,15 @@ from hourglass.bus.port import Bus
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.chain.authorization import Accounts, Authorization
+from hourglass.chain.client import EvmChain
+from hourglass.chain.initiators import EvmInitiators
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import BusError, ChainError, HandlerError, SignerError
 from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
 from hourglass.runtime.batch_verifier import BatchVerifier
-from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Tick
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
 from messages.subjects import subject_of
 from messages.types import PhaseRequest, Proposal, ReportRequest, TickCertificate
 from messages.wire import encode
@@ -50,6 +52,9 @@ MAX_SPECULATION_BASES = 4_096
 
 MAX_STREAMS = 4_096
 """Maximum number of streams whose value count is tracked."""
+
+MAX_CREATORS = 256
+"""Maximum number of creators whose verified causes are cached."""
 
 log = structlog.get_logger(__name__)
 
@@ -98,6 +103,9 @@ class NodeIO:
     _search_cache: SearchCache = field(init=False)
     _reports: ReportReader = field(init=False)
     _causes: CauseChecks = field(init=False)
+    _creator_causes: BoundedCache[Address, CauseChecks] = field(
+        default_factory=lambda: BoundedCache(MAX_CREATORS)
+    )
     _queue: SigningQueue = field(default_factory=SigningQueue)
     _checks: BatchVerifier = field(default_factory=BatchVerifier)
 
@@ -110,8 +118,7 @@ class NodeIO:
         self._search_cache = SearchCache(self.connections.destination_chains)
         self.signing = NodeSigning(self.connections.signer, self._queue, self.metrics, self.spans)
         self._reports = ReportReader(self.connections.chain, self.identity.confirmations)
-        authorization = Authorization(self.connections.chain, self.connections.initiators)
-        self._causes = CauseChecks(self.connections.chain, authorization, self.identity.confirmations)
+        self._causes = self._create_cause_checks(self.connections.chain)
 
     @timed_step("recall")
     async def read_signed_history(self, slot: ObservationSlot) -> SigningHistory | Rejection:
@@ -142,9 +149,28 @@ class NodeIO:
     async def check_cause(self, origin: ExecutionOrigin) -> bytes | Rejection | None:
         """Verify the event and the account that started the execution."""
         try:
-            return await self._causes.check(origin)
+            if origin.release is None:
+                return await self._causes.check(origin)
+            chain, creator = await self._chain_for(origin.release), origin.release.creator
+            causes = self._creator_causes.get(creator)
+            if causes is None or causes.chain is not chain:
+                causes = self._create_cause_checks(chain)
+                self._creator_causes.put_most_recent(creator, causes)
+            return await causes.check(origin)
         except ChainError as error:
             return Rejection(error.reason, error.detail)
+
+    def _create_cause_checks(self, chain: Chain) -> CauseChecks:
+        initiators = self.connections.initiators
+        if isinstance(initiators, EvmInitiators) and isinstance(chain, EvmChain):
+            # It calls the account that started the execution, which may be any contract.
+            initiators = replace(initiators, chain=chain)
+        return CauseChecks(chain, Authorization(chain, initiators), self.identity.confirmations)
+
+    async def _chain_for(self, release: ReleaseId | None) -> Chain:
+        """Return the connection for reads that a workflow chooses. A release uses its creator's. Raises ChainError."""
+        own = None if release is None else await self.connections.handlers.releases.chain(release.creator)
+        return self.reader.chain if own is None else own
 
     def check_release(self, release: ReleaseId) -> Rejection | None:
         """Reject a release that the operator does not accept now."""
@@ -161,8 +187,9 @@ class NodeIO:
         """Evaluate the phase's trigger condition."""
         try:
             code = Invocation(request, snapshot, self.identity.operator)
+            chain = await self._chain_for(snapshot.release)
             return await evaluate_condition(
-                code, self.reader.chain, self.connections.handlers, self.identity, self._search_cache
+                code, chain, self.connections.handlers, self.identity, self._search_cache
             )
         except (HandlerError, ChainError) as error:
             return Rejection(error.reason, error.detail, error.advice)
@@ -183,13 +210,14 @@ class NodeIO:
         self, request: PhaseRequest, snapshot: ChainSnapshot, met: ConditionMet
     ) -> bytes | Rejection:
         """Run the phase's handler and return its encoded value. For a tick, also schedule the next tick."""
-        chain, identity = self.reader.chain, self.identity
+        identity = self.identity
         if request.slot.tick and (following := next_tick(request, snapshot)) is not None:
             self.schedule(*following)
         try:
             with self._queue.expect_signing_call():
                 point = None
                 if not snapshot.is_speculative:
+                    chain = await self._chain_for(snapshot.release)
                     point = await read_point_of(
                         request.slot, snapshot, chain, met.held_since, identity.confirmations
                     )

@@ -71,6 +71,7 @@ class PythonProcess:
     """The reason why the agent killed the process, if it did."""
     has_violated: bool = False
     """True if the agent killed the process for exceeding a limit or breaking the protocol."""
+    _is_killed: bool = False
     _unsent: list[bytes] = field(default_factory=list)
     _unsent_bytes: int = 0
     _decoder: MessageDecoder = field(default_factory=MessageDecoder)
@@ -194,8 +195,11 @@ class PythonProcess:
 
     def kill(self) -> None:
         """Kill the worker's process group, including any subprocesses of handlers, which would keep the output pipe
-        open.
+        open. Only the first call sends a signal, because the process ID may be reused afterwards.
         """
+        if self._is_killed:
+            return
+        self._is_killed = True
         with suppress(ProcessLookupError):
             os.killpg(self.process.pid, signal.SIGKILL)
 

@@ -21,6 +21,7 @@ from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.folder import CreatorFolder
 from agent.releases.installer import Installation, Installer
 from agent.releases.policy import Decision, Record
+from hourglass.chain.port import Chain
 from hourglass.chain.releases import MAX_ANNOUNCEMENTS, Announcement, Announcements
 from hourglass.errors import HandlerError, HourglassError
 from hourglass.reasons import Reason
@@ -90,6 +91,8 @@ class Sources:
     head_time: Callable[[], Awaitable[int]]
     """Returns the head block's timestamp. Raises ChainError."""
     runtime: Callable[[CreatorConfig], Runtime]
+    chain: Callable[[CreatorConfig], Awaitable[Chain]] | None = None
+    """Returns a creator's own chain connection. None if the chain has no RPC endpoints to protect."""
 
 
 @dataclass(slots=True, eq=False)
@@ -580,6 +583,9 @@ class CreatorReleases:
         """Return an error's reason and a detail that may be published: without secrets or the operator's paths."""
         while isinstance(error, BaseExceptionGroup):
             error = error.exceptions[0]
+        if isinstance(error, HourglassError) and error.reason is Reason.SANDBOX_EXPOSES_SECRET:
+            self._log.error("the sandbox would expose a secret", detail=error.detail)
+            return error.reason, "The operator's log has the details."
         if isinstance(error, HourglassError):
             detail = error.detail.replace(f"{self._installer.folder.installed}/", "")
             if isinstance(error.detail, ConfinedText):

@@ -12,6 +12,7 @@ from agent.releases.creator import CreatorReleases, Sources
 from agent.releases.folder import locked_directory
 from agent.releases.performer import ReleasePerformer
 from agent.releases.port import NoReleases, ReleaseId
+from hourglass.chain.port import Chain
 from hourglass.errors import HourglassError
 from hourglass.secrets.known import KnownSecrets
 from hourglass.workflow.identifiers import Address
@@ -57,6 +58,11 @@ class ReleaseManager:
         return (
             NoReleases().performer(release) if creator is None else ReleasePerformer(creator, release.digest)
         )
+
+    async def chain(self, creator: Address) -> Chain | None:
+        """Return the creator's own chain connection, or None if the creator is not accepted. Raises ChainError."""
+        releases, connect = self._creators.get(creator), self._sources.chain
+        return None if releases is None or connect is None else await connect(releases.config)
 
     def known_secrets(self, creator: Address) -> KnownSecrets:
         """Return the secrets that the creator's code may have seen."""

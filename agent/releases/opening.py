@@ -1,11 +1,12 @@
 """Opens the releases in an agent's configuration."""
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from functools import partial
 from pathlib import Path
 
 from agent.config import AgentConfig
+from agent.releases.chains import CreatorChains
 from agent.releases.creator import Sources
 from agent.releases.manager import ChangedSettings, ReleaseManager
 from agent.releases.port import NoReleases, Releases
@@ -47,7 +48,10 @@ async def follow_releases(
         protected=protected_paths(config, settings_file),
         chain_slots=SharedSlots(CHAIN_READ_SLOTS),
     )
-    async with ReleaseManager.open(
-        config.releases, Sources(contract, head_time, runtime), changed_settings
-    ) as manager:
+    async with (
+        aclosing(CreatorChains(config.chain, chain)) as chains,
+        ReleaseManager.open(
+            config.releases, Sources(contract, head_time, runtime, chains.connect), changed_settings
+        ) as manager,
+    ):
         yield manager

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import NamedTuple, Protocol
 
 from agent.performers.port import Performer
+from hourglass.chain.port import Chain
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KnownSecrets
@@ -23,6 +24,10 @@ class Releases(Protocol):
 
     def performer(self, release: ReleaseId) -> Performer:
         """Return the release's performer. This or any of its calls raises HandlerError if the release may not run."""
+        ...
+
+    async def chain(self, creator: Address) -> Chain | None:
+        """Return the connection for all reads that the creator's workflows cause, if it has one. Raises ChainError."""
         ...
 
     def known_secrets(self, creator: Address) -> KnownSecrets:
@@ -52,6 +57,10 @@ class NoReleases:
     def performer(self, release: ReleaseId) -> Performer:
         """Raise HandlerError(CREATOR_NOT_ACCEPTED)."""
         raise HandlerError(Reason.CREATOR_NOT_ACCEPTED, f"The creator is {release.creator}.")
+
+    async def chain(self, creator: Address) -> Chain | None:
+        """Return no connection."""
+        return None
 
     def known_secrets(self, creator: Address) -> KnownSecrets:
         """Return no secrets."""

@@ -15,7 +15,10 @@ class SandboxLimits(StrictModel):
     threads: int = Field(default=128, ge=16, le=4_096)
     """Maximum number of threads. Above it, the process with the most threads is killed."""
     chain_reads_per_second: float = Field(default=100.0, gt=0, allow_inf_nan=False)
-    """Maximum sustained rate of `ctx.chain` reads. A burst may use five seconds' worth. Further reads wait."""
+    """Maximum sustained rate of chain reads. A burst may use five seconds' worth. Further reads wait.
+
+    For a creator, every RPC request counts, including those that evaluate its conditions.
+    """
 
 
 class SandboxConfig(StrictModel):

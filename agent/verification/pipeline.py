@@ -27,6 +27,7 @@ from agent.checks import (
     check_request,
     speculative_round,
 )
+from agent.releases.port import ReleaseId
 from agent.series_checks import (
     build_tick_scope,
     check_no_ticks_omitted,
@@ -88,6 +89,8 @@ class ExecutionOrigin:
     the chain.
     """
     is_stream: bool = False
+    release: ReleaseId | None = None
+    """The release whose creator's budget pays for the chain reads."""
 
 
 class SigningIO(Protocol):
@@ -220,7 +223,9 @@ def _execution_origin(
     # The rules have compared a request's payload with the inputs hash on the chain.
     payload = message.payload if isinstance(message, PhaseRequest) else None
     head = snapshot.view.block, snapshot.view.as_of
-    return ExecutionOrigin(slot.kind, slot.execution_id, head, payload, snapshot.phase.is_stream)
+    return ExecutionOrigin(
+        slot.kind, slot.execution_id, head, payload, snapshot.phase.is_stream, snapshot.release
+    )
 
 
 async def _check_tick_signatures(

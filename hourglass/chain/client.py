@@ -15,7 +15,7 @@ from hourglass.chain.endpoints.lag import check_lag
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.endpoints.opening import create_head_notifier, open_endpoints
-from hourglass.chain.endpoints.rpc import RpcConnection
+from hourglass.chain.endpoints.rpc import RpcConnection, isolated
 from hourglass.chain.event_reader import EventReader
 from hourglass.chain.port import Block
 from hourglass.chain.state_reader import StateReader
@@ -167,7 +167,11 @@ class EvmChain:
         if state_machine == self.state_machine:
             return self
         # The copy starts with empty caches, so data from the two contracts is never mixed.
-        return replace(self, state_machine=state_machine)
+        return replace(self, rpc=isolated(self.rpc), state_machine=state_machine)
+
+    def isolated(self) -> "EvmChain":
+        """Return a client for calling an untrusted contract. Its requests do not change the endpoints' health."""
+        return replace(self, rpc=isolated(self.rpc))
 
     async def require_related_contract(self, name: str, address: str) -> Address:
         """Validate and return the address of a companion contract, such as `Deliveries` or `Schedules`.

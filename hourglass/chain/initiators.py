@@ -63,7 +63,9 @@ class EvmInitiators:
             event, _ = found
         log = event.transaction_hash, event.index, event.topics, event.data
         try:
-            (starter, _) = await self.chain.view(load_contract("EventSchedule"), schedule, "begun", log)
+            (starter, _) = await self.chain.isolated().view(
+                load_contract("EventSchedule"), schedule, "begun", log
+            )
         except ChainError as error:
             if isinstance(error, RevertedError) or error.reason is Reason.CONTRACT_MISSING:
                 return None

@@ -13,7 +13,7 @@ from hourglass.chain.endpoints.provider_errors import (
     SIMULATION_CODES,
     mempool_rejection_reason,
 )
-from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError, isolated
 from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.other_errors import decode_external_error
@@ -67,7 +67,7 @@ class ContractCalls:
         # Set the gas explicitly, because endpoints have different defaults.
         transaction = {"to": str(to), "data": "0x" + data.hex(), "gas": hex(GAS_CAP)}
         try:
-            response = await self.rpc.request("eth_call", transaction, block)
+            response = await isolated(self.rpc).request("eth_call", transaction, block)
         except RpcRefusedError as error:
             if error.is_revert:
                 from hourglass.workflow.abi_signatures import describe_revert

@@ -16,9 +16,10 @@ from hourglass.chain.endpoints.aiohttp_session import (
     ServerDisconnectedError,
 )
 from hourglass.chain.endpoints.batch_requests import RequestBatcher, is_batchable
-from hourglass.chain.endpoints.provider_errors import TOO_MANY_REQUESTS
+from hourglass.chain.endpoints.provider_errors import RESPONSE_TOO_LONG, TOO_MANY_REQUESTS
 from hourglass.chain.endpoints.rpc import (
     RateLimitedError,
+    ResponseBudget,
     RpcRefusedError,
     exception_for_rpc_error,
     parse_retry_after,
@@ -58,12 +59,14 @@ class Rpc:
     url: str
     timeout_s: float
     session: HttpSession
+    budget: ResponseBudget | None = None
     _batcher: RequestBatcher | None = field(default=None, init=False, repr=False)
 
     def __post_init__(self) -> None:
         # Hosted providers limit batches, so only endpoints without TLS or credentials receive them.
         parts = urlsplit(self.url)
-        if parts.scheme == "http" and not (parts.username or parts.password):
+        # A batch's response would bypass the budget.
+        if self.budget is None and parts.scheme == "http" and not (parts.username or parts.password):
             self._batcher = RequestBatcher(partial(self.session.post, self.url), self.timeout_s)
 
     async def request(self, method: str, *parameters: Any) -> Any:
@@ -79,8 +82,12 @@ class Rpc:
                     return require_result(method, batched["result"])
             async with asyncio.timeout(self.timeout_s):
                 http_response = await self._post(method, json.dumps(payload).encode("ascii"))
+            if self.budget is not None:
+                body = http_response.body
+                await self.budget.charge(self.budget.max_bytes if body is None else len(body))
             if http_response.body is None:
-                raise RpcRefusedError({"message": f"the response is longer than {MAX_RESPONSE_BYTES} bytes"})
+                limit = MAX_RESPONSE_BYTES if self.budget is None else self.budget.max_bytes
+                raise RpcRefusedError({"message": f"{RESPONSE_TOO_LONG} {limit} bytes"})
             is_error = http_response.status >= FIRST_REDIRECT
             response = (
                 _extract_rpc_error(http_response.status, http_response.body)
@@ -178,10 +185,14 @@ def _extract_message(body: bytes) -> str:
 
 @asynccontextmanager
 async def open_rpc(
-    url: str, timeout_s: float = 10.0, headers: Mapping[str, str] | None = None
+    url: str,
+    timeout_s: float = 10.0,
+    headers: Mapping[str, str] | None = None,
+    budget: ResponseBudget | None = None,
 ) -> AsyncIterator[Rpc]:
     """Open a JSON-RPC client for an HTTP endpoint, and close it on exit."""
-    rpc = Rpc(url, timeout_s, HttpSession(headers or {}, MAX_RESPONSE_BYTES))
+    max_bytes = MAX_RESPONSE_BYTES if budget is None else budget.max_bytes
+    rpc = Rpc(url, timeout_s, HttpSession(headers or {}, max_bytes), budget)
     try:
         yield rpc
     finally:

@@ -7,7 +7,7 @@ from functools import partial
 from hourglass.chain.config import ConnectionConfig, EndpointConfig
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.new_blocks import HeadNotifier, Subscription
-from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
+from hourglass.chain.endpoints.rpc import ResponseBudget, RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.urls import is_http, mask_url
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
@@ -16,7 +16,9 @@ from hourglass.workflow.identifiers import ChainId
 
 
 @asynccontextmanager
-async def open_endpoint(endpoint: EndpointConfig, timeout_s: float) -> AsyncIterator[RpcConnection]:
+async def open_endpoint(
+    endpoint: EndpointConfig, timeout_s: float, budget: ResponseBudget | None = None
+) -> AsyncIterator[RpcConnection]:
     """Open one RPC endpoint, and close it on exit.
 
     Raises ConfigError(INVALID_CONFIG) if the endpoint needs web3.py and it is not installed, and
@@ -26,13 +28,13 @@ async def open_endpoint(endpoint: EndpointConfig, timeout_s: float) -> AsyncIter
     if is_http(endpoint.url):
         from hourglass.chain.endpoints.http import open_rpc
 
-        async with open_rpc(endpoint.url, timeout_s, headers) as rpc:
+        async with open_rpc(endpoint.url, timeout_s, headers, budget) as rpc:
             yield rpc
         return
     require_web3(mask_url(endpoint.url))
     from hourglass.chain.endpoints.web3_provider import open_without_middleware
 
-    async with open_without_middleware(endpoint.url, timeout_s, headers) as requests:
+    async with open_without_middleware(endpoint.url, timeout_s, headers, budget) as requests:
         yield requests
 
 
@@ -43,6 +45,7 @@ async def open_endpoints(
     monotonic: bool = False,
     lazy: bool = False,
     votes_on_head: bool = False,
+    budget: ResponseBudget | None = None,
 ) -> RpcConnection:
     """Open the connection to a source or destination chain: one endpoint, or several with failover and a quorum.
 
@@ -52,13 +55,14 @@ async def open_endpoints(
         monotonic: Never read state older than a block already seen, and retry after rate limits. Used by commands.
         lazy: Defer all requests, because the chain may be down. Each endpoint in a pool is checked on first use.
         votes_on_head: Also require the endpoint quorum for the head block. Used by agents.
+        budget: Limits the responses of a connection that serves untrusted requests.
 
     Raises:
         ChainError: Too few endpoints respond, or an endpoint serves another chain.
         ConfigError: See `open_endpoint`.
     """
     opened = [
-        await stack.enter_async_context(open_endpoint(endpoint, config.request_timeout_s))
+        await stack.enter_async_context(open_endpoint(endpoint, config.request_timeout_s, budget))
         for endpoint in config.endpoints
     ]
     rpc = opened[0]
@@ -66,7 +70,12 @@ async def open_endpoints(
         from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
 
         rpc = pool = EndpointPool(
-            tuple(map(Endpoint, opened)), config.chain_id, config.quorum, config.max_lag, votes_on_head
+            tuple(map(Endpoint, opened)),
+            config.chain_id,
+            config.quorum,
+            config.max_lag,
+            votes_on_head,
+            is_isolated=budget is not None,
         )
         if not lazy:
             await pool.check()

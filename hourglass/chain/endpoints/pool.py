@@ -16,7 +16,7 @@ backoff. There are no background tasks: all health checks run as part of a reque
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, TypeVar
 
@@ -107,6 +107,10 @@ class EndpointPool:
     Agents enable this, because their journal relies on the head block's timestamp. Event watchers leave it off, because
     they follow the history of a single endpoint.
     """
+    is_isolated: bool = False
+    """If True, the pool serves untrusted requests. Failures are not logged, and an outvoted endpoint stays in use,
+    because a contract can return different results on honest endpoints.
+    """
     _current: Endpoint | None = None
     _compare_at: float = 0.0
 
@@ -114,6 +118,13 @@ class EndpointPool:
     def url(self) -> str:
         """The URL of the active endpoint."""
         return (self._current or self.members[0]).rpc.url
+
+    def isolated(self) -> "EndpointPool":
+        """Return a pool that starts with a copy of this pool's health state, and never changes the original."""
+        members = tuple(replace(member) for member in self.members)
+        pairs = zip(members, self.members, strict=True)
+        current = next((copy for copy, member in pairs if member is self._current), None)
+        return replace(self, members=members, is_isolated=True, _current=current)
 
     async def check(self) -> None:
         """Verify at startup that enough endpoints respond, and that all of those serve the configured chain.
@@ -219,7 +230,8 @@ class EndpointPool:
 
     def _activate_endpoint(self, endpoint: Endpoint) -> None:
         self._current = endpoint
-        log.info("chain endpoint in use", endpoint=endpoint.name)
+        if not self.is_isolated:
+            log.info("chain endpoint in use", endpoint=endpoint.name)
 
     async def _require_block(self, endpoint: Endpoint, block: str) -> None:
         """Raise ChainError(ENDPOINT_LAGS) if the endpoint does not have the block with this number or hash."""
@@ -484,7 +496,7 @@ class EndpointPool:
         """
         agreed, dissenting = tally_votes(votes, self.quorum, request_description)
         against = " and ".join(vote.name for vote in agreed)
-        for vote in dissenting:
+        for vote in () if self.is_isolated else dissenting:
             detail = f"{vote.name} against {against}, on {request_description}."
             self._mark_unhealthy(vote.voter, Reason.ENDPOINTS_DISAGREE, detail)
         if agreed[0].revert_error is not None:
@@ -560,7 +572,8 @@ class EndpointPool:
             loop_time() + backoff,
             reason,
         )
-        log.warning("chain endpoint set aside", reason=reason.code, detail=detail, seconds=backoff)
+        if not self.is_isolated:
+            log.warning("chain endpoint set aside", reason=reason.code, detail=detail, seconds=backoff)
 
     def _mark_healthy(self, endpoint: Endpoint) -> None:
         """Mark an endpoint as healthy after it has responded.
@@ -574,7 +587,8 @@ class EndpointPool:
         if endpoint.reason in RETRYABLE_RPC_REASONS:
             endpoint.failures = 0
         endpoint.reason, endpoint.unhealthy_until = None, 0.0
-        log.info("chain endpoint is back", endpoint=endpoint.name)
+        if not self.is_isolated:
+            log.info("chain endpoint is back", endpoint=endpoint.name)
 
 
 def _pin_read_to_block(method: str, parameters: Sequence[Any], head: Head) -> tuple[Any, ...]:

@@ -10,8 +10,13 @@ from hourglass.reasons import Reason
 
 REVERT_CODES = (3, -32015)
 """JSON-RPC error codes for a revert: 3 in geth, reth and anvil, and -32015 in Nethermind."""
-REVERT_DATA = re.compile(r"(?:Reverted |err: )?0x((?:[0-9a-fA-F]{2})*)(?: \(supplied gas \d+\))?")
-"""Matches revert data, including the text that many Nethermind releases put around it."""
+REVERT_DATA = re.compile(r"(?:Reverted |err: )?0x([0-9a-fA-F]*)(?: \(supplied gas \d+\))?")
+"""Matches revert data, including the text that many Nethermind releases put around it.
+
+A repeated group would need memory for each repetition, and the contract chooses the length.
+"""
+RESPONSE_TOO_LONG = "the response is longer than"
+"""The start of this package's own message for a response that exceeds the size limit."""
 SIMULATION_CODES = (-32000, -32003)
 """Codes for a failed simulation, such as a call that ran out of gas."""
 BLOCK_MISSING = ("header not found", "block not found", "unknown block", "missing trie node")

@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
-from typing import Any, Protocol
+from typing import Any, Protocol, runtime_checkable
 
 from hourglass.chain.endpoints.provider_errors import (
     EVM_FAILURE_MESSAGES,
@@ -32,6 +32,33 @@ class RpcConnection(Protocol):
 
         Raises ChainError if the endpoint is unreachable or rate-limited, and RpcRefusedError for a JSON-RPC error.
         """
+        ...
+
+
+@runtime_checkable
+class HasEndpointHealth(Protocol):
+    """A connection that remembers which of its endpoints have failed."""
+
+    def isolated(self) -> RpcConnection:
+        """Return a connection to the same endpoints whose requests do not affect this one."""
+        ...
+
+
+def isolated(rpc: RpcConnection) -> RpcConnection:
+    """Return a connection for calls to untrusted contracts, which can make honest endpoints stall or disagree."""
+    return rpc.isolated() if isinstance(rpc, HasEndpointHealth) else rpc
+
+
+class ResponseBudget(Protocol):
+    """Limits the responses of a connection, including errors."""
+
+    @property
+    def max_bytes(self) -> int:
+        """The size at which a response is abandoned."""
+        ...
+
+    async def charge(self, size: int) -> None:
+        """Count a response's bytes, and wait until it may be processed."""
         ...
 
 
@@ -98,4 +125,4 @@ def _message_contains(refusal: RpcRefusedError, fragments: Iterable[str]) -> boo
 def _parse_revert_data(data: object) -> bytes:
     """Parse revert data. Returns empty bytes if it is not hexadecimal, because some endpoints put error text there."""
     found = REVERT_DATA.fullmatch(data) if isinstance(data, str) else None
-    return b"" if found is None else bytes.fromhex(found[1])
+    return b"" if found is None or len(found[1]) % 2 else bytes.fromhex(found[1])

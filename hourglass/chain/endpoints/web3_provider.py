@@ -14,10 +14,11 @@ from typing import Any
 import aiohttp
 
 from hourglass.chain.endpoints.http import ACCESS_DENIED_STATUSES, FIRST_SERVER_ERROR, MAX_RESPONSE_BYTES
-from hourglass.chain.endpoints.provider_errors import TOO_MANY_REQUESTS
+from hourglass.chain.endpoints.provider_errors import RESPONSE_TOO_LONG, TOO_MANY_REQUESTS
 from hourglass.chain.endpoints.recursion_limit import preserve_recursion_limit
 from hourglass.chain.endpoints.rpc import (
     RateLimitedError,
+    ResponseBudget,
     RpcRefusedError,
     exception_for_rpc_error,
     parse_retry_after,
@@ -74,6 +75,8 @@ class Web3Requests:
     timeout_s: float
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     """HTTP headers for the endpoint. They may contain secrets."""
+    budget: ResponseBudget | None = None
+    """web3.py parses a response as it arrives, so the budget is charged afterwards."""
     _connect_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     _retry_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -106,19 +109,28 @@ class Web3Requests:
         try:
             async with asyncio.timeout(self.timeout_s):
                 result = as_json(await self._send_with_retry(RPCEndpoint(method), list(parameters)))
+            await self._charge(result)
             return require_result(method, result)
         except Web3RPCError as error:
+            await self._charge(error.rpc_response)
             refusal = (error.rpc_response or {}).get("error")
             if self._is_closed or not isinstance(refusal, Mapping):
                 raise self._unreachable_error(method, error) from None
             raise exception_for_rpc_error(self.url, method, refusal, self.headers) from None
         except TRANSPORT_ERRORS as error:
             if _is_response_too_large(error):
-                detail = f"the response is longer than {MAX_RESPONSE_BYTES} bytes"
+                if self.budget is not None:
+                    # The request was sent twice.
+                    await self.budget.charge(2 * self.budget.max_bytes)
+                detail = f"{RESPONSE_TOO_LONG} {_max_response_bytes(self.budget)} bytes"
                 raise RpcRefusedError({"message": detail}) from None
             if _is_request_error(error):
                 raise RpcRefusedError({"message": _describe_error(error)}) from None
             raise self._unreachable_error(method, error) from None
+
+    async def _charge(self, response: object) -> None:
+        if self.budget is not None:
+            await self.budget.charge(len(repr(response)))
 
     async def _send_with_retry(self, method: RPCEndpoint, parameters: list[Any]) -> Any:
         """Send a request, and retry if the connection was lost. All our requests are idempotent.
@@ -176,6 +188,10 @@ class Web3Requests:
             headers = getattr(error, "headers", None) or {}
             return RateLimitedError(detail, parse_retry_after(headers.get("Retry-After", "")))
         return ChainError(Reason.CHAIN_UNREACHABLE, detail)
+
+
+def _max_response_bytes(budget: ResponseBudget | None) -> int:
+    return MAX_RESPONSE_BYTES if budget is None else budget.max_bytes
 
 
 def as_json(result: Any) -> Any:
@@ -265,12 +281,12 @@ async def open_web3(rpc: "str | AsyncWeb3[Any]", timeout_s: float) -> AsyncItera
 
 @asynccontextmanager
 async def open_without_middleware(
-    url: str, timeout_s: float, headers: Mapping[str, str]
+    url: str, timeout_s: float, headers: Mapping[str, str], budget: ResponseBudget | None = None
 ) -> AsyncIterator[Web3Requests]:
     """Open a WebSocket or IPC endpoint without any middleware, and close it on exit."""
-    w3 = AsyncWeb3(_provider_for(url, timeout_s, headers), middleware=[])
+    w3 = AsyncWeb3(_provider_for(url, timeout_s, headers, budget), middleware=[])
     w3.manager.logger = SILENT_LOGGER
-    requests = Web3Requests(w3, timeout_s, headers)
+    requests = Web3Requests(w3, timeout_s, headers, budget)
     try:
         yield requests
     finally:
@@ -338,13 +354,15 @@ class _Ipc(_EventDrivenProvider, AsyncIPCProvider):
     pass
 
 
-def _provider_for(url: str, timeout_s: float, headers: Mapping[str, str] | None = None) -> Any:
+def _provider_for(
+    url: str, timeout_s: float, headers: Mapping[str, str] | None = None, budget: ResponseBudget | None = None
+) -> Any:
     persistent: dict[str, Any] = {"request_timeout": timeout_s, "max_connection_retries": 1}
     if url.startswith(("http://", "https://")):
         return AsyncHTTPProvider(url, {"timeout": aiohttp.ClientTimeout(timeout_s)})
     if url.startswith(("ws://", "wss://")):
         connection = {
-            "max_size": MAX_RESPONSE_BYTES,
+            "max_size": _max_response_bytes(budget),
             "additional_headers": headers,
             "ping_interval": PING_S,
             "ping_timeout": PING_S,
@@ -352,7 +370,7 @@ def _provider_for(url: str, timeout_s: float, headers: Mapping[str, str] | None 
         }
         return _WebSocket(url, connection, **persistent)
     if (socket := socket_path(url)) is not None:
-        return _Ipc(socket, MAX_RESPONSE_BYTES, **persistent)
+        return _Ipc(socket, _max_response_bytes(budget), **persistent)
     raise ConfigError(
         Reason.INVALID_CONFIG,
         f"{mask_url(url)} is not a valid endpoint. Use an http, https, ws or wss URL, or the path of an IPC socket.",
