@@ -36,7 +36,8 @@ class HourglassError(Exception):
         self.reason = reason
         self.detail = detail
         self.advice = reason.advice
-        """The remedy. Code that knows a more specific one, such as another chain's setting, replaces it."""
+        """Advice on how to fix the error. Code that catches the error may replace the advice with a more specific text.
+        """
 
     def __str__(self) -> str:
         detail = f" {self.detail}" if self.detail else ""

@@ -47,7 +47,7 @@ class G1Point:
         ).check()
 
     def check(self) -> "G1Point":
-        """Return the point, or raise PointError if it is out of range, off the curve or the identity.
+        """Validate the point and return it. Raises PointError if it is out of range, off the curve or the identity.
 
         G1 has cofactor 1, so no subgroup check is needed.
         """
@@ -99,7 +99,9 @@ class G2Point:
         return cls(*words).check(backend)
 
     def check(self, backend: "Backend") -> "G2Point":
-        """Return the point, or raise PointError unless it is a non-identity point of the order-r subgroup."""
+        """Validate the point and return it. Raises PointError if it is the identity or lies outside the subgroup of
+        order r.
+        """
         if not all(0 <= word < FIELD_MODULUS for word in self.words):
             raise PointError("A coordinate of the point is out of range: it is not below the field modulus.")
         if self.is_identity:
@@ -183,20 +185,22 @@ class Backend(Protocol):
 
 SMALLER_ROOT = 0x80
 LARGER_ROOT = 0xC0
-"""Flag bits in a compressed point that select one of the two possible y coordinates. They occupy the top two bits,
-which a 254-bit x coordinate leaves free.
+"""The flag bits that say which of the two possible y coordinates a compressed point has. The flags use the top two
+bits, because x needs only 254 bits.
 """
 
 
 def compress_point(point: G1Point) -> bytes:
-    """Compress a point to its big-endian X, with the top bits flagging the root y. The identity is not supported."""
+    """Compress a point to its x coordinate in big-endian form. The top two bits say which of the two y values applies.
+    The point must not be the identity.
+    """
     data = bytearray(point.x.to_bytes(COORDINATE_BYTES, "big"))
     data[0] |= LARGER_ROOT if point.y > FIELD_MODULUS // 2 else SMALLER_ROOT
     return bytes(data)
 
 
 SQUARE_ROOT_EXPONENT = (FIELD_MODULUS + 1) // 4
-"""Because p ≡ 3 mod 4, raising a square to this power gives its square root."""
+"""The exponent that computes a square root modulo p. It works because p ≡ 3 mod 4."""
 HASH_CACHE_SIZE = 256
 """Size of the `hash_to_g1` cache. A search for invalid signatures hashes one digest many times, at 0.3 ms each."""
 
@@ -205,9 +209,8 @@ HASH_CACHE_SIZE = 256
 def hash_to_g1(digest: bytes) -> G1Point:
     """Map a 32-byte digest to G1 by try-and-increment, matching EigenLayer's `BN254.hashToG1`.
 
-    The function is not constant-time, which is safe because the digest is public. A digest needs two iterations on
-    average (the maximum over 20,000 digests was 13). Hourglass also has an RFC 9380 hash-to-curve for other messages;
-    signatures that use it do not verify on-chain.
+    The function is not constant-time. This is safe, because the digest is public. A digest needs two iterations on
+    average. Do not substitute an RFC 9380 hash-to-curve function: the contracts would reject the signatures.
     """
     x, square_root = int.from_bytes(digest, "big") % FIELD_MODULUS, _select_square_root()
     while (y := square_root((x * x * x + CURVE_B) % FIELD_MODULUS)) is None:

@@ -1,8 +1,9 @@
 """The native BN254 backend, which uses the mcl library from the `mclbn256` wheel.
 
-The backend fails to load unless a known pairing equation holds, which confirms that the library uses alt_bn128. It
-calls the library through ctypes, because the wheel's own classes convert through decimal strings and are forty times
-slower. ctypes also releases the GIL during each call.
+When it loads, the backend checks a known pairing equation to confirm that the library uses alt_bn128.
+
+The backend calls the library through ctypes, which releases the GIL during each call. The wheel's own Python classes
+are forty times slower, because they convert numbers through decimal strings.
 """
 
 import ctypes
@@ -35,7 +36,7 @@ class MclBackend:
     name = "mcl"
 
     def __init__(self) -> None:
-        """Raises ImportError if the library fails its self-test."""
+        """Test the mcl library, and raise ImportError if the test fails."""
         self._library = LIBRARY
         field_one = ctypes.create_string_buffer(FP_BYTES)
         self._library.mclBnFp_setInt(field_one, 1)

@@ -8,10 +8,10 @@ from hourglass.bls.curve import G1_IDENTITY, G2_IDENTITY, SUBGROUP_ORDER, G1Poin
 
 
 def _import_py_ecc() -> Any:
-    """Import py_ecc, which raises the process's recursion limit to 100,000 without need, and restore the limit.
+    """Import py_ecc without changing Python's recursion limit.
 
-    With the high limit, deeply nested JSON from outside crashes the interpreter (stack overflow) instead of raising
-    RecursionError.
+    py_ecc raises the limit to 100,000 on import. With such a high limit, deeply nested JSON from an attacker would
+    overflow the stack and crash the interpreter. The old limit is therefore restored.
     """
     limit = sys.getrecursionlimit()
     from py_ecc import optimized_bn128

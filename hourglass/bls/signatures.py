@@ -21,7 +21,9 @@ from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 
 ENTROPY_BYTES = 48
-"""Entropy for a new key: 16 bytes longer than the group order, so that modular reduction has negligible bias."""
+"""The number of random bytes from which a key is derived. The 16 bytes beyond the key size make the bias of the modular
+reduction negligible.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +45,7 @@ class SecretKey:
     __slots__ = ("_scalar",)
 
     def __init__(self, scalar: int) -> None:
-        """Raises ConfigError(KEY_UNUSABLE) for a scalar out of range."""
+        """Create a key from its scalar. Raises ConfigError(KEY_UNUSABLE) if the scalar is out of range."""
         if not 0 < scalar < SUBGROUP_ORDER:
             raise ConfigError(
                 Reason.KEY_UNUSABLE,
@@ -78,7 +80,9 @@ class SecretKey:
 
 
 COEFFICIENT_BYTES = 16
-"""Size of a batch verification coefficient. A forger guesses the odd coefficient with probability 2⁻¹²⁷."""
+"""The size of each random coefficient in batch verification. Coefficients are always odd, so a forger guesses one with
+probability 2⁻¹²⁷.
+"""
 
 
 @cache
@@ -130,10 +134,10 @@ def pairing_equation_holds(public_key: G2Point, digest: bytes, signature: G1Poin
 
 
 def verify_all(entries: Sequence[tuple[G2Point, bytes, G1Point]], backend: Backend, entropy: bytes) -> bool:
-    """Batch-verify (key, digest, signature) entries with one pairing product, which has one pairing per distinct key.
+    """Verify many (key, digest, signature) entries at once. The check needs one pairing per distinct key.
 
-    `entropy` must hold `COEFFICIENT_BYTES` unpredictable bytes per entry. Without random coefficients, the errors of
-    invalid signatures could cancel out.
+    Each entry is multiplied by a random coefficient, so that the errors of two invalid signatures cannot cancel out.
+    `entropy` must hold `COEFFICIENT_BYTES` unpredictable bytes per entry.
     """
     if len(entropy) < len(entries) * COEFFICIENT_BYTES:
         raise ValueError("not enough entropy: batch verification needs COEFFICIENT_BYTES bytes per signature")
@@ -235,14 +239,16 @@ def find_invalid(
 ) -> tuple[int, ...]:
     """Return the indices of all entries with an invalid signature. `entropy(n)` must return n unpredictable bytes.
 
-    Plain bisection finds ordinary invalid signatures with a few pairings each: a subset whose aggregate verifies is
-    accepted, and any other subset is split in half. Colluding signers whose errors cancel (σ+X and σ−X) can evade this
-    search. The remaining entries are therefore checked again with random coefficients, under which errors cancel with
-    probability 2⁻¹²⁸. The slower weighted bisection runs only if that check fails, which requires collusion.
+    The search starts with plain bisection. A group of entries is accepted if its aggregate signature verifies. Any
+    other group is split in half.
 
-    Colluders may also hold keys that sum to zero (k and r − k). A batch of only these keys has the identity as both its
-    aggregate key and its valid signature. Batches therefore use `pairing_equation_holds`, under which a batch's error
-    is exactly the sum of its members' errors. Otherwise a valid signature could be reported as invalid.
+    Two colluding signers can evade this search by sending σ+X and σ−X, whose errors cancel. The accepted entries are
+    therefore checked again with random coefficients. Errors then cancel only with probability 2⁻¹²⁸. If this check
+    fails, a slower bisection with coefficients finds the colluders.
+
+    Colluders may also hold keys that sum to zero (k and r − k). The aggregate key of such a pair is the identity.
+    `verify` rejects the identity, which could cause a valid signature to be reported as invalid. Groups are therefore
+    checked with `pairing_equation_holds`, which accepts the identity.
     """
     all_indices = range(len(entries))
     plain = _Batch(backend, digest, entries, None)

@@ -14,8 +14,9 @@ class CerberusConfig(StrictModel):
     address: str
     """host:port of the server's gRPC service."""
     public_key: str
-    """The registered public key: 192 bytes in hexadecimal, as printed by `hourglass keys show` and stored in
-    `KeyRegistrar`. Copy it from the registration, not from the server, because every signature is verified against it.
+    """The operator's registered public key, as 192 bytes in hexadecimal. `hourglass keys show` prints it, and
+    `KeyRegistrar` stores it. Every signature from the server is verified against this key. Copy the key from the
+    registration, not from the server.
     """
     api_key_file: FilePath | None = None
     """File with the API key that Cerberus issued for this key. It is sent in the `authorization` header."""

@@ -11,8 +11,8 @@ V = TypeVar("V")
 class BoundedCache(MutableMapping[K, V]):
     """A mapping that evicts its oldest entry when an insertion exceeds `limit`.
 
-    Iteration runs from the oldest entry to the newest. As in a `dict`, reading a key or assigning to an existing key
-    keeps its position. Use `put_most_recent` to evict by last write instead of by first insertion.
+    Iteration runs from the oldest entry to the newest. Reading or overwriting an entry does not change its position. To
+    make an entry the newest, use `put_most_recent`.
     """
 
     __slots__ = ("_entries", "limit")

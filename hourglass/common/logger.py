@@ -1,7 +1,7 @@
 """A lazily initialised logger, and rate limiting for repeated log lines.
 
-Importing structlog also loads rich, pygments and attrs, so modules that CLI commands use defer it until the first log
-line. Node-only modules import structlog directly.
+Importing structlog is slow, because it also loads rich, pygments and attrs. Modules that CLI commands use therefore
+delay the import until the first log line. Modules that only nodes use import structlog directly.
 """
 
 import time
@@ -38,7 +38,9 @@ class Logger:
 PERIOD_S = 600.0
 """Interval after which the repetition counters are reset."""
 MAX_KINDS = 1_024
-"""The maximum number of tracked line kinds. Further kinds share one counter until the period ends."""
+"""The maximum number of kinds of log line that are counted separately. Any further kinds share one counter until the
+counters are reset.
+"""
 
 
 @dataclass(slots=True)
@@ -50,7 +52,11 @@ class LogRateLimiter:
     _times: Counter[Hashable] = field(default_factory=Counter)
 
     def count_if_due(self, kind: Hashable) -> int:
-        """Count an occurrence. Return the count if the line should be logged (the 1st, 2nd, 4th, 8th …), else 0."""
+        """Count one occurrence of a log line, and decide whether to log it.
+
+        The 1st, 2nd, 4th, 8th … occurrence should be logged, and for these the count is returned. For all others, 0 is
+        returned.
+        """
         now = self.clock()
         if now >= self._period_ends_at:
             self._period_ends_at = now + PERIOD_S

@@ -1,8 +1,9 @@
-"""BN254 keystores: EIP-2335 version 4 as Hourglass writes it, and a legacy format modelled on Ethereum's version 3.
+"""Reads and writes BN254 keystores. Two formats exist: EIP-2335 version 4, and a legacy format based on Ethereum's
+version 3.
 
-The formats differ in checksum and content. EIP-2335 stores the scalar as 32 bytes. Older DevKit files store a number's
-decimal digits in ASCII, and the effective scalar is those bytes read as a big-endian integer modulo r. Reading the
-plaintext as big-endian modulo r is correct for both.
+The formats differ in their checksum and their plaintext. EIP-2335 stores the secret scalar as 32 bytes. Older DevKit
+files store decimal digits in ASCII, but the key is not that decimal number. In both formats, the key is the plaintext
+read as a big-endian integer, modulo the group order r.
 """
 
 import json
@@ -36,7 +37,9 @@ CURVE = "bn254"
 VERSION = 4
 CONTROL_CODES = frozenset(range(0x20)) | {0x7F} | frozenset(range(0x80, 0xA0))
 BLS12_381_KEY_DIGITS = (96, 192)
-"""Hex lengths of BLS12-381 validator public keys in G1 and G2. No BN254 key has these lengths."""
+"""The lengths of BLS12-381 public keys in G1 and G2, in hex digits. BN254 keys have other lengths, so the length
+reveals a key on the wrong curve.
+"""
 
 
 class Bn254Keystore(Enum):
@@ -45,8 +48,11 @@ class Bn254Keystore(Enum):
     EIP2335 = "eip2335"
     """The format of Hourglass and Cerberus, with a `pubkey` field and EIP-2335 modules in `crypto`."""
     LEGACY = "legacy"
-    """The format of DevKit and older Hourglass releases, with `publicKey` and an Ethereum v3 `crypto` object.
-    eigenlayer-cli writes `pubKey` instead, as a decimal G1 point E([x,y]). eigensdk-rs omits the public key.
+    """The format of DevKit and older Hourglass releases. It has a `publicKey` field and a `crypto` object as in
+    Ethereum's version 3.
+
+    eigenlayer-cli names the field `pubKey` and writes a G1 point in decimal, as E([x,y]). eigensdk-rs omits the public
+    key.
     """
 
 
@@ -66,7 +72,10 @@ def detect_keystore_format(keystore: Mapping[str, Any]) -> Bn254Keystore:
 
 
 def read_keystore(data: bytes, password: str, backend: Backend, is_named: bool = True) -> SecretKey:
-    """Decrypt a BN254 keystore. With `is_named=False` the file may omit the public key, which the caller must check.
+    """Decrypt a BN254 keystore.
+
+    The file must normally state its public key. With `is_named=False`, the public key may be missing, and the caller
+    must verify the decrypted key.
 
     Raises ConfigError(KEY_UNUSABLE) if the file is not a BN254 keystore, the password is wrong, parameters are out of
     bounds, or the key does not match the file's public key.

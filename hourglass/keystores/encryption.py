@@ -1,7 +1,7 @@
 """Keystore encryption: AES-128-CTR with a key derived from a password by scrypt or PBKDF2.
 
-A keystore is untrusted input, and its KDF parameters determine the memory and time spent before the password is
-checked. Each parameter is therefore bounded.
+A keystore is untrusted input. Extreme key derivation parameters could exhaust memory or time before the password is
+even checked. Each parameter therefore has a limit.
 """
 
 import hashlib
@@ -45,7 +45,7 @@ MALFORMED_ERRORS = (ValueError, KeyError, TypeError, AttributeError, OverflowErr
 
 
 class Checksum(Enum):
-    """The checksum of the derived key's second half and the ciphertext. It detects a wrong password."""
+    """The checksum that detects a wrong password. It covers the second half of the derived key and the ciphertext."""
 
     SHA256 = "sha256"
     KECCAK = "keccak256"
@@ -92,7 +92,9 @@ def decrypt(
 
 
 def lowercase_keys(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Lower-case all field names recursively. MyEtherWallet and other tools wrote `Crypto`."""
+    """Convert all field names in a JSON value to lower case. Some tools, such as MyEtherWallet, write `Crypto` instead
+    of `crypto`.
+    """
     return {
         name.lower(): lowercase_keys(value) if isinstance(value, dict) else value
         for name, value in fields.items()

@@ -32,9 +32,11 @@ from hourglass.workflow.identifiers import Address
 
 VERSION = 3
 FIRST_VERSION = "1"
-"""The version string of geth's version 1 keystores, which encrypt with AES-CBC under a hash of the derived key."""
+"""The version string of geth's version 1 keystores. That format uses AES-CBC instead of AES-CTR."""
 MIN_DECIMAL_DIGITS = 70
-"""The minimum length of a decimal key. Only one key in 10^7 is shorter, so shorter input is probably mistyped hex."""
+"""The minimum number of digits of a key written in decimal. Only one key in ten million is shorter. Shorter input is
+probably a mistyped hexadecimal key.
+"""
 
 
 def is_ethereum_keystore(keystore: Mapping[str, Any]) -> bool:

@@ -20,14 +20,16 @@ class _ExecutedModule:
     contracts: frozenset[tuple[Path, str]]
     """The (project folder, contract name) pairs that were looked up while the module ran."""
     inputs: object
-    """The value of `_snapshot_module_inputs` just after the module ran, used to detect changes."""
+    """A snapshot of the module's source, the environment and its contract addresses, taken after the module ran. A
+    change makes the cached module outdated.
+    """
 
 
 class ExecutedFiles:
     """A cache of modules by file path, and an import hook that serves imports from the cache.
 
-    In a CLI command, a cached module expires when its source, the environment or `addresses.json` changes. `hourglass
-    dev` relies on this, because it loads a workflow again after it has deployed the workflow's contracts.
+    In a CLI command, a cached module expires when its source, the environment or `addresses.json` changes. For example,
+    `hourglass dev` reloads a workflow after deploying contracts, and the workflow must then see the new addresses.
     """
 
     def __init__(self) -> None:
@@ -51,7 +53,9 @@ class ExecutedFiles:
 
     @contextmanager
     def record_modules(self, path: Path | None = None) -> Iterator[None]:
-        """Remember the module of `path`, and all modules with workflows that the block imports."""
+        """Cache the modules that are imported inside the `with` block. Only modules that contain a workflow, and the
+        module at `path`, are cached.
+        """
         if self not in sys.meta_path:
             sys.meta_path.insert(sys.meta_path.index(PathFinder), self)
         before = dict(sys.modules)
@@ -71,7 +75,10 @@ class ExecutedFiles:
                     )
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: object = None) -> ModuleSpec | None:
-        """Resolve an import of an executed file to its existing module. `importlib.reload` passes a `target`."""
+        """Find the cached module for an import, so that its file is not executed again.
+
+        Returns None if `target` is set, because `importlib.reload` must execute the file.
+        """
         stem = name.rpartition(".")[2]
         if target is not None or not any(file.stem == stem for file in self._files):
             return None

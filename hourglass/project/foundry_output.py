@@ -12,9 +12,10 @@ SETTINGS = "foundry.toml"
 
 
 def foundry_output(folder: Path) -> tuple[Path, str]:
-    """Return the folder of compiled contracts, and the name of the source folder. Raises ConfigError.
+    """Return the folder of a project's compiled contracts, and the name of its source folder. Raises ConfigError.
 
-    The project's own `foundry.toml` comes first, then its own `out/`, then the `foundry.toml` of a subfolder.
+    The function looks for `foundry.toml` in the project folder first. It then tries the project's `out/` folder, and
+    finally `foundry.toml` in a subfolder.
     """
     path, own_output = folder / SETTINGS, folder / "out"
     if not path.is_file():

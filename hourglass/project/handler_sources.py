@@ -1,7 +1,7 @@
 """Records which source files the handler process imports, and formats errors in workflow code.
 
-This module is not in `agent`, because the handler process must not import `agent`, `aggregator` or `messages`. That
-lets a project have its own modules with those names.
+A project may have its own modules named `agent`, `aggregator` or `messages`. The handler process must therefore not
+import Hourglass's packages with these names. For this reason, the module lives outside the `agent` package.
 """
 
 import os
@@ -20,10 +20,11 @@ MTIME_BYTES = 4
 
 
 def track_source_hashes(specs: list[str], libraries: Iterable[str] = ()) -> dict[str, str]:
-    """Start recording imports, and return a live mapping from each project source file to its SHA-256.
+    """Start recording the hash of each project source file that is imported.
 
-    The agent later compares the hashes with the files on disk. Installed packages and the folders in `libraries` are
-    skipped unless they contain a workflow.
+    Returns a mapping from file to SHA-256, which grows with later imports. The agent compares the hashes with the files
+    on disk to detect changes. Installed packages and the folders in `libraries` are recorded only if they contain a
+    workflow.
     """
     hashes: dict[str, str] = {}
     installed = tuple(sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib"))
@@ -56,7 +57,10 @@ def track_source_hashes(specs: list[str], libraries: Iterable[str] = ()) -> dict
 
 
 def describe_load_error(error: Exception, sources: dict[str, str]) -> str:
-    """Describe an error in workflow code with its file and line. A missing module's path is added to `sources`."""
+    """Describe an error in workflow code, with its file and line.
+
+    If an imported module is missing, the module's expected path is added to `sources`.
+    """
     message = error.detail.removesuffix(".") if isinstance(error, HourglassError) else exception_text(error)
     if isinstance(error, SyntaxError):
         return f"{error.filename}, line {error.lineno}: {type(error).__name__}: {error.msg}"
@@ -69,12 +73,16 @@ def describe_load_error(error: Exception, sources: dict[str, str]) -> str:
 
 
 def exception_text(error: BaseException) -> str:
-    """Return the exception's type and message. Some have no message, such as asyncio's TimeoutError."""
+    """Return the exception's type and message as text. The type is needed because some exceptions, such as
+    TimeoutError, have no message.
+    """
     return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
 
 
 def missing_env_variable_hint(error: BaseException) -> str:
-    """Return how to pass a variable to handlers if the exception comes from `os.environ[name]`, else ""."""
+    """Return a hint on passing environment variables to handlers, if `os.environ[name]` raised the exception. Otherwise
+    return an empty string.
+    """
     frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
     if not (isinstance(error, KeyError) and frames and frames[-1].f_locals.get("self") is os.environ):
         return ""

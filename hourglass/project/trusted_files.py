@@ -1,6 +1,7 @@
-"""Decides whether to trust files that were discovered by searching folders, as opposed to passed explicitly.
+"""Decides whether to trust a file that a command found by searching folders.
 
-As with git's `safe.directory`, a file is trusted only if the current user owns it or allowed it with `hourglass trust`.
+The file is trusted if the current user owns it, or has allowed it with `hourglass trust`. Git's `safe.directory` works
+in the same way.
 """
 
 import hashlib
@@ -21,8 +22,8 @@ ROOT = 0
 def require_trusted_owner(found: Iterable[Path], allow: Path, beside: Path | None = None) -> None:
     """Raise ConfigError(UNTRUSTED_FILE) if any of the files belongs to another user.
 
-    The check passes if the user has trusted the path `allow`. It also accepts the owner of the file `beside`, whose
-    code is already running.
+    There are two exceptions. All files are accepted if the current user has trusted the path `allow`. A file is also
+    accepted if it has the same owner as `beside`, because that owner's code is already running.
     """
     if not POSIX:
         return
@@ -82,7 +83,10 @@ def _trusted_entries() -> Iterator[tuple[Path, str]]:
 
 
 def _trust_list_path() -> Path | None:
-    """Return the trust list's path, or None without a home folder. A relative path is unsafe and is ignored."""
+    """Return the path of the file that lists trusted paths, or None if the user has no home folder.
+
+    A relative `XDG_CONFIG_HOME` is ignored, because it would let the working directory supply the list.
+    """
     configured = os.environ.get("XDG_CONFIG_HOME", "")
     base = configured if os.path.isabs(configured) else os.path.expanduser("~/.config")
     return Path(base, "hourglass", "trusted") if os.path.isabs(base) else None

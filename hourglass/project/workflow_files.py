@@ -181,7 +181,9 @@ def _exec_module(path: Path, name: str, alias: str | None = None) -> ModuleType:
 
 
 def _unused_module_name(stem: str) -> str:
-    """Return a module name for the file: its stem, with a suffix if the stem would shadow an importable module."""
+    """Choose a module name for a Python file. The name is the file's stem. A suffix is added if another importable
+    module has that name.
+    """
     try:
         taken = importlib.util.find_spec(stem) is not None
     except (ImportError, ValueError):
@@ -191,7 +193,9 @@ def _unused_module_name(stem: str) -> str:
 
 @contextmanager
 def _prefer_project_modules(folders: list[str], package: str) -> Iterator[None]:
-    """Temporarily resolve the project's package and names such as `agent` or `messages` to the project's modules."""
+    """Temporarily let the project's modules take precedence over Hourglass's modules with the same name, such as
+    `agent`.
+    """
     shadowing_names = {
         name
         for name in (*INTERNAL_PACKAGES, package)

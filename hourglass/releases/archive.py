@@ -1,6 +1,8 @@
-"""The canonical archive: a subset of POSIX ustar with exactly one encoding for each list of files.
+"""Writes and reads the archive format of bundles, a subset of POSIX ustar. Each list of files has exactly one valid
+encoding.
 
-`tarfile` is not used. Its output has changed between Python versions, and its reader accepts many encodings.
+Python's `tarfile` cannot guarantee this. Its output has changed between Python versions, and its reader accepts many
+encodings.
 """
 
 import re
@@ -42,7 +44,9 @@ def write_archive(entries: Iterable[tuple[str, bytes]]) -> bytes:
 
 
 def read_archive(data: bytes) -> Iterator[tuple[str, bytes]]:
-    """Yield the (path, content) pairs. Raises ReleaseError at the first byte that `write_archive` would not write."""
+    """Yield the (path, content) pairs of an archive. Raises ReleaseError if the bytes differ in any way from what
+    `write_archive` would produce.
+    """
     offset, end = 0, len(data) - len(END)
     if len(data) % BLOCK or not data.endswith(END):
         raise _corrupt("It is truncated, or is not an uncompressed tar archive.")

@@ -52,7 +52,8 @@ def build_bundle(
 
 
 def rebuild_bundle(folder: Path, declared: Manifest, config: ReleaseConfig | None = None) -> Bundle:
-    """Build a project's bundle without running its code, taking workflows, hosts and secrets from `declared`.
+    """Build a project's bundle without running the project's code. The lists of workflows, hosts and secrets are copied
+    from `declared`.
 
     Raises ReleaseError or ConfigError, as `build_bundle` does.
     """
@@ -87,7 +88,7 @@ def _relative_spec(root: Path, spec: str, files: Mapping[str, bytes]) -> str:
 
 
 def _check_imports(root: Path, modules: Iterable[str], files: Mapping[str, bytes]) -> None:
-    """Refuse a bundle that lacks a project module which the workflows have just imported."""
+    """Check that the bundle contains every project module that the workflows imported. Raises ReleaseError otherwise."""
     installed = (
         Path(sys.prefix).resolve(),
         Path(sys.base_prefix).resolve(),

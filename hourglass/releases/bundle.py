@@ -28,7 +28,7 @@ class Bundle:
     """The archive."""
     manifest: Manifest = field(compare=False)
     files: Mapping[str, bytes] = field(repr=False, compare=False)
-    """The contents by path, sorted, without the manifest."""
+    """Maps the path of each file to its content, sorted by path. The manifest is not included."""
 
 
 def digest_of(data: bytes) -> bytes:

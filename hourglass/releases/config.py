@@ -9,8 +9,9 @@ class ReleaseConfig(StrictModel):
     """The files that a release contains."""
 
     include: tuple[str, ...] = ()
-    """Patterns of files and folders to bundle although the defaults omit them, such as `out/Feed.sol/Feed.json`. A
-    pattern with a slash is relative to the project folder, and one without matches a name at any depth.
+    """Patterns of files and folders to add to the bundle, such as `out/Feed.sol/Feed.json`. Use this for files that are
+    omitted by default. A pattern with a slash is relative to the project folder. A pattern without a slash matches a
+    name at any depth.
     """
     exclude: tuple[str, ...] = ()
     """Patterns of further files and folders to omit. They take precedence over `include`."""

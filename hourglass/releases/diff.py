@@ -13,14 +13,18 @@ from hourglass.releases.text import escaped
 
 MAX_PATCH_CHARS = 1_000_000
 MAX_COMPARISONS = 3_000_000
-"""difflib takes cubic time on crafted input. Past this budget, a changed region is shown as wholly replaced."""
+"""The maximum number of line comparisons in one diff. Crafted files could otherwise make difflib take cubic time.
+Beyond the limit, a changed region is shown as removed and added in full.
+"""
 MAX_ALIGNED_LINES = 200_000
-"""The number of lines that are compared at all, over all files. Further files are shown as wholly replaced."""
+"""The maximum number of lines to compare, summed over all files. Beyond the limit, a changed file is shown as removed
+and added in full.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Changes:
-    """The entries that one list of the manifest gained and lost."""
+    """The entries that were added to and removed from a list in the manifest, such as the list of hosts."""
 
     added: tuple[str, ...]
     removed: tuple[str, ...]
@@ -33,12 +37,16 @@ class FileChange:
     path: str
     status: Literal["added", "removed", "modified"]
     is_shown: bool
-    """False if the patch lacks some of the change, because the file is binary or the patch reached its limit."""
+    """True if the patch shows the whole change to this file. False if the file is binary or the patch reached its size
+    limit.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class BundleDiff:
-    """The differences between two bundles. Only `patch` can be incomplete. `str()` gives the full report."""
+    """The differences between two bundles. `str()` returns the full report. The `patch` field may be truncated, but the
+    other fields are always complete.
+    """
 
     workflows: Changes
     hosts: Changes
@@ -115,7 +123,9 @@ def _entries(manifest: Manifest) -> tuple[Sequence[str], ...]:
 
 
 def _with_fingerprint(dependency: Dependency) -> str:
-    """Include the hashes, because a new hash for the same version is different code."""
+    """Format a dependency with a fingerprint of its file hashes. The diff then shows changed hashes even if the version
+    is the same.
+    """
     fingerprint = hashlib.sha256("".join(dependency.hashes).encode()).hexdigest()[:40]
     return f"{dependency} (hash list {fingerprint})"
 
@@ -132,7 +142,9 @@ class _Budget:
 
 
 class _BoundedMatcher(SequenceMatcher[str]):
-    """Finds no further matches once the budget is spent. The diff is then still correct, but longer."""
+    """A difflib matcher with a limit on the number of comparisons. At the limit, it stops finding matches, so the diff
+    becomes longer but stays correct.
+    """
 
     def __init__(self, old: Sequence[str], new: Sequence[str], budget: _Budget) -> None:
         super().__init__(None, old, new)
@@ -175,7 +187,10 @@ def _file_patch(path: str, old: bytes | None, new: bytes | None, budget: _Budget
 
 
 def _lines(content: bytes) -> list[str]:
-    """Split at LF only, and keep it. `str.splitlines` would also split at characters that Python code does not."""
+    """Split text into lines at each line feed, keeping the line endings.
+
+    `str.splitlines` is unsuitable, because it also splits at characters that do not end a line of Python code.
+    """
     return StringIO(content.decode(), newline="\n").readlines()
 
 

@@ -1,7 +1,7 @@
 """Installs a release's locked dependencies from wheels.
 
-No installer runs: the agent's image has no pip, and pip bounds neither downloads nor unpacked size. The lock file is
-complete, so there is nothing to resolve.
+The module does not use pip. The agent's container image has no pip, and pip cannot limit download sizes or unpacked
+sizes. The lock file lists every package, so no dependency resolution is needed.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ from hourglass.runtime.metered_connector import MeteredConnector
 T = TypeVar("T")
 
 SILENCE_S = 30.0
-"""The timeout for connecting to the index, and for each read."""
+"""The number of seconds to wait for the package index. The timeout applies to connecting and to each read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +134,9 @@ class _Installation:
         )
 
     async def add(self, dependency: Dependency, source: WheelSource) -> None:
-        """Download and extract the best wheel that has a locked hash."""
+        """Download and extract a wheel for the dependency. The wheel is the most suitable one whose hash is in the lock
+        file.
+        """
         try:
             candidates = await asyncio.to_thread(usable_wheels, dependency, await source.files(dependency))
             for file in candidates:
@@ -157,7 +159,11 @@ class _Installation:
         await self.in_thread(lambda: self.staging.flush(self._checkpoint))
 
     async def in_thread(self, work: Callable[[], T]) -> T:
-        """Run blocking work. On cancellation, stop it and wait, so that it cannot write after the cleanup."""
+        """Run a blocking function in a thread.
+
+        On cancellation, stop the function and wait for the thread. The thread could otherwise write files after the
+        cleanup.
+        """
         future = asyncio.get_running_loop().run_in_executor(None, work)
         try:
             return await asyncio.shield(future)

@@ -124,7 +124,9 @@ class Manifest:
 
     @classmethod
     def decode(cls, data: bytes) -> "Manifest":
-        """Parse an untrusted manifest. Raises ReleaseError unless `encode` returns exactly these bytes."""
+        """Parse an untrusted manifest. Raises ReleaseError if the bytes are not valid, canonical JSON as written by
+        `encode`.
+        """
         if len(data) > limits.MAX_MANIFEST_BYTES:
             raise ReleaseError(
                 Reason.BUNDLE_TOO_LARGE,

@@ -55,10 +55,10 @@ def check_distinct(paths: Iterable[str]) -> None:
 
 
 def check_source(path: str, content: bytes) -> None:
-    """Raise ReleaseError if Python would read a source file differently than a diff shows it.
+    """Check that a file cannot hide code from a reviewer, and raise ReleaseError otherwise.
 
-    In an encoding such as UTF-7, or after a carriage return, the rest of a comment line can be code. A native
-    library or program is rejected under any name.
+    An encoding such as UTF-7, or a carriage return, can make Python run text that looks like a comment. Native
+    libraries and programs cannot be reviewed, so they are rejected whatever their file name.
     """
     if content.startswith(b"\x7fELF"):
         raise ReleaseError(

@@ -33,13 +33,17 @@ class Patterns:
         )
 
     def reaches_into(self, folder: str) -> bool:
-        """Return True if a pattern that is relative to the root could match something in this folder."""
+        """Return True if one of the patterns could match a path inside this folder. Only patterns that are relative to
+        the root are considered.
+        """
         names = folder.split("/")
         return any(_positions(parts, names) - {len(parts)} for parts, _ in self._anchored if parts[0] != "**")
 
 
 def _positions(parts: Sequence[str], names: Sequence[str]) -> set[int]:
-    """Return the lengths of all prefixes of the pattern that match the whole path."""
+    """Match a path against the start of a pattern. Return every number of pattern components that can match the whole
+    path.
+    """
     positions = _skipping_wildcards(parts, {0})
     for name in names:
         matching = (index for index in positions if index < len(parts) and fnmatchcase(name, parts[index]))

@@ -23,7 +23,7 @@ from hourglass.releases.requirements import REQUIREMENTS
 from hourglass.releases.text import quoted
 
 ALWAYS_INCLUDED = (PROJECT, ADDRESSES)
-"""`contract_address` reads these at run time."""
+"""The files that are always bundled if they exist. `contract_address` reads them at run time."""
 ALWAYS_OMITTED = (".git", ".hourglass", "__pycache__", "*.pyc", "*.pyo", ".DS_Store", "Thumbs.db")
 OMITTED_BY_DEFAULT = (
     *(".*", "*~", "*.swp", "*.orig", "*.bak", "*.log", "*.tar", "*.bundle"),
@@ -42,11 +42,16 @@ OMITTED_BY_DEFAULT = (
     *("keys/", "keystores/", "secrets/", "*.pem", *KEY_FILES),
     *("network*.yaml", "network*.yml", "agent.yaml", "aggregator.yaml", "signer.yaml"),
 )
-"""Matched against paths in lower case."""
+"""Patterns of the files that a bundle omits unless `include` lists them. Paths are converted to lower case before
+matching.
+"""
 FOREIGN_FOLDER_MARKERS = ("pyvenv.cfg", "conda-meta", "foundry.toml")
-"""A subfolder with one of these is a Python environment or a Solidity library, whatever its name."""
+"""File names that mark a subfolder as a Python environment or a Solidity library. Such a folder is omitted by default.
+"""
 NORMALIZED_SUFFIXES = (".py", ".pyi", ".json", ".yaml", ".yml", ".toml")
-"""Formats in which CRLF and LF mean the same. Git may check them out with either."""
+"""The suffixes of files whose line endings are converted from CRLF to LF. Git may check out either form, and the bundle
+must be the same on every machine.
+"""
 
 _ALWAYS_OMITTED, _OMITTED_BY_DEFAULT = Patterns(ALWAYS_OMITTED), Patterns(OMITTED_BY_DEFAULT)
 
@@ -78,7 +83,7 @@ def read_project(folder: Path, config: ReleaseConfig) -> dict[str, bytes]:
 
 
 def would_select(file: Path, config: ReleaseConfig) -> bool:
-    """Return True if the patterns select a file at this relative path, which need not exist."""
+    """Return True if a file at this relative path would go into the bundle. The file need not exist."""
     include, exclude, is_selected = Patterns(config.include), Patterns(config.exclude), True
     for step in (*reversed(file.parents[:-1]), file):
         path, is_folder = step.as_posix(), step != file
@@ -99,7 +104,9 @@ def read_requirements(folder: Path) -> bytes:
 
 
 def _walk(root: Path, prefix: str, include: Patterns, exclude: Patterns, is_selected: bool) -> Iterator[str]:
-    """Yield the selected paths in a folder. In an omitted folder, only `include` selects anything."""
+    """Yield the paths in a folder that belong in the bundle. If the folder is omitted by default, only paths that match
+    `include` are yielded.
+    """
     for name in sorted(os.listdir(root / prefix)):
         path, entry = prefix + name, root / prefix / name
         is_folder = entry.is_dir()
@@ -129,7 +136,9 @@ def _is_omitted(entry: Path, path: str, is_folder: bool) -> bool:
 
 
 def _is_network_file(file: Path) -> bool:
-    """Recognize network and node settings under any name. Their RPC URLs often contain an API key."""
+    """Return True if a file's content looks like network or node settings. Such files often contain an API key in an
+    RPC URL.
+    """
     with file.open("rb") as stream:
         text = stream.read(MAX_BUNDLE_BYTES).removeprefix(b"\xef\xbb\xbf")
     return b"rpc_url" in text and re.search(rb"(?m)^chain:", text) is not None
@@ -145,7 +154,9 @@ def _link_target(root: Path, path: str) -> str:
 
 
 def _check_link(root: Path, path: str, selected: list[str]) -> None:
-    """Allow a link only to a file that is published anyway, so that it cannot expose an omitted one."""
+    """Check that a symbolic link points to a file in the bundle. Otherwise the link could publish the content of an
+    omitted file.
+    """
     if (root / path).is_symlink() and (target := _link_target(root, path)) not in selected:
         raise ReleaseError(
             Reason.BUNDLE_UNSAFE_ENTRY,

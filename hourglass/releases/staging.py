@@ -8,17 +8,19 @@ from contextlib import contextmanager
 from pathlib import Path
 
 STAGING_PREFIX = ".staging-"
-"""The prefix of incomplete folders. A killed process leaves one next to the destination, and it may be deleted."""
+"""The name prefix of temporary folders that are still being written. A killed process can leave such a folder behind.
+It is safe to delete.
+"""
 
 
 class Staging:
-    """A temporary folder next to `destination`, which `commit` renames."""
+    """A temporary folder in which files are prepared. `commit` moves the finished files to `destination`."""
 
     def __init__(self, destination: Path) -> None:
         destination.parent.mkdir(parents=True, exist_ok=True)
         self._destination = destination
         self.scratch = Path(tempfile.mkdtemp(prefix=STAGING_PREFIX, dir=destination.parent))
-        """Holds `content`, and any files that are not part of the result."""
+        """The temporary folder. It contains the `content` folder and any working files."""
         self.content = self.scratch / "content"
         self.content.mkdir()
 

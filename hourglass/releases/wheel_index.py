@@ -36,7 +36,9 @@ class IndexFile:
     name: str
     location: str = field(repr=False)
     sha256: str = ""
-    """The hash that the index claims, if any. It only saves pointless downloads."""
+    """The file's SHA-256 according to the index, if given. The value is not trusted. It is used only to skip files that
+    cannot match the lock file.
+    """
 
 
 class WheelSource(Protocol):
@@ -50,7 +52,10 @@ class WheelSource(Protocol):
 
 
 def usable_wheels(dependency: Dependency, files: Iterable[IndexFile]) -> list[IndexFile]:
-    """Return the dependency's wheels that this interpreter supports and the lock may allow, best first."""
+    """Return the wheels that could be installed for the dependency, best first.
+
+    A wheel is left out if this interpreter does not support it, or if its listed hash is not in the lock file.
+    """
     ranks, version, ranked = _tag_ranks(), Version(dependency.version), []
     for file in files:
         if file.sha256 and file.sha256 not in dependency.hashes:
@@ -94,8 +99,8 @@ class WheelFolder:
 class SimpleIndex:
     """An index with the Simple Repository API, in its HTML (PEP 503) or JSON (PEP 691) form.
 
-    Credentials in the URL are sent only to the index's own origin. Errors name no part of the URL, because agents
-    publish them.
+    Credentials in the URL are sent only to the index's own origin. Agents publish error messages, so the messages never
+    contain any part of the URL.
     """
 
     def __init__(self, session: aiohttp.ClientSession, url: str) -> None:

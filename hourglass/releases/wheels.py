@@ -13,11 +13,13 @@ from hourglass.releases.limits import MIB
 from hourglass.releases.text import quoted
 
 MAX_DIRECTORY_BYTES = 8 * MIB
-"""The size of a wheel's central directory, which `zipfile` loads before its entries can be counted."""
+"""The maximum size of a wheel's list of files (the zip central directory). `zipfile` loads the whole list before the
+files can be counted, so the list needs its own limit.
+"""
 MAX_PATH_BYTES, MAX_NAME_BYTES, MAX_DEPTH = 512, 255, 32
 DISK_BLOCK = 4096
 STARTUP_MODULES = ("sitecustomize", "usercustomize")
-"""Python imports these from its path at startup."""
+"""The modules that Python imports automatically at startup if they are on the import path."""
 
 
 class WheelExtractor:
@@ -78,7 +80,9 @@ class WheelExtractor:
 
 
 def _destination(entry: zipfile.ZipInfo) -> tuple[str, ...]:
-    """Return the components of the entry's installed path, or none if the entry is not installed."""
+    """Return the path at which a wheel's entry is installed, split into components. The result is empty for an entry
+    that is skipped.
+    """
     path = entry.orig_filename
     names = tuple(path.removesuffix("/").split("/"))
     if {"", ".", ".."} & {*names} or "\\" in path or ":" in names[0] or not path.isprintable():
@@ -104,7 +108,7 @@ def _destination(entry: zipfile.ZipInfo) -> tuple[str, ...]:
 
 
 class _BoundedFile(io.FileIO):
-    """Refuses large reads. The only one that `zipfile` makes here is that of the central directory."""
+    """A file that rejects large reads. This stops `zipfile` from loading an oversized list of files from a wheel."""
 
     def read(self, size: int | None = -1, /) -> bytes:
         if size is not None and size > MAX_DIRECTORY_BYTES:

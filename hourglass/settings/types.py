@@ -25,7 +25,9 @@ def _duration_to_seconds(value: object) -> object:
 
 
 def _allow_durations(schema: dict[str, Any]) -> None:
-    """Let editors and Helm accept a duration wherever the model's schema has seconds."""
+    """Extend a model's JSON schema so that fields in seconds also accept durations such as "1h30m". Editors and Helm
+    validate settings with this schema.
+    """
 
     def widen(part: dict[str, Any]) -> None:
         if part.get("type") in ("number", "integer"):

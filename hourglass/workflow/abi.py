@@ -23,12 +23,13 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, to_address
 
 WORD = 32
 MAX_DECODED_BYTES = 2**21
-"""The number of bytes that decoding may read, unless the data itself is longer. Offsets can point to the same bytes
-repeatedly, so without a limit a few kilobytes could decode to hundreds of megabytes.
+"""The limit on the bytes that one decoding may read. For longer data, the limit is the data's length.
+
+Many offsets can point to the same bytes. Without a limit, a few kilobytes could decode to hundreds of megabytes.
 """
 UINT64 = "24xQ"
 UINT_FORMATS = {8: "31xB", 16: "30xH", 32: "28xI", 64: UINT64}
-"""`struct` format strings for the unsigned integer types that it can unpack directly, by bit width."""
+"""Maps the bit width of an unsigned integer to its format string for the `struct` module."""
 ELEMENTARY_TYPE_PATTERN = re.compile(r"(u?int)(\d*)|(bytes)(\d+)|bytes|string|bool|address")
 ARRAY_SUFFIX_PATTERN = re.compile(r"\[(\d*)\]")
 PARAMETER_SUFFIX_PATTERN = re.compile(
@@ -51,14 +52,16 @@ class AbiType:
     encode: Callable[[Any], bytes] = field(repr=False, compare=False)
     """Encodes a value. Raises ValueError if the value does not match the type."""
     decode: Callable[..., Any] = field(repr=False, compare=False)
-    """A function that converts the fields unpacked with `layout` to a Python value. For a dynamic type, the function
-    takes the encoded data and the value's byte offset instead. It raises ValueError for invalid data.
+    """The function that decodes a value of this type. It raises ValueError for invalid data.
+
+    For a static type, the function takes the fields that `struct` unpacked. For a dynamic type, it takes the encoded
+    data and the value's byte offset.
     """
     layout: str = f"{WORD}s"
     """The `struct` format of the value's head, such as "24xQ" for a uint64."""
     padding_mask: int = 0
-    """A bit mask of the padding in the value's head. The decoder checks that these bits are zero, because `struct`
-    skips them.
+    """A bit mask that selects the padding bits of the encoded value. Padding must be zero. `struct` skips padding, so
+    the decoder checks it with this mask.
     """
     size: int = WORD
     """The size of the value's head in bytes."""
@@ -69,9 +72,7 @@ class AbiType:
     parts: "tuple[AbiType, ...]" = ()
     """The component types of a tuple."""
     max_unsigned: int = -1
-    """The maximum value of an unsigned integer type, or -1 for other types. Tuples and arrays use it to encode unsigned
-    integers inline, without a function call per value.
-    """
+    """The largest value of this type if it is an unsigned integer type, and -1 otherwise."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,7 +186,9 @@ def _skip_spaces(text: str, offset: int) -> int:
 
 
 class _BudgetedData(bytes):
-    """Encoded data with a read budget, which bounds the work caused by offsets that point to the same bytes."""
+    """Encoded data with a limit on the total number of bytes read. The limit stops crafted offsets from making the
+    decoder read the same bytes many times.
+    """
 
     remaining_bytes: int
     """The remaining read budget in bytes."""
@@ -297,7 +300,7 @@ def _array_type(item: AbiType, length: int | None) -> AbiType:
 def _dynamic_type(
     name: str, encode: Callable[[Any], bytes], decode: Callable[..., Any], **of: Any
 ) -> AbiType:
-    """Build a dynamic type, whose head is an offset that is read as a uint64."""
+    """Build a dynamic ABI type. In the encoding, an offset points to the value. The offset is read as a uint64."""
     return AbiType(name, encode, decode, UINT64, _bit_mask(64, 8 * WORD), is_dynamic=True, **of)
 
 
@@ -321,7 +324,9 @@ def _require_items(name: str, values: Any, count: int | None) -> None:
 
 
 def _join_head_and_tail(encoded: list[bytes], dynamic: Iterable[int], offset: int) -> bytes:
-    """Join encoded values, moving those at the `dynamic` indices to the tail and leaving their offsets in the head."""
+    """Join encoded values into one ABI encoding. Each value at one of the `dynamic` indices goes to the end, and an
+    offset takes its place.
+    """
     for index in dynamic:
         value = encoded[index]
         encoded[index] = offset.to_bytes(WORD, "big")

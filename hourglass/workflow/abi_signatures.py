@@ -35,9 +35,9 @@ NAME = re.compile(r"\s*([A-Za-z_$][\w$]*)\s*", re.ASCII)
 
 
 class AddressText(str):
-    """A checksummed address string that compares equal to the same address in any letter case.
+    """An address string in checksummed form. Comparing it with `==` ignores letter case.
 
-    Dictionary lookups are still case-sensitive, because the hash is that of the checksummed string.
+    Dictionary lookups remain case-sensitive, because they use the hash of the checksummed string.
     """
 
     __slots__ = ()
@@ -155,8 +155,8 @@ class EventSignature:
         If no parameter is marked `indexed`, the leading parameters are assumed to be the indexed ones. Indexed strings,
         arrays and tuples are returned as hashes.
 
-        Raises ValueError if the log belongs to another event, or if that assumption is probably wrong: it would treat a
-        non-address parameter as indexed and a later address parameter as not indexed.
+        Raises ValueError if the log belongs to another event. Also raises ValueError if the assumption looks wrong: a
+        non-address parameter would be indexed, while a later address parameter would not.
         """
         if not topics or topics[0] != self.topic:
             raise ValueError(f"{self.signature!r} is not the signature of this event")

@@ -10,18 +10,18 @@ MIN_ROUND_TIMEOUT_S = 3
 MAX_ROUND_TIMEOUT_S = 15
 ROUND_TIMEOUT_DIVISOR = 20
 ROUND_LOOK_AHEAD = 1
-"""How many rounds beyond the current round an agent accepts in a proposal. The margin tolerates a leader whose clock is
-ahead. An attestation for an even later round is invalid.
+"""The number of rounds by which a proposal may be ahead of the agent's current round. This margin tolerates a leader
+with a fast clock. An attestation beyond the margin is invalid.
 """
 
 
 def submission_order(
     aggregators: Sequence[Address], execution_id: ExecutionId, phase_index: PhaseIndex
 ) -> tuple[Address, ...]:
-    """Return the order in which aggregators submit this phase: a permutation keyed by execution ID and phase index.
+    """Return the order in which aggregators take turns to submit this phase's result.
 
-    Each aggregator takes over from its predecessor after a grace period. The contract accepts the first valid
-    certificate regardless of this order.
+    The execution ID and the phase index determine the order. Each aggregator takes over from the previous one after a
+    grace period. The contract ignores the order and accepts the first valid certificate.
     """
     if len(aggregators) < 2:
         return tuple(aggregators)
@@ -48,10 +48,12 @@ def round_leader(
     round: Round,
     tick: Tick = WHOLE_PHASE_TICK,
 ) -> Address:
-    """Return the round's leader, which is the only aggregator that may propose. Raises ValueError if the list is empty.
+    """Return the aggregator that leads this round. Only the leader may send a proposal.
 
-    Each tick starts with a different leader. An offline aggregator therefore causes only some ticks to be missed, even
-    if ticks are too short for failover to a second round.
+    The first leader changes with each tick. A short tick may leave no time for a second round. Even then, an offline
+    aggregator causes only the ticks that it leads to be missed.
+
+    Raises ValueError if there are no aggregators.
     """
     if not aggregators:
         raise ValueError("the contract lists no aggregator")
@@ -60,10 +62,10 @@ def round_leader(
 
 
 def round_timeout_s(timeout_s: int) -> int:
-    """Return the round timeout: the seconds that a leader has before the next round begins.
+    """Return the length of one round in seconds.
 
-    The timeout is a twentieth of the phase timeout, which allows for many failed rounds. The lower bound keeps rounds
-    longer than the message latency. The upper bound limits the wait for an offline leader.
+    A round lasts a twentieth of the phase timeout, so that many rounds can fail before the deadline. A minimum length
+    gives messages time to arrive. A maximum length limits the wait for an offline leader.
     """
     return max(MIN_ROUND_TIMEOUT_S, min(MAX_ROUND_TIMEOUT_S, timeout_s // ROUND_TIMEOUT_DIVISOR))
 

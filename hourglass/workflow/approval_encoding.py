@@ -1,7 +1,8 @@
 """The two approval encodings that the `TriggerConditions` contract accepts.
 
 An externally owned account approves with its 65-byte signature (r, s, v). A contract account (ERC-1271) approves with
-`abi.encode(address account, bytes signature)`, whose length is a multiple of 32, so the two forms cannot be confused.
+`abi.encode(address account, bytes signature)`. The length of an ABI encoding is a multiple of 32, so the length tells
+the two forms apart.
 """
 
 from hourglass.workflow import abi
@@ -10,9 +11,10 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, to_address
 SIGNATURE_BYTES = 65
 MAX_CONTRACT_SIGNATURE_BYTES = 2_048
 APPROVAL_GAS = 500_000
-"""The gas limit for a contract account's check of one approval."""
+"""The gas limit of the call that asks a contract account whether an approval is valid."""
 ERC1271_SELECTOR = bytes.fromhex("1626ba7e")
-"""The selector of `isValidSignature(bytes32,bytes)`, which is also the value it returns for a valid signature."""
+"""The selector of `isValidSignature(bytes32,bytes)`. The function returns this same selector if the signature is valid.
+"""
 V_OFFSET = 27
 CURVE_ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
 CONTRACT_APPROVAL = ("address", "bytes")
@@ -54,17 +56,17 @@ def is_approval(data: bytes) -> bool:
 
 
 def with_standard_v(approval: bytes) -> bytes:
-    """Rewrite a v of 0 or 1, as some hardware wallets return it, to 27 or 28."""
+    """Convert a signature's recovery byte `v` from 0 or 1 to 27 or 28. Some hardware wallets return 0 or 1."""
     if len(approval) == SIGNATURE_BYTES and approval[-1] in (0, 1):
         return approval[:-1] + bytes([approval[-1] + V_OFFSET])
     return approval
 
 
 def normalize_signature(approval: bytes) -> bytes:
-    """Rewrite a key's signature to the form that every release of the contracts accepts: low s, v 27 or 28.
+    """Convert an ECDSA signature to the standard form, with a low `s` and a `v` of 27 or 28.
 
-    Accepts v 0 or 1, the 64-byte form of EIP-2098, and the high s that key management services return.
-    Any other data is returned unchanged.
+    Every release of the contracts accepts the standard form. Three variants are converted: a `v` of 0 or 1, the 64-byte
+    form of EIP-2098, and a high `s`. Any other data is returned unchanged.
     """
     if len(approval) not in (2 * WORD_BYTES, SIGNATURE_BYTES):
         return approval

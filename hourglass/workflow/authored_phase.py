@@ -1,6 +1,7 @@
-"""The `Phase` object that decorators return, and support for trigger conditions computed by code.
+"""The `Phase` object that the decorators return, and support for trigger conditions that a function computes.
 
-A definition cannot contain code, so it stores a placeholder for such a condition.
+An on-chain workflow definition cannot contain a function. It therefore stores a placeholder instead of the computed
+condition.
 """
 
 import inspect
@@ -29,7 +30,7 @@ When = Callable[[Context], "Condition | Phase[bool] | Awaitable[Condition | Phas
 
 @dataclass(frozen=True, slots=True)
 class PhaseSettings:
-    """The options common to all phase types. Checks that involve other phases happen at compile time."""
+    """The options that every phase type has, such as the threshold and the timeout."""
 
     operator_set: int
     threshold: BasisPoints
@@ -74,7 +75,9 @@ class Phase(PhaseReference[T]):
     trigger_mode: TriggerMode = TriggerMode.OPERATORS
     skip_if_unmet: bool = False
     look_every_s: int | None = None
-    """Seconds between operators' checks of the condition. None checks on every request from an aggregator."""
+    """The interval, in seconds, at which operators check the trigger condition. If the value is None, operators check
+    whenever an aggregator sends a request.
+    """
     when: When | None = None
     """The function that computes the trigger condition at runtime, or None if the condition is stored on-chain. If this
     is set, `trigger_condition` holds a placeholder.
@@ -85,7 +88,9 @@ class Phase(PhaseReference[T]):
 
 MIN_CHECK_INTERVAL_S = 1
 MAX_CHECK_INTERVAL_S = 3_600
-"""The maximum `look_every`. With longer intervals, operators would rarely see the condition hold at the same time."""
+"""The longest allowed value of the `look_every` option, in seconds. Operators that checked less often would rarely see
+a condition hold at the same time.
+"""
 
 
 def parse_check_interval(given: Duration | None, mode: TriggerMode, timeout_s: int, where: str) -> int | None:
@@ -112,7 +117,11 @@ CONDITION_CACHE_SIZE = 1_024
 
 @dataclass(frozen=True, slots=True)
 class FixedCondition:
-    """A constant condition wrapped as a `when` function, because a definition cannot hold its filters or calls."""
+    """A `when` function that always returns the same trigger condition.
+
+    Some conditions contain a `where` filter or a view call. Those cannot be stored on-chain, so they are wrapped in
+    this function.
+    """
 
     condition: Condition
 
@@ -131,10 +140,10 @@ def event_filters_of(when: object) -> tuple[Callable[..., object], ...]:
 
 @dataclass(slots=True)
 class ConditionCache:
-    """A cache of the conditions that `when` functions returned, including their `where` filters.
+    """A cache of the trigger conditions that `when` functions have returned.
 
-    The cache avoids calling `when` again for each event. An event may arrive weeks after the phase started, and by then
-    the RPC endpoint may have pruned the chain state that `when` reads.
+    An awaited event may arrive weeks after the phase started. By then, the RPC endpoint may have pruned the state that
+    `when` reads. Calling `when` again would fail, so the cached condition is used.
     """
 
     _conditions: BoundedCache[tuple[object, ...], Condition] = field(

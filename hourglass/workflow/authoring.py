@@ -218,8 +218,9 @@ class Workflow(AutomaticStarts):
     ) -> Callable[[Handler[T]], Phase[T]]:
         """Add a COORDINATION phase, in which operators make their own observations and agree on one value.
 
-        The handler may be nondeterministic, for example by calling an external API. The leader proposes observations
-        from a stake quorum, and each operator applies `reduce` to them and signs the outcome.
+        The handler may be nondeterministic. For example, it may call an external API. The leading aggregator collects
+        observations until a quorum of the stake has responded. Each operator then applies `reduce` to these
+        observations and signs the outcome.
 
         Args:
             operator_set: The number of the operator set that executes the phase.
@@ -577,8 +578,8 @@ class Workflow(AutomaticStarts):
     def with_operator_sets(self, sets: Mapping[int, int], avs: Address | str | None = None) -> "Workflow":
         """Return a copy of the workflow that uses different operator sets.
 
-        Call this after defining the last phase. The copy keeps the name, so registering it creates the workflow's next
-        version.
+        Call this method after defining the last phase. The copy has the same name as the original. Registering the copy
+        therefore creates a new version of the workflow.
 
         Args:
             sets: Maps old operator set numbers to new ones. For example, `{1: 11}` replaces set 1 with set 11.
@@ -599,7 +600,7 @@ class Workflow(AutomaticStarts):
         copies: dict[object, Phase[Any]] = {}
 
         def copied(other: Any) -> Any:
-            """Map a reference to an original phase to its copy. Names are returned unchanged."""
+            """Return the copy of the given phase. If the phase is given by name, return the name."""
             return copies.get(other, other) if isinstance(other, Phase) else other
 
         for phase in self.phases:
@@ -631,7 +632,9 @@ class Workflow(AutomaticStarts):
 
     @property
     def has_only_tasks(self) -> bool:
-        """True if the workflow has a TaskMailbox task handler but no phases, and therefore no on-chain definition."""
+        """True if the workflow has a TaskMailbox task handler and no phases. Such a workflow is not registered
+        on-chain.
+        """
         return self.task_handler is not None and not self.phases
 
     def compile(self) -> WorkflowDefinition:
@@ -710,7 +713,10 @@ def _build_phase(
 
 
 def _split_condition(when: Condition | Phase[bool] | When) -> tuple[Condition, When | None]:
-    """Split `when` into the condition stored on-chain and, if that is a placeholder, the function that computes it."""
+    """Convert the `when` option to two values: the condition to store on-chain, and an optional function.
+
+    If there is a function, it computes the real condition, and the stored condition is a placeholder.
+    """
     if callable(when):
         return DynamicCondition(), when
     condition = to_condition(when)

@@ -86,10 +86,11 @@ class ContractError(Exception):
 
 
 class ChainReadError(HandlerError):
-    """The operator's agent could not read the chain: its RPC endpoint failed, or the handler exceeded a read limit.
+    """Raised when the operator's agent cannot read the chain. Either the RPC endpoint failed, or the handler exceeded a
+    read limit.
 
-    A deterministic handler fails even if it catches this error, because other operators may have read the value and
-    would sign a different result. A handler that makes an observation may catch it and use another data source.
+    A deterministic handler fails even if it catches this error. The read may have succeeded for other operators, so the
+    results could differ. A handler that makes an observation may catch the error and use another data source.
     """
 
 
@@ -111,7 +112,9 @@ class ChainSource(Protocol):
         ...
 
     async def count_recent_blocks(self, seconds: int) -> int:
-        """Return the number of blocks, including the pinned block, that are at most `seconds` older than it."""
+        """Count the blocks of the last `seconds` seconds. The period ends with the block that this source reads, and
+        includes that block.
+        """
         ...
 
 
@@ -129,7 +132,7 @@ class ChainReader:
     """The block's timestamp, in Unix seconds."""
     source: ChainSource = field(repr=False)
     failures: list[ChainReadError] = field(default_factory=list, repr=False, compare=False)
-    """The errors of reads that failed on this operator, recorded even if the handler caught them."""
+    """The errors of all failed chain reads, including errors that the handler caught."""
 
     async def call(self, contract: Address | bytes | str, function: str, *arguments: Any) -> Any:
         """Call a contract function with `eth_call`.

@@ -119,7 +119,10 @@ def validate_dynamic_condition(given: Any, phase: Phase[Any], definition: Workfl
 
 
 def _check_condition(phase: Phase[Any], condition: Condition, definition: WorkflowDefinition) -> None:
-    """Raise DefinitionError if the condition can never hold, because no value or delivery exists for it to check."""
+    """Check that the phase's trigger condition can hold, and raise DefinitionError otherwise.
+
+    For example, a comparison needs a value to compare, and a wait for a delivery needs a consumer.
+    """
     compiled = definition.phases[phase.index]
     by_operators = compiled.options.trigger_mode is TriggerMode.OPERATORS
     if by_operators and needs_offchain_data(condition) and phase.watch is None and not compiled.dependencies:
@@ -157,7 +160,10 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
 
 
 def _check_tick_value_size(phase: Phase[Any], compiled: PhaseDefinition) -> None:
-    """Raise DefinitionError if a series returns lists but has too many ticks to fit even a one-item list per tick."""
+    """Check that each tick of a list-valued series has room for at least one list item.
+
+    All ticks share the size limit of one result. Raises DefinitionError if there are too many ticks.
+    """
     if not PLANS[compiled.phase_type].ticks or not phase.value_type.is_list:
         return
     schedule = tick_schedule_of(compiled.metadata, 0, compiled.timeout_s)

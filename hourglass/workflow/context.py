@@ -26,8 +26,8 @@ class NoResultError(LookupError):
 class EarlyStop(Exception):
     """Raise this in a CONTINUOUS phase's handler to end the series at the current tick.
 
-    The series ends only if a stake quorum raises it at the same tick. Otherwise `value` counts as an ordinary
-    observation.
+    The series ends only if a quorum of operators raises this exception at the same tick. Without a quorum, `value`
+    counts as an ordinary observation.
 
     Args:
         value: The operator's observation for this tick.
@@ -88,22 +88,25 @@ class Context(HttpAccess):
     payload: bytes
     """The payload with which the execution was started."""
     results: Mapping[PhaseIndex, bytes | None]
-    """The raw results of the phases in `after` by index, with None for a missing result. Use `result` to decode them.
+    """Maps the index of each phase in `after` to its encoded result. A missing result is None. Use the `result` method
+    to get decoded values.
     """
     trigger_data: bytes | None
     """The data with which a trigger source activated this CONDITIONAL phase, or None."""
     operator: Address
     """The address of the operator running the handler. A deterministic result must not depend on it."""
     deadline: ChainTime
-    """The phase's deadline in Unix seconds or, for a tick, the time at which the tick counts as missed."""
+    """The deadline of the phase, in Unix seconds. In a CONTINUOUS phase, this is the deadline of the current tick."""
     awaited_event: SeenEvent | None = None
-    """The same event as `awaited`, or None if there is no such event."""
+    """The contract event that satisfied the phase's trigger condition, or None if there is no such event."""
     phases: Sequence[PhaseReference[Any]] = field(default=(), repr=False, compare=False)
-    """The workflow's phases, used to reject references to other workflows' phases. Empty if unknown."""
+    """All phases of the workflow, or an empty sequence if they are unknown. The list is used to detect a request for a
+    phase of another workflow.
+    """
     reader: ChainReader | None = field(default=None, repr=False, compare=False)
-    """The reader that `chain` returns, or None if chain reads are unavailable."""
+    """The object behind `ctx.chain`, or None if the handler cannot read the chain."""
     http_session: HttpSession | None = field(default=None, repr=False, compare=False)
-    """The source of `http`, or None if HTTP is unavailable."""
+    """The session that provides the `ctx.http` client, or None if HTTP is unavailable."""
 
     @property
     def event(self) -> StartingEvent:
@@ -214,7 +217,9 @@ class Context(HttpAccess):
         return self.results[phase.index]
 
     def _upstream_result(self, phase: PhaseReference[T]) -> bytes | None:
-        """Return the result of another workflow's phase if that result started this execution, otherwise None."""
+        """Return the result of a phase in another workflow, provided that the result started this execution. Otherwise
+        return None.
+        """
         event = decode_event_payload(self.payload)
         if event is None or not is_phase_result_log(event.topics):
             return None
@@ -223,10 +228,10 @@ class Context(HttpAccess):
 
 @dataclass(frozen=True, slots=True)
 class SpeculativeContext(Context):
-    """The context for speculative execution, before the phase has started on-chain.
+    """The context of a handler that runs speculatively, before its phase has started on-chain.
 
-    Reading `chain` or `deadline` raises ChainReadError. The handler is then run again after the phase has started, even
-    if it caught the error.
+    Reading `ctx.chain` or `ctx.deadline` raises ChainReadError. After such a read, the handler runs again once the
+    phase has started. This happens even if the handler caught the error.
     """
 
     denied_reads: list[ChainReadError] = field(default_factory=list, repr=False, compare=False)
@@ -254,7 +259,9 @@ def _is_same_phase(phase: PhaseReference[Any], own: PhaseReference[Any]) -> bool
 
 @dataclass(frozen=True, slots=True)
 class TaskContext(HttpAccess):
-    """The inputs of a TaskMailbox task. The handler must compute the same bytes on every operator from these alone."""
+    """The inputs of the handler for a TaskMailbox task. The handler must return the same bytes on every operator, so it
+    may use only these inputs.
+    """
 
     task_hash: ExecutionId
     """The 32-byte task hash, which commits to the chain, mailbox, operator set and payload."""
@@ -265,7 +272,7 @@ class TaskContext(HttpAccess):
     deadline: ChainTime
     """The Unix time after which the mailbox rejects the result."""
     http_session: HttpSession | None = field(default=None, repr=False, compare=False)
-    """The source of `http`, or None if HTTP is unavailable."""
+    """The session that provides the `http` client, or None if HTTP is unavailable."""
 
     def __reduce__(self) -> tuple[Any, ...]:
         # The HTTP session works only in this process.

@@ -21,9 +21,9 @@ class PhaseWindow:
 
 
 def worst_case_windows(definition: WorkflowDefinition) -> tuple[PhaseWindow, ...]:
-    """Return each phase's latest start and end, assuming that every attempt uses its full timeout.
+    """Return the latest possible start and end of each phase, assuming that every attempt uses its full timeout.
 
-    A fallback starts after its primary phase has used all attempts, and dependent phases wait for both.
+    A fallback starts after the phase that it replaces has used all attempts. Later phases also wait for the fallback.
     """
     return _compute_windows(
         definition, lambda phase: phase.options.effective_max_attempts * phase.timeout_s, with_fallbacks=True

@@ -86,14 +86,17 @@ class Consumer:
     chain_id: int | None = None
     """The ID of the destination chain, or None for the workflow's own chain."""
     confirmations: int | None = None
-    """The number of confirmations that a result needs before it is delivered to a consumer on another chain. The wait
-    matters because a source chain reorg cannot undo a delivery. None waits for finality, except on a local network.
+    """The number of confirmations to wait for before the result is delivered to another chain.
+
+    A reorg can remove a result, but cannot undo its delivery on another chain. With the value None, delivery waits
+    until the result's block is finalized, except on a local network.
     """
 
 
 STREAM_PREFIX = "keep=latest "
-"""The reducer name prefix that marks a CONTINUOUS phase as a stream in the phase's metadata. The contract ignores the
-reducer name, and treats a stream as a series with one update.
+"""The marker that identifies a CONTINUOUS phase as a stream. It precedes the reducer's name in the phase's metadata.
+
+The contract ignores the marker. To the contract, a stream is a series with one update.
 """
 
 
@@ -118,14 +121,19 @@ class PhaseDefinition:
     consensus_threshold: BasisPoints
     options: PhaseOptions = field(default_factory=PhaseOptions)
     hash_only: bool = field(default=False, compare=False)
-    """True if the contract stores only the hash of a result longer than 32 bytes. Excluded from equality, because it is
-    set by a separate call and is not part of the definition hash.
+    """True if the contract stores only the hash of a result longer than 32 bytes.
+
+    A separate contract call sets this option, so it is ignored when definitions are compared or hashed.
     """
     consumer: Consumer | None = field(default=None, compare=False)
-    """The consumer contract on the source chain. Excluded from equality, because `Deliveries` stores it."""
+    """The contract that receives the phase's results on the workflow's own chain.
+
+    The `Deliveries` contract stores this setting separately, so it is ignored when definitions are compared.
+    """
     remote_consumers: tuple[Consumer, ...] = field(default=(), compare=False)
-    """The consumer contracts on destination chains, one per chain. Excluded from equality, because `Reports` stores
-    them.
+    """The contracts that receive the phase's results on other chains, one per chain.
+
+    The `Reports` contract stores this setting separately, so it is ignored when definitions are compared.
     """
 
     @property
@@ -198,7 +206,9 @@ class WorkflowDefinition:
         return True
 
     def fallback_chain(self, index: PhaseIndex) -> tuple[PhaseIndex, ...]:
-        """Return the phase's index followed by the indices of its chain of fallbacks."""
+        """Return the index of this phase, then the index of its fallback, then that of the fallback's fallback, and so
+        on.
+        """
         fallback = self.phases[index].fallback
         return (index,) if fallback is None else (index, *self.fallback_chain(fallback))
 
@@ -209,7 +219,9 @@ class WorkflowDefinition:
 
     @property
     def has_default_options(self) -> bool:
-        """True if the definition has no options or overall timeout, so that `registerWorkflow` can register it."""
+        """True if the definition uses no phase options and no overall timeout. The contract function `registerWorkflow`
+        supports only such definitions.
+        """
         return self.execution_timeout_s == 0 and all(phase.options == PhaseOptions() for phase in self.phases)
 
 
@@ -224,7 +236,8 @@ class RegisteredWorkflow:
     avs: Address
     """The default AVS, used for phases that do not specify one."""
     authorized_triggers: tuple[Address, ...]
-    """Accounts that may trigger this workflow's CONDITIONAL phases, in addition to the contract-wide trigger sources.
+    """The accounts that may trigger this workflow's CONDITIONAL phases. The state machine's global trigger sources may
+    do so too.
     """
     definition: WorkflowDefinition
 
@@ -240,12 +253,19 @@ MAX_STORED_RESULT_BYTES = 4_096
 are available from the `PhaseCompleted` event.
 """
 MAX_RESULT_BYTES = 16_384
-"""The maximum size of a phase result, chosen so that a 1 MiB message can hold 63 dependency results, a payload and
-trigger data.
+"""The maximum size of a phase's result.
+
+A request for a phase carries up to 63 earlier results, a payload and trigger data. This limit keeps the request within
+1 MiB.
 """
 MAX_OBSERVATION_BYTES = 896
-"""A 1 MiB message must hold a proposal with 1,024 observations."""
+"""The default size limit of one operator's observation. With this limit, 1,024 observations fit in one 1 MiB message.
+"""
 MAX_LARGE_OBSERVATION_BYTES = 16_384
-"""With more than 63 operators, the limit is 1,048,576 / operators - 128, so that a proposal fits in 1 MiB."""
+"""The size limit of one observation in a phase that allows large observations.
+
+All observations must fit in one 1 MiB message. With more than 63 operators, the limit therefore drops to 1,048,576 /
+operators - 128 bytes.
+"""
 MAX_TRIGGER_DATA_BYTES = 4_096
 MAX_PHASES = 64

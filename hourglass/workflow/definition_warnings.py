@@ -40,7 +40,9 @@ from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.value_codecs import BOOL, INT
 
 MIN_ROUNDS = 2
-"""The minimum number of rounds that should fit in a phase, so that it survives an offline first leader."""
+"""The minimum number of rounds that should fit in a phase's timeout. If the first leader is offline, the phase needs a
+later round to complete.
+"""
 ETHEREUM_BLOCK_S = 12
 """Ethereum's block time in seconds. Most other chains are faster."""
 RESULT_METHOD = "result"
@@ -65,7 +67,7 @@ class Finding:
 
     severity: Severity
     rule: str
-    """The name of the contract's custom error if the contract would revert, otherwise the name of the lint rule."""
+    """The name of the violated rule. If the contract would revert, this is the name of the contract's custom error."""
     text: str
     phase: PhaseIndex | None = None
     """The phase that the finding concerns, or None for the whole workflow."""
@@ -216,7 +218,9 @@ def _may_lack_result(definition: WorkflowDefinition, index: PhaseIndex) -> bool:
 
 
 def _names_used_by(function: Callable[..., Any]) -> set[str]:
-    """Return all names used by a function and, transitively, by the functions of the same module that it references."""
+    """Return all names that a function uses. If it refers to other functions in the same module, their names are
+    collected too, recursively.
+    """
     names: set[str] = set()
     seen: set[CodeType] = set()
     pending: list[object] = [inspect.unwrap(function)]
@@ -248,7 +252,9 @@ def _code_names(code: CodeType) -> set[str]:
 def _warn_non_numeric_comparison(
     phase: Phase[Any], phase_definition: PhaseDefinition, workflow: Workflow
 ) -> Iterator[str]:
-    """Warn if a condition compares a number with a result that is not an int or a bool, and so can never hold."""
+    """Warn if a trigger condition compares a number with a result that is neither an int nor a bool. Such a condition
+    can never hold.
+    """
     for leaf in leaf_conditions(phase_definition):
         match leaf:
             case ResultCompare(index):
@@ -267,8 +273,10 @@ def _warn_non_numeric_comparison(
 def _warn_skipped_if_slow(
     phase: Phase[Any], phase_definition: PhaseDefinition, workflow: Workflow
 ) -> Iterator[str]:
-    """Warn if a phase could be skipped only because its handler is slow. This happens when the contract cannot tell
-    which result the condition compares.
+    """Warn if a slow handler could cause the phase to be skipped.
+
+    This happens when only operators can evaluate the condition. The contract then sees only a missed deadline, and
+    assumes that the condition did not hold.
     """
     if not phase_definition.options.skip_if_unmet or not _compares_first_dependency(phase, phase_definition):
         return
@@ -341,9 +349,9 @@ SAMPLES: dict[str, tuple[Any, Any]] = {
 
 
 def reducer_type_error(phase: Phase[Any]) -> str | None:
-    """Run the phase's reducer on sample values, and return the type error, or None if the types are compatible.
+    """Test the phase's reducer on sample values of the handler's type. Return the resulting type error, or None.
 
-    A phase without a reducer passes, and so does a reducer that merely finds no agreement among the samples.
+    A failure to agree on a value is not a type error. The result is also None if the phase has no reducer.
     """
     if phase.reducer is None:
         return None

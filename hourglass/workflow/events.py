@@ -22,8 +22,8 @@ from hourglass.workflow.identifiers import (
 )
 
 MAX_REWIND_BLOCKS = 256
-"""The minimum reorg depth, in blocks, that event followers can undo. On fast chains, `block_time.MAX_REWIND_SPAN`
-allows more blocks.
+"""The number of recent blocks whose events can always be undone after a reorg. On fast chains,
+`block_time.MAX_REWIND_SPAN` raises this number.
 """
 
 
@@ -63,7 +63,9 @@ class PhaseStarted:
     deadline: ChainTime
     inputs_hash: InputsHash
     waiting: bool = False
-    """True if the attempt accepts results only after `ConditionalTriggerActivated`."""
+    """True if the attempt must wait for a trigger source. The contract accepts a result only after the
+    `ConditionalTriggerActivated` event.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,10 +96,10 @@ class PhaseCompleted:
 
 @dataclass(frozen=True, slots=True)
 class PhaseFailed:
-    """A phase could not start, because its operator set has no usable table or earlier results make its condition
-    false.
+    """The event that a phase could not start.
 
-    `error` is the contract's custom error.
+    Either the operator set has no usable operator table, or earlier results make the phase's condition false. `error`
+    is the contract's custom error.
     """
 
     execution_id: ExecutionId

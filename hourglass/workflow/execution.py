@@ -32,7 +32,9 @@ class PhaseStatus(IntEnum):
     """The status of a phase. The values match the contract's enum."""
 
     PENDING = 0
-    """The phase is waiting for its dependencies or, if it is a fallback, for its primary phase to fail."""
+    """The phase has not started. An ordinary phase waits for its dependencies. A fallback waits until the phase that it
+    replaces fails.
+    """
     ACTIVE = 1
     """Operators are executing the phase, and the contract accepts a result until the deadline."""
     COMPLETED = 2
@@ -42,7 +44,8 @@ class PhaseStatus(IntEnum):
     CONDITIONAL_WAITING = 4
     """The phase is waiting for a trigger source to prove that its condition holds."""
     TIMED_OUT = 5
-    """The deadline passed without a certificate. Nodes derive this status from block time without waiting for an event.
+    """The deadline passed without a certified result. Nodes infer this status from the block time, even before the
+    contract emits an event.
     """
     SKIPPED = 6
     """The condition did not hold by the deadline, or earlier results make it false. The execution continues without the
@@ -82,7 +85,7 @@ TRANSITIONS: Mapping[PhaseStatus, frozenset[PhaseStatus]] = MappingProxyType(
         PhaseStatus.SKIPPED: frozenset(),
     }
 )
-"""The allowed phase status transitions, both in the contract and in this mirror."""
+"""The status changes that a phase may make. The contract follows the same rules."""
 
 EXECUTION_TRANSITIONS: Mapping[ExecutionStatus, frozenset[ExecutionStatus]] = MappingProxyType(
     {
@@ -99,7 +102,9 @@ EXECUTION_TRANSITIONS: Mapping[ExecutionStatus, frozenset[ExecutionStatus]] = Ma
 
 
 class IllegalTransitionError(ValueError):
-    """The state machine never emits events in this order. Either the contract is wrong or blocks were skipped."""
+    """Raised when contract events arrive in an impossible order. Either the contract has a bug, or some blocks were not
+    read.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +113,9 @@ class PhaseState:
 
     status: PhaseStatus = PhaseStatus.PENDING
     started: PhaseStarted | None = None
-    """The start event of the latest attempt, with `inputs_hash` updated after a trigger."""
+    """The event that started the phase's latest attempt. If a trigger arrives later, the stored `inputs_hash` is
+    updated.
+    """
     completed: PhaseCompleted | None = None
     trigger_data: bytes | None = None
     """The data with which a trigger source activated the phase."""
@@ -145,16 +152,21 @@ class ExecutionState:
         return tuple(sorted(i for i, phase in self.phases.items() if phase.status in OPEN))
 
     def is_resolved(self, index: PhaseIndex) -> bool:
-        """Return True if dependents may start: the phase or its fallback completed, was skipped or was given up."""
+        """Return True if the phases that depend on this phase may start.
+
+        The phase must have completed, been skipped, or failed with `on_failure="continue"`. If a fallback replaced the
+        phase, the same test applies to the fallback.
+        """
         phase = self.phase(index)
         if phase.fallback is not None:
             return self.is_resolved(phase.fallback)
         return phase.given_up or phase.status in (PhaseStatus.COMPLETED, PhaseStatus.SKIPPED)
 
     def results(self, indices: tuple[PhaseIndex, ...]) -> tuple[tuple[PhaseIndex, bytes | None], ...]:
-        """Return the results of these phases, substituting fallback results. A phase without a result maps to None.
+        """Return the result of each given phase, or None for a phase without a result.
 
-        Raises IllegalTransitionError if a phase is not resolved.
+        If a fallback replaced a phase, the fallback's result is used. Raises IllegalTransitionError if a phase has no
+        final outcome yet.
         """
         return tuple((index, self._result_or_fallback(index)) for index in indices)
 
@@ -262,7 +274,9 @@ def _transition_phase(
 
 
 def _record_failure_outcome(phase: PhaseState, event: PhaseEvent, **changes: object) -> PhaseState:
-    """Record the outcome of a failed phase's failure policy, once, without changing the phase's status."""
+    """Record that a failed phase was given up or replaced by its fallback. This can happen only once, and the phase
+    keeps its status.
+    """
     if phase.status not in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED):
         raise IllegalTransitionError(
             f"cannot apply the failure policy of phase {event.phase_index}, because its status is "

@@ -31,7 +31,9 @@ def decode_price(signed: StreamValue) -> TimedPrice:
 
 @dataclass(frozen=True, slots=True)
 class UpdateRule:
-    """A deviation threshold and a heartbeat that determine when a feed is updated."""
+    """The rule for updating a price feed. An update is due when the price has moved far enough, or when the feed's
+    price is too old.
+    """
 
     deviation: BasisPoints
     """The minimum change from the feed's price that triggers an update, in basis points."""

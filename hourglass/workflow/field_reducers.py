@@ -1,6 +1,7 @@
-"""Reducers for dataclasses and lists, built from a reducer for each part.
+"""Reducers for dataclasses and lists. They apply other reducers to the individual fields or items.
 
-Each name contains the names of its parts, so changing a part changes the workflow's definition.
+The name of a combined reducer contains the names of the inner reducers. Replacing an inner reducer therefore changes
+the workflow's definition.
 """
 
 import hashlib
@@ -28,7 +29,9 @@ from hourglass.workflow.value_codecs import MAX_ITEMS, sort_key
 
 HALF = Fraction(1, 2)
 MAX_NAME_CHARACTERS = 512
-"""A longer name is replaced by its hash, so that it fits in a phase's metadata."""
+"""The maximum length of a combined reducer's name. The name must fit in a phase's metadata, so a longer name is
+replaced by its hash.
+"""
 SHARE = re.compile(r"(\d{1,4})/([1-9]\d{0,3})|(\d{1,2}(?:\.\d{1,2})?)%")
 
 
@@ -37,7 +40,9 @@ class CompositeReducer(Reducer[Any]):
     """A reducer that applies only to a dataclass or a list."""
 
     parts: Mapping[str, Reducer[Any]] = field(kw_only=True, repr=False, compare=False)
-    """The reducer of each field by name. For a list, the reducer of its items under "", if it has one."""
+    """Maps each dataclass field to its reducer. A list has at most one entry: the reducer for its items, with the empty
+    string as key.
+    """
     counts_stake: bool = field(default=False, kw_only=True, repr=False, compare=False)
     """True if an empty list counts as a vote against every item, as in `common_items`."""
     length: int | None = field(default=None, kw_only=True, repr=False, compare=False)
@@ -79,10 +84,11 @@ def require_lengths(reducer: Reducer[Any], value: Any, path: str = "The observat
 def by_field(**reducers: Reducer[Any]) -> Reducer[Any]:
     """Reduce each field of a dataclass independently.
 
-    The result can be a combination that no operator observed, such as the winning outcome with the confidence of an
-    operator that voted against it. If the other fields describe one field, use `by_majority`.
+    The result can be a combination that no operator observed. For example, it can pair the winning outcome with the
+    confidence of an operator that voted for another outcome. Use `by_majority` if the fields belong together in this
+    way.
 
-    It tolerates as much Byzantine stake as its weakest part.
+    The combined reducer tolerates only as much Byzantine stake as the weakest of the given reducers.
 
     Args:
         **reducers: A reducer for every field, by field name.
@@ -119,11 +125,13 @@ def by_field(**reducers: Reducer[Any]) -> Reducer[Any]:
 
 
 def by_majority(key: str, /, **reducers: Reducer[Any]) -> Reducer[Any]:
-    """Decide one field of a dataclass by `majority`, and reduce the other fields among the operators that won.
+    """Decide one field of a dataclass by majority vote. Compute the other fields from the winning observations only.
 
-    There is no result unless one value of `key` has more than half of the observing stake. The winners may hold little
-    more than half of that stake, so each other field tolerates only half of what its reducer tolerates alone. The
-    exception is `common_items`, whose share still refers to all observing stake.
+    One value of `key` must have more than half of the observing stake, or there is no result.
+
+    The winners may hold barely half of the stake, and all Byzantine operators may be among them. The reducers of the
+    other fields therefore tolerate only half as much Byzantine stake as usual. `common_items` is the exception, because
+    it still counts all observing stake.
 
     Args:
         key: The name of the field that operators vote on.
@@ -178,7 +186,7 @@ def by_majority(key: str, /, **reducers: Reducer[Any]) -> Reducer[Any]:
 
 
 def by_element(reduce: Reducer[Any], *, length: int | None = None) -> Reducer[Any]:
-    """Reduce lists position by position, ignoring lists of another length.
+    """Reduce lists position by position. Lists of the wrong length are ignored.
 
     There is no result unless the remaining lists hold more than half of the observing stake.
 
@@ -225,12 +233,14 @@ def by_element(reduce: Reducer[Any], *, length: int | None = None) -> Reducer[An
 
 
 def common_items(share: str = "1/3") -> Reducer[Any]:
-    """Return the sorted, distinct items that more than a share of the observing stake listed, which may be none.
+    """Create a reducer that keeps the list items that enough operators observed.
 
-    Byzantine stake up to that share cannot add an item that no honest operator listed. Repeating an item does not add
-    weight. The result can be longer than any one observation: with "1/3", up to three times as long. A result
-    above the limit of 16,384 bytes cannot be certified, so keep each observation below that share of the limit: with
-    "1/3", below 5,400 bytes.
+    An item is kept if the operators that listed it hold more than `share` of the observing stake. The result is sorted,
+    has no duplicates, and may be empty. Repeating an item adds no weight. Byzantine operators with at most `share` of
+    the stake cannot add an item on their own.
+
+    With "1/3", the result can be three times as long as one observation. A result above 16,384 bytes cannot be
+    certified. Keep each observation below `share` times this limit, for example below 5,400 bytes with "1/3".
 
     Args:
         share: A fraction such as "1/3" or a percentage such as "50%", above 0 and below 1.
@@ -265,7 +275,9 @@ def common_items(share: str = "1/3") -> Reducer[Any]:
 
 
 def require_fit(reducer: Reducer[Any], layout: Layout | None, where: str) -> None:
-    """Raise DefinitionError unless a composite reducer matches the type's lists and fields exactly."""
+    """Check that a composite reducer has the same structure as the type that it reduces. Raises DefinitionError for a
+    mismatch, such as a missing field.
+    """
     if not isinstance(reducer, CompositeReducer):
         return
     where, named = f"{where}: {reducer.name.partition('(')[0]}", {name for name in reducer.parts if name}
@@ -335,7 +347,11 @@ def _halved(tolerance: Tolerance | None) -> Tolerance | None:
 
 
 def _weakest(tolerances: Iterable[Tolerance | None]) -> Tolerance | None:
-    """Return the lowest tolerance. A custom part makes it unknown, unless another part tolerates nothing."""
+    """Return the tolerance of the reducer that withstands the least Byzantine stake.
+
+    A custom reducer has an unknown tolerance (None), which makes the result None as well. However, a tolerance of zero
+    always takes precedence.
+    """
     listed = list(tolerances)
     weakest = min((one for one in listed if one is not None), key=lambda one: one.share, default=None)
     if weakest is not None and not weakest.share:

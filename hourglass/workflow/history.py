@@ -1,7 +1,7 @@
-"""An in-memory index of one state machine's executions that supports rollback after a reorg.
+"""An in-memory index of the executions on one state machine. Recent changes can be undone after a reorg.
 
-The history grows in both directions: new events are appended while older events are backfilled. If an execution's start
-event has not been backfilled yet, only its open attempts are known.
+New events are appended at the end. Older events are added at the front in the background, which is called backfilling.
+Until the backfill reaches an execution's start, only the execution's open attempts are known.
 """
 
 import pickle
@@ -52,8 +52,8 @@ BlockEvent = tuple[BlockNumber, ExecutionEvent]
 class PackedEvents(Sequence[BlockEvent]):
     """A compressed sequence of (block, event) pairs.
 
-    `like` is a zlib preset dictionary: the serialized events of a similar execution. Shared data, such as addresses,
-    then takes no extra memory.
+    `like` holds the serialized events of a similar execution, and serves as zlib's preset dictionary. Data that occurs
+    in both executions, such as addresses, therefore takes no extra memory.
     """
 
     __slots__ = ("_data", "_dictionary")
@@ -158,15 +158,23 @@ class History:
     events: dict[ExecutionId, Sequence[BlockEvent]] = field(default_factory=dict)
     """Each execution's events in order, with block numbers. Compressed once the execution has ended."""
     max_ended: float = float("inf")
-    """The maximum number of ended executions to keep. Executions within reorg depth are always kept."""
+    """The maximum number of ended executions to keep. Recent executions are kept beyond this limit while a reorg could
+    still affect them.
+    """
     max_packed_bytes: float = float("inf")
-    """The maximum total size of compressed events. Executions within reorg depth are always kept."""
+    """The maximum total size of the compressed events. Recent executions are kept beyond this limit while a reorg could
+    still affect them.
+    """
     names: dict[WorkflowId, str] = field(default_factory=dict)
-    """Workflow names by ID. Entries survive reorgs, because a workflow ID is derived from the name."""
+    """Maps each workflow ID to the workflow's name. An ID is derived from the name, so the entries stay valid after a
+    reorg.
+    """
     is_backfilled: bool = True
-    """True if the backfill is complete. Otherwise events may belong to executions whose start has not been read."""
+    """True once the past events have been read. Until then, an event may belong to an execution whose start is still
+    unknown.
+    """
     unread: dict[ExecutionId, dict[PhaseIndex, PhaseStarted]] = field(default_factory=dict)
-    """The open attempts of executions whose start event has not been backfilled yet."""
+    """The open phase attempts of executions whose start event has not been read yet."""
     rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
     """The depth of reorgs that can be undone."""
     _attempts_from_state: dict[PhaseStarted, BlockNumber] = field(default_factory=dict)
@@ -260,7 +268,9 @@ class History:
             yield from attempts.values()
 
     def has_attempt(self, started: PhaseStarted) -> bool:
-        """Return True if this is the phase's latest known attempt, whether or not it has ended."""
+        """Return True if the given attempt is the latest known attempt of its phase. The attempt may already have
+        ended.
+        """
         execution = self.executions.get(started.execution_id)
         if execution is not None:
             return execution.phase(started.phase_index).started == started
@@ -353,9 +363,9 @@ class History:
 def open_attempts(
     events: Iterable[ExecutionEvent], before: dict[PhaseIndex, PhaseStarted]
 ) -> dict[PhaseIndex, PhaseStarted]:
-    """Return the attempts that are open after `events`, given the attempts that were open `before`.
+    """Apply `events` to the open attempts in `before`, and return the attempts that are open afterwards.
 
-    The events belong to one execution and may start at any point in it.
+    All events belong to one execution. They need not begin with the execution's start.
     """
     attempts = dict(before)
     for event in events:

@@ -1,4 +1,4 @@
-"""The limits, channel type and error that the handler's HTTP client and the agent share."""
+"""Definitions that the agent shares with a handler's HTTP client: size limits, the channel type and the error class."""
 
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -12,9 +12,10 @@ MAX_HEAD_BYTES = 32 * 1024
 """The limit on a request's method, URL and headers together."""
 
 HttpChannel = Callable[[list[Any]], Awaitable[dict[str, Any]]]
-"""Sends `[method, url, headers, body, timeout_s, retries]` to the agent and returns its reply.
+"""A function that sends an HTTP request to the agent and returns the agent's reply.
 
-The reply has `status`, `headers` and `body`, or else `reason` and `detail`.
+The request is `[method, url, headers, body, timeout_s, retries]`. A successful reply has `status`, `headers` and
+`body`. A failed request returns `reason` and `detail`.
 """
 
 

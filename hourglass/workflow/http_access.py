@@ -21,7 +21,7 @@ class HttpSession:
 
     @property
     def client(self) -> "httpx.AsyncClient":
-        """The client, whose cookies and default headers last for this call only."""
+        """The HTTP client. Its cookies and default headers are discarded when the handler returns."""
         if self._client is None:
             from hourglass.workflow.http_client import AgentClient
 
@@ -37,10 +37,11 @@ class HttpAccess:
 
     @property
     def http(self) -> "httpx.AsyncClient":
-        """An `httpx.AsyncClient` whose requests the operator's agent performs, to the workflow's `hosts` only.
+        """The handler's HTTP client, an `httpx.AsyncClient`. It can reach only the workflow's `hosts`.
 
-        The client follows redirects and has a default timeout of 30 s. Its requests end when the handler returns.
-        Operators may receive different responses, so use it in phases that return observations.
+        The operator's agent performs the requests. The client follows redirects and has a default timeout of 30 s. Open
+        requests end when the handler returns. Operators may receive different responses, so use the client in phases
+        that return observations.
 
         Raises:
             HttpRefusedError: HTTP is unavailable: in a context that was sent to another process, or in a test without
@@ -51,7 +52,8 @@ class HttpAccess:
         return self.http_session.client
 
     def secret(self, name: str) -> str:
-        """Return a placeholder that the agent replaces with the operator's secret in a `ctx.http` request.
+        """Return a placeholder for a secret, for use in a `ctx.http` request. The agent replaces the placeholder with
+        the real value.
 
         Args:
             name: One of the workflow's `secrets`.

@@ -1,4 +1,8 @@
-"""The httpx client behind `ctx.http`. It runs in the handler's process, so the agent relies on none of its checks."""
+"""The httpx client behind `ctx.http`.
+
+The client runs in the handler's process, where the handler could bypass its checks. The agent therefore does not rely
+on these checks.
+"""
 
 from typing import Self
 
@@ -17,9 +21,13 @@ from hourglass.workflow.permissions import PLACEHOLDER
 DEFAULT_TIMEOUT_S = 30.0
 MAX_REDIRECTS = 5
 ORIGIN = "hourglass_origin"
-"""The request extension that records the first origin in a chain of redirects. httpx copies extensions to each hop."""
+"""The key in `request.extensions` that stores the origin of the first request. httpx copies the entry to every
+redirected request.
+"""
 CROSS_ORIGIN_HEADERS = frozenset({"accept", "accept-language", "cache-control", "content-type", "user-agent"})
-"""The headers that follow a redirect to another origin. httpx alone would forward credentials such as `X-API-Key`."""
+"""The only headers that are kept when a request is redirected to another origin. By default, httpx would also forward
+credentials such as `X-API-Key`.
+"""
 
 
 class RefusedRequestError(HttpRefusedError, httpx.TransportError):
@@ -75,7 +83,10 @@ class AgentTransport(httpx.AsyncBaseTransport):
 
 
 class AgentClient(httpx.AsyncClient):
-    """A client that owns no connections. Closing it does nothing, so an SDK cannot close it for the whole handler."""
+    """An httpx client that sends all requests through the agent.
+
+    Closing the client has no effect. The handler can therefore still use it after an SDK has closed it.
+    """
 
     def __init__(self, channel: HttpChannel) -> None:
         super().__init__(
@@ -87,7 +98,7 @@ class AgentClient(httpx.AsyncClient):
         )
 
     async def aclose(self) -> None:
-        """Leave the client usable."""
+        """Do nothing, so that the client stays usable."""
 
     async def __aenter__(self) -> Self:
         return self

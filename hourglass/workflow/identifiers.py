@@ -8,7 +8,9 @@ from hourglass.common.keccak import keccak
 ADDRESS_BYTES = 20
 WORD_BYTES = 32
 ADDRESS_CACHE_SIZE = 4_096
-"""The size of the address string caches. Each checksum costs a hash, and nodes format the same addresses repeatedly."""
+"""The number of formatted addresses to cache. Computing an address's checksum needs a hash, and nodes format the same
+addresses repeatedly.
+"""
 
 ChainId = NewType("ChainId", int)
 WorkflowId = NewType("WorkflowId", bytes)
@@ -28,8 +30,8 @@ ChainTime = NewType("ChainTime", int)
 """A block timestamp in Unix seconds. All deadlines use this clock."""
 BlockNumber = NewType("BlockNumber", int)
 SETTLED_DEPTH = 64
-"""The minimum number of blocks below the head at which a block is considered safe from reorgs. On fast chains,
-`block_time.SETTLED_SPAN` requires more blocks.
+"""The number of later blocks after which a block is considered safe from reorgs. On fast chains,
+`block_time.SETTLED_SPAN` raises this number.
 """
 BasisPoints = NewType("BasisPoints", int)
 """A share in hundredths of a percent, from 0 to 10,000."""

@@ -1,8 +1,10 @@
-"""A reducer that computes a Merkle root of the observations, and proofs for OpenZeppelin's `MerkleProof.verify`.
+"""A reducer that computes the Merkle root of the observations, and a function that builds Merkle proofs.
 
-The tree is OpenZeppelin's StandardMerkleTree (npm @openzeppelin/merkle-tree). Leaves are hashed twice, so that an inner
-node cannot pose as a leaf, and are then sorted. Each pair is hashed in ascending order, so proofs need no left or right
-flags. For ABI-encoded values, the roots match that library's.
+The tree has the format of OpenZeppelin's StandardMerkleTree (npm @openzeppelin/merkle-tree), so `MerkleProof.verify`
+accepts the proofs. For ABI-encoded values, the roots are the same as in that library.
+
+Each leaf is hashed twice, so that an inner node cannot pose as a leaf. The leaves are then sorted. Each pair is hashed
+in ascending order, so proofs need no left or right flags.
 """
 
 from collections.abc import Iterable, Sequence

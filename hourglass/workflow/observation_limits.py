@@ -1,7 +1,8 @@
-"""The size limit of an observation, which keeps a proposal with every operator's observation within one message.
+"""The size limit of one operator's observation. The observations of all operators must fit in one proposal message.
 
-A phase opts in to large observations through its definition. Nodes of earlier releases drop a proposal that contains
-one, so without the opt-in a single operator could stall an existing workflow in a network of mixed releases.
+Large observations must be enabled in the phase's definition. Older nodes drop any proposal that contains a large
+observation. If large observations were always allowed, one operator could send one and stall a network that still has
+older nodes.
 """
 
 from collections.abc import Iterable
@@ -12,7 +13,9 @@ from hourglass.workflow.definition import MAX_LARGE_OBSERVATION_BYTES, MAX_OBSER
 from hourglass.workflow.phases import PLANS, PhaseType
 
 LARGE_PREFIX = "observations=large "
-"""The prefix of the reducer name in the metadata of a COORDINATION phase that allows large observations."""
+"""The marker of a COORDINATION phase that allows large observations. It precedes the reducer's name in the phase's
+metadata.
+"""
 PROPOSAL_BYTES = 1_048_576
 """The size limit of a message on the bus."""
 ENTRY_OVERHEAD_BYTES = 128

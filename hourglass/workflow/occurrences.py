@@ -10,7 +10,9 @@ from hourglass.workflow.schedules import Cron, Schedule
 MINUTE_S = 60
 MINUTES_OF_DAY = 1_440
 MAX_SEARCH_DAYS = 366 * 40
-"""The search horizon in days. Within 40 years, every valid date falls on every day of the week."""
+"""The number of days to search for a date that matches a cron expression. Forty years are enough for every date to fall
+on every weekday.
+"""
 FIRST_DAY = date(1970, 1, 1).toordinal()
 CRON_CACHE_SIZE = 64
 """The number of cron expressions whose matching minutes are cached."""
@@ -18,7 +20,7 @@ CRON_CACHE_SIZE = 64
 
 @dataclass(frozen=True, slots=True)
 class NextOccurrence:
-    """The occurrence of a schedule that is due now or, if there is none, the next occurrence."""
+    """The time at which a schedule is next due, which may be now."""
 
     at: int | None
     """The time of the occurrence that is due now, or None if none is due."""
@@ -27,9 +29,9 @@ class NextOccurrence:
 
 
 def find_due_occurrence(schedule: Schedule, next_at: int | None, now: int) -> NextOccurrence:
-    """Return the occurrence that is due at `now`, or the next one.
+    """Return the schedule's occurrence that is due at `now`. If none is due, return the next occurrence.
 
-    `next_at` is the earliest occurrence that has been neither started nor skipped, or None if the schedule has ended.
+    `next_at` is the time of the earliest occurrence that is still unhandled. It is None if the schedule has ended.
     """
     if schedule.runs == 0 or next_at is None:
         return NextOccurrence(None)

@@ -7,7 +7,10 @@ from dataclasses import dataclass
 from hourglass.workflow.declarations import parse_hosts, parse_secret_names
 
 PLACEHOLDER = re.compile(r"hourglass-secret--([A-Za-z0-9_]{1,64})--")
-"""No URL or header encoding changes these characters, so a placeholder reaches the agent intact."""
+"""Matches the placeholder that stands for a secret in an HTTP request.
+
+A placeholder uses only characters that URL and header encodings leave unchanged, so the agent can still recognize it.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,12 +27,14 @@ class Permissions:
 
 
 def covers(hosts: Iterable[str], host: str, port: int | str | None) -> bool:
-    """Return True if `hosts` lists a normalized host with this port, or without a port."""
+    """Return True if `hosts` allows this host and port. An entry without a port allows every port. `host` must already
+    be normalized.
+    """
     return not {host, f"{host}:{port}"}.isdisjoint(hosts)
 
 
 def overlap(first: Iterable[str], second: Iterable[str]) -> bool:
-    """Return True if some host and port is covered by both lists."""
+    """Return True if the two lists of hosts allow at least one common combination of host and port."""
     one, other = set(first), set(second)
     return any(
         entry in hosts or entry.partition(":")[0] in hosts

@@ -19,14 +19,20 @@ PERCENT = re.compile(r"\s*(\d+(?:\.\d+)?)\s*%\s*")
 BASIS_POINTS_PER_PERCENT = 100
 ANY_STAKE = "none"
 MAX_AMBIGUOUS_THRESHOLD = 100
-"""Integer thresholds from 1 up to this value are rejected as likely percentages: 67 would mean 0.67%, not 67%."""
+"""The largest integer threshold that is rejected as a probable mistake.
+
+Integer thresholds are basis points. An author who writes 67 probably means 67%, but would get 0.67%. A threshold of 0
+is exempt from this check.
+"""
 
 Duration = str | int | timedelta
 """A duration: a string such as "1h30m", a number of seconds, or a timedelta."""
 
 
 def parse_threshold(threshold: str | int, where: str) -> BasisPoints:
-    """Convert a threshold such as "66.67%", 6667 or "none" to basis points. Raises DefinitionError if it is inexact."""
+    """Convert a threshold such as "66.67%", 6667 or "none" to basis points. Raises DefinitionError if it is not a whole
+    number of basis points.
+    """
     if isinstance(threshold, bool) or not isinstance(threshold, int | str):
         raise DefinitionError(
             f'{where}: the threshold must be a percentage such as "66.67%", or basis points such as 6667.'

@@ -1,10 +1,11 @@
-"""Encodes a phase's inputs as a task payload for gRPC performers, whose protocol only supports tasks.
+"""Encodes a phase's inputs for a gRPC performer. The performer protocol supports only tasks, so the inputs are sent as
+a task's payload.
 
 The format is an 8-byte magic prefix, a 1-byte version, and the `abi.encode` of the fields in `PAYLOAD_ABI`.
 
-The first magic byte never occurs in UTF-8, so no text or JSON payload starts with it. The creator of a TaskMailbox task
-controls its payload, so a task payload with this prefix is never sent to a performer (see `is_phase_payload`).
-docs/developers/performers.md specifies the format.
+The prefix starts with a byte that never occurs in UTF-8, so it cannot be confused with text or JSON. The creator of a
+TaskMailbox task could still put the prefix in a payload to imitate a phase. Such a task is never sent to a performer
+(see `is_phase_payload`). docs/developers/performers.md specifies the format.
 """
 
 from collections.abc import Iterable

@@ -1,8 +1,7 @@
 """Reducers combine operators' observations into one agreed value. See also the `merkle` and `votes` modules.
 
-All built-in reducers use exact integer arithmetic. They ignore observations without stake, even when counting
-operators, because such operators cost nothing to create (a Sybil attack). They raise ValueError if no observation has
-stake.
+All built-in reducers use exact integer arithmetic. They ignore observations from operators without stake, because an
+attacker could create any number of such operators for free. They raise ValueError if no observation has stake.
 """
 
 from collections.abc import Callable, Hashable, Sequence
@@ -38,8 +37,10 @@ class Tolerance:
     """The Byzantine stake that a built-in reducer withstands, in the worst case."""
 
     share: Fraction
-    """The share of a proposal's stake that Byzantine operators need to move the result outside the range of the honest
-    observations. For unordered values, this means producing a value that no honest operator observed.
+    """The share of stake that Byzantine operators need to falsify the result, relative to the stake in one proposal.
+
+    A result is false if it lies outside the range of the honest observations. For unordered values, a result is false
+    if no honest operator observed it.
     """
     weakness: str = ""
     """A description of what an arbitrarily small Byzantine stake can do to the result. Set only if `share` is 0."""
@@ -47,8 +48,9 @@ class Tolerance:
     def share_of_total_stake(self, threshold: BasisPoints) -> Fraction:
         """Return the tolerated Byzantine stake as a share of the operator set's total stake.
 
-        This is `share` multiplied by the threshold. In the worst case, a Byzantine aggregator proposes all Byzantine
-        observations, plus just enough honest observations to reach the threshold.
+        The result is `share` multiplied by the threshold. This assumes the worst case, in which the aggregator is
+        Byzantine too. Its proposal contains all Byzantine observations, and just enough honest ones to reach the
+        threshold.
         """
         return self.share * threshold / ALL_BPS
 
@@ -62,9 +64,11 @@ def zero_tolerance(weakness: str) -> Tolerance:
 class Reducer(Generic[T]):
     """A named, deterministic function that combines observations into one value. Create one with `@reducer`.
 
-    The function must depend only on the observations' values and weights, not on their order, the time, randomness or
-    external data. It should tolerate a Byzantine aggregator, which chooses the quorum of observations to propose, and
-    Byzantine operators, which can report any value.
+    The function must depend only on the values and weights of the observations. It must not depend on their order, the
+    time, randomness or external data.
+
+    The function should withstand two attacks. A Byzantine aggregator can choose which observations form the quorum.
+    Byzantine operators can report any value.
 
     Attributes:
         reduce: The function. Observations of the wrong type are removed first, and it is not called if they hold half
@@ -81,7 +85,9 @@ class Reducer(Generic[T]):
     """
 
     name: str
-    """The reducer's name, stored in the phase's on-chain metadata so that agents detect a mismatch."""
+    """The reducer's name. It is stored on-chain with the phase, so an agent can detect that its own code uses another
+    reducer.
+    """
     reduce: Callable[[Sequence[Weighed[T]]], T]
     tolerance: Tolerance | None = field(default=None, kw_only=True, repr=False, compare=False)
     """The Byzantine stake that a built-in reducer tolerates. None for a custom reducer."""
@@ -121,7 +127,9 @@ def reducer(name: str) -> Callable[[Callable[[Sequence[Weighed[T]]], T]], Reduce
 def builtin_reducer(
     name: str, tolerance: Tolerance
 ) -> Callable[[Callable[[Sequence[Weighed[T]]], T]], Reducer[T]]:
-    """Turn the decorated function into a built-in reducer. The test suite checks that `tolerance` is a tight bound."""
+    """Turn the decorated function into a built-in reducer. `tolerance` states how much Byzantine stake the reducer
+    withstands.
+    """
     return lambda function: Reducer(name, function, tolerance=tolerance)
 
 
@@ -225,7 +233,10 @@ def median(observations: Sequence[Weighed[int]]) -> int:
 
 @builtin_reducer("stake_weighted_median", Tolerance(Fraction(1, 2)))
 def stake_weighted_median(observations: Sequence[Weighed[int]]) -> int:
-    """Return the lowest value at which the cumulative stake reaches half of the observing stake.
+    """Return the median of the values, weighted by stake.
+
+    The values are sorted in ascending order and their stakes are added up. The result is the first value at which the
+    sum reaches half of the observing stake.
 
     The result stays within the range of the honest values if Byzantine operators hold less than half of the observing
     stake.
@@ -279,10 +290,13 @@ def stake_weighted_mean(observations: Sequence[Weighed[int]]) -> int:
 
 @builtin_reducer("trimmed_mean", Tolerance(Fraction(1, THIRDS)))
 def trimmed_mean(observations: Sequence[Weighed[int]]) -> int:
-    """Discard the lowest and highest thirds of the stake, and return the weighted mean of the rest, rounded down.
+    """Return the stake-weighted mean of the middle values, rounded down.
 
-    If only part of an observation's stake lies in the middle third, only that part counts. The result stays within the
-    range of the honest values if Byzantine operators hold at most a third of the observing stake.
+    The values are sorted. The lowest third and the highest third, measured by stake, are discarded. An observation on a
+    boundary counts with the part of its stake that remains.
+
+    The result stays within the range of the honest values if Byzantine operators hold at most a third of the observing
+    stake.
     """
     ordered = sorted(with_stake(observations), key=lambda observation: observation.value)
     # Stake is multiplied by three, so that both cuts fall on integers.
@@ -336,8 +350,8 @@ def intersection(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
 def concatenation(observations: Sequence[Weighed[Any]]) -> Any:
     """Concatenate all observed lists, byte strings or strings, keeping duplicates.
 
-    Observations are ordered by their signed encoding, and each keeps its internal order. Lists are ABI-encoded, so
-    shorter lists come first and negative integers sort last. One Byzantine operator can add arbitrary content.
+    The observations are sorted by their encoded bytes. The items within each observation keep their order. For lists,
+    this sorting puts shorter lists first and negative integers last. One Byzantine operator can add arbitrary content.
     """
     values = sorted(
         (observation.value for observation in with_stake(observations)), key=encode_by_runtime_type

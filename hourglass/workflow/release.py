@@ -1,9 +1,14 @@
-"""Binds a workflow definition to a release, by writing the bundle's digest into the metadata of every phase.
+"""Binds a workflow definition to one release of its code, by writing the bundle's digest into the metadata of every
+phase.
 
-The definition hash covers metadata, so the digest becomes part of the version's identity on every deployed state
-machine. The metadata of a CONTINUOUS phase must stay a canonical ABI encoding, so the digest is appended to its
-reducer's name, in hex. Every other phase gets a binary suffix. Either way the phase no longer names a built-in reducer,
-so an agent without the release cannot reduce observations for it.
+The metadata is part of the definition's hash. Each release therefore gives a different definition, on every deployed
+state machine.
+
+In most phases, the digest is appended to the metadata as bytes. The metadata of a CONTINUOUS phase must remain a
+canonical ABI encoding. There, the digest is appended to the reducer's name in hexadecimal.
+
+With the digest added, an agent no longer recognizes a built-in reducer in the metadata. Only agents that have the
+release can therefore reduce the phase's observations.
 """
 
 import re
@@ -18,7 +23,9 @@ from hourglass.workflow.validation import MAX_METADATA_BYTES
 
 DIGEST_BYTES = 32
 RELEASE_MARKER = b"\xffrelease"
-"""Precedes the digest at the end of a phase's metadata. The first byte never occurs in UTF-8 text."""
+"""The bytes that mark a release digest in a phase's metadata. The marker and the digest come last. The marker starts
+with a byte that UTF-8 text never contains.
+"""
 
 _REDUCER_SUFFIX = re.compile(rb"(.*) release=([0-9a-f]{64})", re.DOTALL)
 _PLAIN_TICKS_ABI = ("uint256", "uint256")
@@ -42,16 +49,19 @@ def with_release(definition: WorkflowDefinition, digest: bytes | None) -> Workfl
 
 
 def release_of(definition: WorkflowDefinition) -> bytes | None:
-    """Return the digest of the release that must serve this definition, or None if it names no release.
+    """Return the release digest that is stored in this workflow definition, or None if there is none.
 
-    A handmade definition may name a release in only some phases, or several releases. The first counts. No release
-    compiles to such a definition, so no agent serves it.
+    A handmade definition may have a digest in only some phases, or different digests. The function then returns the
+    first digest. Agents do not serve such a definition, because it matches no release.
     """
     return next((digest for phase in definition.phases if (digest := _split(phase)[1]) is not None), None)
 
 
 def phase_with_release(phase: PhaseDefinition, digest: bytes | None) -> PhaseDefinition:
-    """Apply `with_release` to one phase. Raises DefinitionError if its metadata has no room for the digest."""
+    """Return a copy of the phase with the release digest in its metadata. A digest of None removes the release.
+
+    Raises DefinitionError if the metadata has no room for the digest.
+    """
     metadata, _ = _split(phase)
     if digest is None:
         return replace(phase, metadata=metadata)
@@ -70,7 +80,9 @@ def phase_with_release(phase: PhaseDefinition, digest: bytes | None) -> PhaseDef
 
 
 def _split(phase: PhaseDefinition) -> tuple[bytes, bytes | None]:
-    """Return the phase's metadata without a release, and the release's digest if there is one."""
+    """Remove the release digest from a phase's metadata. Return the remaining metadata and the digest, which is None if
+    there was none.
+    """
     metadata = phase.metadata
     if not PLANS[phase.phase_type].ticks:
         if metadata[:-DIGEST_BYTES].endswith(RELEASE_MARKER):

@@ -38,7 +38,7 @@ def normalize_schedule_notation(written: str) -> str:
 
 
 def is_cron(notation: str) -> bool:
-    """Return True if a result of `normalize_schedule_notation` is not meant as a duration."""
+    """Return True if a normalized schedule string should be parsed as a cron expression instead of a duration."""
     return " " in notation and not has_unit(notation)
 
 

@@ -41,7 +41,9 @@ class Cron:
     weekdays: int
     """The day-of-week mask, in which bit 0 is Sunday."""
     either_day: bool
-    """True if a date needs to match only `days` or `weekdays`, as in crontab when both fields are restricted."""
+    """True if a date matches when either its day of the month or its weekday matches. Crontab uses this rule when both
+    fields are restricted.
+    """
 
     def __str__(self) -> str:
         """Format the masks as a cron expression, with a note if crontab(5) cannot express them."""
@@ -111,8 +113,8 @@ class Schedule:
     payload: bytes = b""
     overlap: Overlap = Overlap.SKIP
     catch_up_s: int = 0
-    """The maximum delay, in seconds, with which a missed occurrence may still start. With 0, only the latest missed
-    occurrence starts, regardless of its delay.
+    """The number of seconds for which a missed occurrence may still be started. The value 0 is special: the latest
+    missed occurrence starts, however late, and earlier ones do not.
     """
     first_at: int = 0
     """The start of the schedule in Unix seconds, or 0 to start immediately."""
@@ -223,8 +225,8 @@ def estimate_depletion_time(
 ) -> int | None:
     """Estimate the Unix time at which the deposit runs out. Return None if it lasts more than ten years.
 
-    `expected_wei` is the daily spending expected from the schedule's frequency, used until a full day has been
-    recorded. `limit_wei` is the daily spending limit.
+    The estimate uses the recorded daily spending. Until a full day has been recorded, it uses `expected_wei` per day
+    instead. `limit_wei` is the daily spending limit.
     """
     if spent.day_before:
         daily_wei = (spent.wei + spent.wei_before) / (now / DAY_S - spent.day_before)

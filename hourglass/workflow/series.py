@@ -37,15 +37,17 @@ T = TypeVar("T")
 MAX_TICKS = 168
 """The maximum length of a series: one week of hourly ticks. A series of 168 integers just fits in a result."""
 SERIES_ABI = ("uint32", "uint32", "bool", "uint256", "bytes[]")
-"""The ABI types of a series: tick count, certified count, stopped flag, bitmap of certified ticks (tick t is bit t -
-1), and the certified values in order.
+"""The ABI types of an encoded series.
+
+The fields are the number of ticks, the number of certified ticks, the early stop flag, a bitmap, and the certified
+values. In the bitmap, bit t - 1 is set if tick t was certified.
 """
 
 MAX_STREAM_TICKS = 7 * 24 * 3_600
 """The maximum number of ticks of a stream: one per second for a week."""
 
 DEFAULT_REDUCER = stake_weighted_median.name
-"""The default reducer's name, which is omitted from the metadata of a series."""
+"""The name of the default reducer. A series that uses this reducer stores no reducer name in its metadata."""
 DELIVERY_RULE_PATTERN = re.compile(r"deliver=([0-9]{1,5}),([0-9]{1,6}) ")
 """Matches a stream's `deliver_when` rule in its metadata: the deviation in basis points and the heartbeat in seconds.
 """
@@ -140,10 +142,12 @@ def series_codec(inner: ValueType[T]) -> ValueType[Series[T]]:
 
 @dataclass(frozen=True, slots=True)
 class TickValue:
-    """The value of one tick with its stop flag, either as an operator's observation or as the certified value."""
+    """The value of one tick, with a flag that ends the series. The class represents both observations and certified
+    values.
+    """
 
     stop: bool
-    """True if the operator votes, or the quorum decided, to end the series at this tick."""
+    """True to end the series at this tick. In an observation, the flag is one operator's vote."""
     value: bytes
 
     def encode(self) -> bytes:
@@ -184,7 +188,9 @@ class ContinuousPlan:
 
     interval_s: int
     updates: int
-    """The number of ticks, or 0 to tick until the timeout. Always 1 for a stream, whose result holds one value."""
+    """The number of ticks in a series. 0 means that ticks continue until the timeout. For a stream, the value is always
+    1, because its result holds one value.
+    """
     reducer: str
     keeps_latest: bool = False
     """True for a stream, which ticks until the timeout and keeps only the latest value."""
@@ -239,9 +245,11 @@ def decode_continuous_metadata(metadata: bytes) -> ContinuousPlan:
 
 @dataclass(frozen=True, slots=True)
 class TickSchedule:
-    """The tick times of one phase attempt, in Unix seconds. Ticks are numbered from 1, and the first is due at once.
+    """The timetable of the ticks in one attempt of a CONTINUOUS phase. Times are Unix seconds.
 
-    A tick's window runs from its due time up to, but excluding, its closing time. Consecutive windows have no gaps.
+    Tick 1 is due when the attempt starts. Each tick is open from its due time until its closing time, at which the next
+    tick is due.
+
     Raises ValueError if the interval is below one second or `updates` is out of range.
     """
 
@@ -302,8 +310,8 @@ class TickSchedule:
     def close_time(self, tick: int) -> ChainTime:
         """Return the time at which this tick counts as missed unless it has been certified.
 
-        The last tick closes no later than halfway between its due time and the deadline, which leaves time to certify
-        the series.
+        The whole series must still be certified after the last tick. The last tick therefore closes early enough: at
+        the latest, halfway between its due time and the deadline.
         """
         if tick < self.tick_count:
             return self.due_time(tick + 1)
@@ -320,14 +328,16 @@ class TickSchedule:
         return Tick(max(0, min(self.tick_count, int((now - self.started_at) // self.interval_s) + 1)))
 
     def next_transition_time(self, now: float) -> ChainTime | None:
-        """Return the time at which the next tick is due or the last tick closes, or None if it has closed."""
+        """Return the next time at which a tick becomes due or the last tick closes. Return None after the last tick has
+        closed.
+        """
         tick = self.tick_at(now)
         if tick < self.tick_count:
             return self.due_time(tick + 1)
         return self.last_window_end if now < self.last_window_end else None
 
     def earliest_signing_time(self, tick: int) -> ChainTime:
-        """Return the earliest head block timestamp at which an operator could have signed this tick."""
+        """Return the earliest chain time at which an operator could have signed this tick."""
         return ChainTime(max(self.started_at, self.due_time(tick) - LEAD_S - TOLERANCE_S))
 
 
@@ -348,7 +358,9 @@ CertifiedValue = TickValue | StreamValue
 
 
 def decode_certified_value(data: bytes) -> CertifiedValue:
-    """Decode a signed tick value without a schedule, detecting its kind from the first byte. Raises ValueError."""
+    """Decode the signed value of a tick. The first byte shows whether it belongs to a series or a stream. Raises
+    ValueError if it is malformed.
+    """
     try:
         return StreamValue.decode(data)
     except ValueError:
@@ -356,10 +368,10 @@ def decode_certified_value(data: bytes) -> CertifiedValue:
 
 
 def final_tick(schedule: TickSchedule, certified: Mapping[Tick, CertifiedValue], now: float) -> Tick | None:
-    """Return the last tick of the series if the series has ended at `now`, otherwise None.
+    """Return the tick at which the series ended, or None if the series is still running at `now`.
 
-    A series ends at the first tick whose quorum voted to stop, or else when its last scheduled tick is certified or
-    missed. Leaders and operators apply the same rule.
+    A series ends early at the first tick in which a quorum voted to stop. Otherwise it ends when the last scheduled
+    tick is certified or missed.
     """
     stops = [tick for tick, value in certified.items() if value.stop]
     if stops:
@@ -369,7 +381,7 @@ def final_tick(schedule: TickSchedule, certified: Mapping[Tick, CertifiedValue],
 
 
 def max_series_value_bytes(ticks: int) -> int:
-    """Return the maximum bytes per value at which a series of `ticks` ticks fits in a result.
+    """Return the size limit of each value in a series with `ticks` ticks. The whole series must fit in one result.
 
     The encoding adds two words per value and six words per series, and pads each value to whole words.
     """

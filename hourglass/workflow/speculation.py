@@ -1,4 +1,4 @@
-"""Speculative execution: which phases operators may run before they start on-chain, and the rounds they sign in."""
+"""The rules for speculative execution, in which operators run a phase before it has started on-chain."""
 
 from collections.abc import Iterable
 
@@ -9,14 +9,20 @@ from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.trigger_rules import chain_events, evaluate_from_results
 
 FIRST_SPECULATIVE_ROUND = Round(2**31)
-"""The first round number reserved for speculative signatures. A separate range keeps round 0 available if a speculative
-result is discarded. The state machine defines the same constant.
+"""The first of the round numbers that are reserved for speculative signatures. The state machine contract has the same
+constant.
+
+A speculative result may turn out to be wrong. Operators can then still sign the correct result in round 0.
 """
 SPECULATIVE_ROUND_COUNT = 32
-"""The number of speculative rounds that the state machine accepts: one per aggregator that it can list."""
+"""The number of speculative rounds that the state machine accepts. It equals the maximum number of aggregators, so each
+aggregator can lead one round.
+"""
 SPECULATIVE_HANDLER_ROUNDS = range(FIRST_SPECULATIVE_ROUND, FIRST_SPECULATIVE_ROUND + 4)
-"""The speculative rounds in which agents sign handler results. Each wrong prediction uses up one round. Requests are
-unauthenticated, so this range also limits how many signatures a third party can obtain.
+"""The rounds in which an agent may sign a handler's result before the phase has started on-chain.
+
+Each time the predicted inputs turn out to be wrong, the next round is used. Anyone can request such a signature, so the
+short range also limits how many signatures an attacker can collect.
 """
 SPECULATIVE_LABEL = "ahead of its start"
 """The label shown to users for messages about a phase that had not yet started on-chain."""
@@ -28,10 +34,10 @@ def format_round(round: Round) -> str:
 
 
 def can_run_speculatively(phase: PhaseDefinition, results: Iterable[tuple[PhaseIndex, bytes | None]]) -> bool:
-    """Return True if operators may execute the phase speculatively, before its dependencies' results are on-chain.
+    """Return True if operators may run the phase before the results of its dependencies are on-chain.
 
-    The phase must have no ticks and no trigger source. If it has a condition, the dependencies' results must be enough
-    to satisfy it.
+    CONTINUOUS phases and phases that wait for a trigger source never qualify. A phase with a condition qualifies only
+    if the dependencies' results alone satisfy the condition.
     """
     if PLANS[phase.phase_type].ticks or phase.options.trigger_mode is TriggerMode.SOURCE:
         return False

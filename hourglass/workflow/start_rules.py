@@ -42,7 +42,9 @@ class UpstreamWorkflow(Protocol):
 
 @dataclass(slots=True)
 class AutomaticStarts:
-    """The rules that start a workflow automatically. They are deployed as schedule contracts, not in the definition."""
+    """The rules that start a workflow's executions automatically. Each rule is deployed as a schedule contract,
+    separately from the workflow's definition.
+    """
 
     schedules: list[Schedule] = field(default_factory=list, kw_only=True)
     """The time-based schedules added by `every`."""
@@ -147,9 +149,11 @@ class AutomaticStarts:
     ) -> AwaitedResult:
         """Start an execution for each certified result of another workflow's phase.
 
-        Handlers read that result with `ctx.result(phase)`, or with `ctx.event.result(int)` (giving the result's type)
-        if the phase was specified by name. Executions started by a third party are ignored, unless the creator of
-        either workflow has allowed that account with `Deliveries.setStarter`.
+        Handlers read the result with `ctx.result(phase)`. If you gave the phase by name, use `ctx.event.result` with
+        the result's type instead, as in `ctx.event.result(int)`.
+
+        A result is ignored if a third party started the upstream execution. The creator of either workflow can allow
+        such an account with `Deliveries.setStarter`.
 
         Args:
             workflow: The upstream workflow or its name.
@@ -191,7 +195,10 @@ class AutomaticStarts:
 
 
 def _check_amount(event: abi_signatures.EventSignature, filters: int, at_least: int) -> None:
-    """Raise DefinitionError unless the event's first non-indexed parameter is a uint that can hold `at_least`."""
+    """Check that the event has an amount to compare with `at_least`, and raise DefinitionError otherwise.
+
+    The amount is the first parameter that is not indexed. Its type must be a uint that is large enough for `at_least`.
+    """
     arguments = event.arguments
     if any(parameter.is_indexed for parameter in arguments):
         unindexed = [parameter.type for parameter in arguments if not parameter.is_indexed]

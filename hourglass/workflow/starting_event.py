@@ -1,9 +1,9 @@
-"""Encodes the event that started an execution as that execution's payload. Every operator verifies it on-chain.
+"""Encodes the contract event that started an execution as the execution's payload. Every operator checks the event
+against the chain.
 
-The event may be another workflow's certified result. The `PhaseCompleted` log identifies only the execution and phase
-index, not the workflow. Result schedules and their payloads therefore append three synthetic topics, as if the event
-had the indexed parameters (address creator, string workflow, string phase). Readers look up these values in the state
-machine.
+The event may be a `PhaseCompleted` log with another workflow's result. This log does not say which workflow it belongs
+to. Schedules and payloads therefore add three synthetic topics to the log: the creator, the workflow name and the phase
+name. Nodes look up these values in the state machine.
 """
 
 from dataclasses import dataclass, replace
@@ -44,7 +44,9 @@ class AwaitedResult:
     """The upstream workflow's state machine, or None for the state machine of the workflow being started."""
 
     def event(self, creator: Address, state_machine: Address) -> ResultEvent:
-        """Build the log filter, using `creator` and `state_machine` as defaults."""
+        """Build the log filter that matches the awaited results. The arguments `creator` and `state_machine` apply if
+        this rule does not set its own.
+        """
         origin = origin_topics(self.creator or creator, self.workflow, self.phase)
         return ResultEvent(
             self.state_machine or state_machine,
@@ -58,12 +60,14 @@ def origin_topics(creator: Address, workflow: str, phase: str) -> tuple[bytes, b
 
 
 def name_topics(workflow: str, phase: str) -> tuple[bytes, bytes]:
-    """Return the hashes of the workflow name and the phase name, which are the last two synthetic topics."""
+    """Return the hashes of a workflow name and a phase name, for use as log topics."""
     return keccak(workflow.encode()), keccak(phase.encode())
 
 
 def is_phase_result_log(topics: tuple[bytes | None, ...]) -> bool:
-    """Return True if the topics are those of a `PhaseCompleted` log extended with the synthetic topics."""
+    """Return True if the topics belong to a `PhaseCompleted` log with the three added topics for creator, workflow and
+    phase.
+    """
     return len(topics) == EXTENDED_TOPIC_COUNT and topics[0] == PHASE_COMPLETED_TOPIC
 
 
@@ -82,11 +86,11 @@ MAX_DATA_BYTES = MAX_RESULT_BYTES + 7 * WORD_BYTES
 possible result.
 """
 MAX_EVENT_AGE_S = 86_400
-"""The maximum delay, in seconds, between an event and the start of its execution. Operators reject later executions,
-unless the workflow's creator started them directly.
+"""The maximum delay, in seconds, between an event and the start of its execution.
 
-The limit leaves time for aggregators to recover from an outage, after which they process up to 2,000 past blocks (under
-seven hours on Ethereum).
+Operators reject an execution that starts later, unless the workflow's creator started it directly. The limit leaves
+time for aggregators to catch up after an outage. They read up to 2,000 past blocks, which is under seven hours on
+Ethereum.
 """
 
 
@@ -173,10 +177,10 @@ def encode_event_payload(event: StartingEvent) -> bytes:
 
 
 def hash_if_oversized(event: StartingEvent) -> StartingEvent:
-    """Return the event itself or, if it is too large for a payload, a placeholder that commits to it.
+    """Return the event in a form that fits in a payload. A small event is returned unchanged.
 
-    The placeholder's emitter is the zero address, which never emits logs. Its data holds the real emitter and the hash
-    of the real data.
+    A large event is replaced by a placeholder event. The placeholder's emitter is the zero address, which never emits
+    logs. The placeholder's data holds the real emitter and the hash of the real data.
     """
     if len(encode_full_event_payload(event)) <= MAX_PAYLOAD_BYTES or len(event.data) > MAX_DATA_BYTES:
         return event

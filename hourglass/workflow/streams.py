@@ -18,20 +18,22 @@ LATEST_ABI = ("uint32", "uint32", "uint64", "bytes")
 """The ABI types of a stream's result: tick count, certified count, timestamp of the latest value, and that value."""
 
 STREAM_VALUE_TAG = 2
-"""The first byte of a stream's signed value. Signed values of a series start with 0 or 1."""
+"""The first byte of a stream's signed value. It distinguishes the value from that of a series, which starts with 0 or
+1.
+"""
 TIME_BYTES, COUNT_BYTES = 8, 4
 HEADER_BYTES = 1 + TIME_BYTES + COUNT_BYTES
 MAX_STREAM_VALUE_BYTES = MAX_OBSERVATION_BYTES - HEADER_BYTES
 """The maximum size of one stream value, in bytes."""
 FINAL_MARGIN_S, FINAL_MARGIN_DIVISOR = 60, 4
-"""The final part of a stream in which no tick is due, so that the result can be mined in time. It lasts 60 seconds, or
-a quarter of the stream if that is shorter.
+"""The length of the pause at the end of a stream. No tick is due during the pause, so the final result can be mined
+before the deadline. The pause is 60 seconds or a quarter of the stream's duration, whichever is shorter.
 """
 MAX_VALUES_PER_S = 50
-"""The maximum combined rate of all streams in one workflow, as measured with `hourglass bench stream`."""
+"""The maximum number of values per second that all streams of one workflow may produce together."""
 MAX_STREAM_PAYLOAD_BYTES = 4_000
-"""The maximum payload of a stream. Clients send it hex-encoded in a URL, and servers limit request lines to 8,190
-bytes.
+"""The maximum size of the payload of a stream's execution. Clients send the payload in a URL, in hexadecimal, and
+servers limit request lines to 8,190 bytes.
 """
 RETAINED_TICKS = 8
 """The number of recent stream ticks that an aggregator retains, and requests again after a restart."""
@@ -48,7 +50,9 @@ class Latest(Generic[T]):
     ticks: int
     """The number of ticks that were due."""
     count: int
-    """The number of certified ticks. This is a lower bound, because restarted operators may have missed some."""
+    """The number of certified ticks. The true number may be higher, because a restarted operator may not know of every
+    tick.
+    """
     time: ChainTime = ChainTime(0)
     """The Unix timestamp of the last value, or 0 if there is no value."""
     value: T | None = None
@@ -65,7 +69,9 @@ class Latest(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class StreamValue:
-    """One value of a stream as operators sign it. Observations use the same format, with the operator's own count."""
+    """One value of a stream, with its timestamp and count, in the form that operators sign. Observations have the same
+    form.
+    """
 
     time: ChainTime
     """The Unix time at which the value's tick was due."""
@@ -121,7 +127,9 @@ def stream_result_codec(inner: ValueType[T]) -> ValueType[Latest[T]]:
 
 
 def encode_final_stream_result(certified: Mapping[Tick, Any], last: Tick) -> bytes:
-    """Encode the final result of a stream that ended at tick `last`. `certified` must include its latest value."""
+    """Encode the final result of a stream that ended at tick `last`. `certified` must contain the stream's latest
+    certified value.
+    """
     if not certified:
         return encode_stream_result(Latest(last, 0))
     latest: StreamValue = certified[max(certified)]

@@ -31,7 +31,7 @@ SOLIDITY_RESERVED = re.compile(
     r"struct|super|supports|switch|this|throw|true|type|typedef|typeof|unchecked|unicode|using|var|view|virtual|"
     r"weeks|wei|years"
 )
-"""Python identifiers that cannot name a Solidity struct or member. The ABI encoding does not contain names."""
+"""Names that are valid in Python but cannot be used for a Solidity struct or its members."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +67,7 @@ class Layout:
         yield self
 
     def sample(self, second: bool) -> Any:
-        """Return one of two different values of this type, for testing reducers."""
+        """Return a sample value of this type, for testing reducers. Two different samples are available."""
         if self.item is not None:
             return self.kind([self.item.sample(second)])
         if self.fields:

@@ -1,7 +1,7 @@
-"""The clock that schedules ticks: the node's wall clock, bounded by block timestamps.
+"""The clock that decides when ticks are due. It is the node's wall clock, checked against block timestamps.
 
-Blocks can be further apart than ticks, so ticks cannot wait for block timestamps. A wrong local clock must not open
-ticks far too early, so the head block's timestamp bounds the local clock.
+Ticks can be more frequent than blocks, so block timestamps alone are too coarse. However, a wrong wall clock could
+start ticks far too early. The clock may therefore run only a limited time ahead of the latest block.
 """
 
 from dataclasses import dataclass
@@ -9,8 +9,10 @@ from dataclasses import dataclass
 from hourglass.workflow.identifiers import ChainTime
 
 LEAD_S = 60
-"""How many seconds the tick clock may run ahead of the head block's timestamp. An operator that restarts with a
-possibly stale journal skips the ticks in this window, because it may already have signed them.
+"""The number of seconds by which the tick clock may run ahead of the latest block's timestamp.
+
+Before a restart, an operator may therefore have signed ticks this far ahead. If its journal may be outdated, the
+operator skips those ticks.
 """
 TOLERANCE_S = 1
 """The tolerated clock skew between operators and aggregators, in seconds."""
@@ -19,9 +21,11 @@ TOLERANCE_S = 1
 def tick_time(clock: float, newest: ChainTime, known_s: float) -> float:
     """Return the time for scheduling ticks, in Unix seconds.
 
-    `newest` is the head block's timestamp, and `known_s` is the time since the node first saw that block (capped at
-    `LEAD_S`). Their sum estimates the chain's current time. The function returns the local `clock`, unless that clock
-    is behind the estimate or more than `LEAD_S` ahead of `newest`. In those cases it returns the estimate.
+    The result is normally the local time, `clock`. An estimate of the chain's time is returned instead in two cases:
+    `clock` is behind the estimate, or `clock` is more than `LEAD_S` ahead of `newest`.
+
+    `newest` is the latest block's timestamp. `known_s` is the time since the node first saw that block, capped at
+    `LEAD_S`. The estimate is the sum of the two.
     """
     lower_bound = newest + min(max(known_s, 0.0), LEAD_S)
     return clock if lower_bound <= clock <= newest + LEAD_S else lower_bound

@@ -1,7 +1,7 @@
 """The trigger conditions of CONDITIONAL phases, with one frozen dataclass per condition type.
 
-The constructors enforce the contract's rules, except for the limits on total size, depth and number of conditions,
-which `trigger_encoding` checks. Each error carries the name of the matching contract error.
+The constructors enforce the same rules as the contract. Each error carries the name of the matching contract error. The
+limits on total size, depth and number of conditions are checked separately, in `trigger_encoding`.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -15,23 +15,27 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, C
 MAX_CHILDREN = 8
 MAX_SIGNERS = 32
 MAX_TOPICS = 4
-"""An EVM log has at most four topics."""
+"""The maximum number of topics in an EVM log."""
 MAX_VALUE = 2**255 - 1
-"""Prices and oracle values are compared as int256."""
+"""The largest price or oracle value. The contract compares these values as int256."""
 UINT256_MAX = 2**256 - 1
 UINT32_MAX = 2**32 - 1
 UINT64_MAX = 2**64 - 1
 ANY_TOPIC = bytes(WORD_BYTES)
 """A wildcard in an event filter. It is not allowed as the first topic."""
 DELIVERIES = Address(bytes(ADDRESS_BYTES))
-"""A placeholder emitter for the `Deliveries` contract, whose address is not part of a definition. It is the zero
-address, which never emits logs.
+"""The address that stands for the `Deliveries` contract in an event condition.
+
+A workflow definition does not contain the contract's real address. The zero address is used instead, because it never
+emits logs.
 """
 DELIVERED_TOPIC = bytes.fromhex("93b85159ecda3646860e2779ab7763bb098cfd67185b25b031316fdff87cbcbf")
 """keccak256("Delivered(bytes32,uint32,address)"), precomputed so that loading a workflow file does not need keccak."""
 DECIDED_BY_CODE = bytes.fromhex("788f72dbea322a598a5e8492feb0204e8ff500db4e01ac0a9100f9122110bb76")
-"""The topic of the placeholder event that a definition stores when code computes the condition. No real log has this
-topic. It is keccak256("Hourglass: the workflow's code gives the condition").
+"""The event topic that marks a trigger condition as computed by the workflow's code.
+
+The definition stores an event condition with this topic as a placeholder. No real log has the topic. Its value is
+keccak256("Hourglass: the workflow's code gives the condition").
 """
 PHASE_TOPIC_OFFSET = 1 << 255
 """An offset added to a phase index in a topic filter, because a topic of 0 would be a wildcard."""
@@ -232,9 +236,13 @@ class FilteredEvent(ChainEvent):
 
     signature: str = ""
     where: Callable[..., object] | None = None
-    """The predicate, called with the event's arguments. None if the workflow's code runs in another process."""
+    """The function that accepts or rejects an event, given the event's arguments. The value is None in a process that
+    does not run the workflow's code.
+    """
     place: int = 0
-    """The position among the condition's leaves, by which the handler process identifies this event."""
+    """The position of this event among the leaves of the condition tree. The handler process uses the position to find
+    the event's `where` function.
+    """
 
     def find_first_accepted_event(self, events: Iterable[SeenEvent]) -> int | None:
         """Return the index of the first event that satisfies `where`, or None.
@@ -255,8 +263,9 @@ class FilteredEvent(ChainEvent):
 class ResultDelivered:
     """A condition that holds once a dependency's result has been delivered to its consumer contract.
 
-    The condition is stored on-chain as a CHAIN_EVENT. For a delivery on another chain, that event never occurs on the
-    source chain. Only operators with access to the destination chain can then see that the condition holds.
+    The condition is stored on-chain as a CHAIN_EVENT that waits for the delivery event. If the consumer is on another
+    chain, the event never occurs on the workflow's own chain. Operators then need access to the other chain to see the
+    delivery.
     """
 
     phase_index: PhaseIndex
@@ -291,7 +300,10 @@ class ResultDelivered:
 
 @dataclass(frozen=True, slots=True)
 class CallReturnsTrue:
-    """A view call returns true. Only operators evaluate it, so it cannot be stored in a definition."""
+    """A condition that holds when a contract's view function returns true.
+
+    Only operators can evaluate this condition. It cannot be stored in an on-chain definition.
+    """
 
     contract: Address
     calldata: bytes

@@ -1,11 +1,11 @@
 """Encodes and decodes trigger conditions in the contract's format: nested `abi.encode(type, params)`.
 
-`decode` applies the checks of `TriggerConditions.check` in the same order: outermost first, left to right, and the
-encoding before the values.
+`decode` applies the same checks as `TriggerConditions.check`, in the same order. Outer conditions come before inner
+ones, and siblings are checked from left to right. An encoding is checked before its values.
 
-A `where` predicate stays in the handler process, while the agent searches for events. The agent therefore receives the
-condition without predicates, plus the leaf positions of the events that have one. It sends each matching event to the
-handler process for evaluation.
+The agent searches for events, but only the handler process can run `where` predicates. The agent therefore receives the
+condition without predicates, and a list of the event conditions that have one. The agent sends each matching event to
+the handler process, which runs the predicate.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -50,7 +50,9 @@ MAX_CONDITIONS = 16
 ENVELOPE_ABI = ("uint8", "bytes")
 CHILDREN_ABI = ("bytes[]",)
 CALL_TYPE, CALL_ABI = 255, ("address", "bytes")
-"""The type tag and parameters of a view call. They are valid only between a handler process and its agent."""
+"""The type tag and the ABI types that encode a view call condition. Only a handler process and its agent use this
+encoding. The contract does not accept it.
+"""
 
 
 def encode(condition: Condition) -> bytes:
@@ -246,14 +248,17 @@ def has_event_filters(condition: Condition) -> bool:
 
 
 def needs_code(condition: Condition) -> bool:
-    """Return True if a definition cannot hold the condition, because it contains a `where` or a view call."""
+    """Return True if the condition contains a `where` predicate or a view call. Such a condition cannot be stored
+    on-chain.
+    """
     return any(isinstance(leaf, FilteredEvent | CallReturnsTrue) for leaf in leaves_of(condition))
 
 
 def encode_filtered_condition(condition: Condition) -> tuple[bytes, bytes]:
-    """Encode a condition without its `where` predicates. Also return their leaf positions, one byte each.
+    """Encode a condition without its `where` predicates.
 
-    Raises TriggerError if the condition is invalid.
+    Also return the position of each removed predicate among the leaves of the condition tree, as one byte each. Raises
+    TriggerError if the condition is invalid.
     """
     places = [place for place, leaf in enumerate(leaves_of(condition)) if isinstance(leaf, FilteredEvent)]
     plain = _map_leaves(
@@ -266,8 +271,10 @@ def encode_filtered_condition(condition: Condition) -> tuple[bytes, bytes]:
 
 
 def decode_filtered_condition(encoded: bytes, places: bytes, dependencies: Iterable[PhaseIndex]) -> Condition:
-    """Reverse `encode_filtered_condition`. Filtered events get a position instead of a predicate. Raises
-    TriggerError."""
+    """Decode a condition that `encode_filtered_condition` encoded. Raises TriggerError if it is invalid.
+
+    The `where` predicates are not restored. Each affected event records its position in the condition instead.
+    """
     numbers = count()
 
     def filtered(leaf: Condition) -> Condition:

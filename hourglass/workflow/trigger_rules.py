@@ -45,7 +45,9 @@ from hourglass.workflow.trigger_conditions import (
 )
 
 Recover = Callable[[Digest, bytes], Address | None]
-"""Returns the signer of an approval of this digest, or None if the approval is invalid."""
+"""A function that returns the account that signed an approval of the given digest. It returns None for an invalid
+approval.
+"""
 
 
 class TriggerDataError(ValueError):
@@ -110,9 +112,10 @@ def condition_holds(condition: Condition, facts: ConditionFacts, data: bytes, re
 def evaluate_from_results(
     condition: Condition, results: Iterable[tuple[PhaseIndex, bytes | None]]
 ) -> bool | None:
-    """Evaluate a condition from the dependencies' results alone. Return None if they do not determine it.
+    """Evaluate a condition using only the results of the phase's dependencies. Return None if more data is needed.
 
-    This mirrors the contract's `decide`: one false child decides ALL, and one true child decides ANY.
+    As in the contract's `decide` function, one false child makes an ALL condition false. One true child makes an ANY
+    condition true.
     """
     return _evaluate_from_results(condition, dict(results))
 
@@ -224,7 +227,9 @@ def approvers(condition: Condition) -> frozenset[Address]:
 
 
 def negated_approvers(condition: Condition) -> frozenset[Address]:
-    """Return the signers under a NOT. Omitting one of their approvals can make the condition hold."""
+    """Return the signers whose approvals appear inside a NOT condition. Leaving out such an approval can make the whole
+    condition hold.
+    """
     match condition:
         case AllOf(conditions) | AnyOf(conditions):
             return frozenset[Address]().union(*map(negated_approvers, conditions))
@@ -287,9 +292,11 @@ def build_trigger_data(
 def _select_approvals(
     condition: MultiSig, approvals: Sequence[bytes], signer_of: Callable[[bytes], Address | None]
 ) -> tuple[bytes, ...]:
-    """Select all valid ECDSA approvals, plus only as many contract approvals as are still needed, shortest first.
+    """Choose the approvals to submit for a MULTI_SIG condition.
 
-    A contract account can burn gas or respond differently during the transaction, so unnecessary calls are avoided.
+    All valid ECDSA approvals are chosen. Approvals by contract accounts are added only until there are enough, starting
+    with the shortest. Each of these needs a call to the account, which could waste gas or give a different answer
+    on-chain.
     """
     chosen: dict[Address, bytes] = {}
     for approval in sorted(approvals, key=len):

@@ -329,11 +329,13 @@ def _check_where(where: Callable[..., bool], event: abi_signatures.EventSignatur
 
 
 def call_returns_true(contract: Address | str, function: str, *arguments: Any) -> Condition:
-    """Require a view call to return true at the latest confirmed block.
+    """Require a contract's view function to return true at the latest confirmed block.
 
-    Unlike `chain_event`, this also holds if the state changed before the phase started. The handler reads the chain at
-    the block in which the call became true, so wait for a state that stays true. A call that reverts is not true.
-    Requires `triggered_by="operators"`.
+    Unlike `chain_event`, the condition also holds if the state changed before the phase started. A call that reverts
+    counts as false. The phase must use `triggered_by="operators"`.
+
+    Choose a function that keeps returning true once it has done so. The handler reads the chain at the block in which
+    the return value became true.
 
     Args:
         contract: The contract's address.
@@ -423,9 +425,10 @@ def not_(condition: Condition | PhaseReference[bool]) -> Condition:
 
 
 def to_condition(given: Condition | PhaseReference[bool]) -> Condition:
-    """Convert a `bool` phase to the condition that it returned True, and return a condition unchanged.
+    """Convert a value to a trigger condition.
 
-    Raises TriggerError for any other value.
+    A phase with a `bool` result becomes the condition "this phase returned True". A condition is returned unchanged.
+    Any other value raises TriggerError.
     """
     if isinstance(given, Condition):
         return given

@@ -187,7 +187,7 @@ def _check_acyclic(definition: WorkflowDefinition) -> None:
 def _phases_blocked_by_cycle(
     definition: WorkflowDefinition, needs: Callable[[PhaseDefinition], tuple[int, ...]]
 ) -> tuple[int, ...]:
-    """Run Kahn's algorithm and return the phases that remain, which are in a cycle or depend on one."""
+    """Return the phases that are part of a dependency cycle, or that depend on such a phase. Uses Kahn's algorithm."""
     remaining = dict(enumerate(definition.phases))
     while ready := [
         index

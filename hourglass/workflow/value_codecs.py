@@ -37,8 +37,8 @@ class Struct(Protocol):
 class ValueType(Generic[T]):
     """The codec for one result type. `encode` raises HandlerError, and `decode` raises ValueError.
 
-    Codecs are equal if their type names, ABI types and structs are equal. Classes are not compared by identity, because
-    a workflow file that another module also imports is loaded twice.
+    Two codecs are equal if their type names, ABI types and struct declarations are equal. The Python classes are not
+    compared. A workflow file can be loaded twice, which creates two distinct classes for the same dataclass.
     """
 
     python_type: type[T]
@@ -65,7 +65,9 @@ class ValueType(Generic[T]):
 
     @property
     def shape(self) -> Layout | None:
-        """The structure that a composite reducer must match, or None for a series."""
+        """The type's structure of fields and lists, which is used to check composite reducers. The value is None for a
+        series.
+        """
         return self.layout or (
             layout_of(self.python_type, self.name) if self.python_type in VALUE_TYPES else None
         )
@@ -101,7 +103,9 @@ class ValueType(Generic[T]):
 
 
 def type_name(value: object) -> str:
-    """Return the name of the value's type, qualified unless built in, so that `numpy.bool` differs from `bool`."""
+    """Return the name of the value's type. The name includes the module unless the type is built in, so `numpy.bool` is
+    distinct from `bool`.
+    """
     kind = type(value)
     return kind.__name__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__name__}"
 

@@ -25,7 +25,9 @@ from hourglass.workflow.value_codecs import fits_int256
 ABSTAIN = "abstain"
 HALF_BPS = 5_000
 MAX_CHOICES = 128
-"""The maximum number of choices, chosen so that the counts fit in a result that the contract stores in full."""
+"""The maximum number of choices in a vote. With more choices, the counts could become too large for the contract to
+store in full.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +98,10 @@ def tally_votes(observations: Sequence[Weighed[str]]) -> VoteTally:
 
 
 def _vote_tolerance(quorum_bps: int, majority_bps: int) -> Tolerance:
-    """Return a vote's tolerance in the worst case, in which honest operators abstain and only the quorum votes."""
+    """Return the share of Byzantine stake that a vote withstands.
+
+    This assumes the worst case: so many honest operators abstain that the vote only just reaches its quorum.
+    """
     if quorum_bps == 0:
         return zero_tolerance("decide the vote if the honest operators in the proposal abstain")
     return Tolerance(Fraction(quorum_bps, ALL_BPS) * Fraction(majority_bps, ALL_BPS))

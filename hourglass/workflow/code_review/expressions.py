@@ -17,7 +17,9 @@ AWAITING_PARENT_NODES = (
     ast.Starred,
     ast.keyword,
 )
-"""The types of AST node under which a coroutine call is not reported, because the coroutine may still be awaited."""
+"""AST node types that may contain a coroutine call without a warning. In these positions, the coroutine may still be
+awaited later.
+"""
 
 NON_AWAITING_MODULES = (
     "builtins.",
@@ -109,7 +111,9 @@ def _variable_reads(name: str, parents: Parents) -> Iterator[ast.Name]:
 
 
 def _is_returned_unawaited(collection: ast.expr, parents: Parents) -> bool:
-    """Return True if an async function returns this collection and its annotation declares no awaitable type."""
+    """Return True if an async function returns this collection of coroutines, although its return type is not
+    awaitable.
+    """
     function = _enclosing_function(collection, parents)
     if not isinstance(parents.get(collection), ast.Return) or not isinstance(function, ast.AsyncFunctionDef):
         return False

@@ -31,8 +31,10 @@ class ResolvedName:
 
     @property
     def qualified_names(self) -> frozenset[str]:
-        """The dotted names that lint rules are matched against. An object can have two: the name through which the
-        source code refers to it, and the name of the module that defines it plus its own name.
+        """The dotted names of the object, such as `time.time`. Lint rules are matched against these names.
+
+        There are up to two. The first is the name that the checked code uses. The second is based on the module that
+        defines the object.
         """
         return frozenset(
             {self.qualified_name, "" if self.value is NOTHING else _qualified_name(self.value)} - {""}
@@ -57,7 +59,9 @@ class NameResolver:
     _locals: dict[str, ResolvedName] = field(init=False)
     """The function's local names and what they resolve to."""
     _pending_assignments: dict[str, ast.expr] = field(init=False)
-    """The expressions of locals that are assigned exactly once and have not been resolved yet."""
+    """Local variables that are waiting to be resolved, each with its assigned expression. Only variables with exactly
+    one assignment are included.
+    """
 
     def __post_init__(self) -> None:
         stored = Counter(_assigned_names(self.node))

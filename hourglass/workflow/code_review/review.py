@@ -43,7 +43,8 @@ LOGGING_METHODS = ("debug", "info", "warning", "error", "exception", "critical",
 """Names of logging methods. Their arguments are not checked, because they cannot affect the result."""
 
 OPERATOR_ATTRIBUTES = ("hourglass.Context.operator", "hourglass.TaskContext.operator")
-"""The only context value that differs between operators."""
+"""The qualified names of `ctx.operator`. This attribute is the only part of the context that differs between operators.
+"""
 CONTEXT_TYPES = ("hourglass.Context", "hourglass.TaskContext")
 
 RESULT_ACCESSORS = frozenset({"hourglass.Context.result", "hourglass.Context.has_result"})
@@ -101,7 +102,9 @@ def review_code(workflow: Workflow, read: ReadSource) -> tuple[CodeFinding, ...]
 
 
 def _unreadable_phases(workflow: Workflow, phase: Phase[Any]) -> frozenset[Phase[Any]]:
-    """Return the phases that are not in this phase's `after`, and whose results it therefore cannot read."""
+    """Return the phases whose results this phase cannot read. A phase can read only the phases listed in its `after`
+    option.
+    """
     after = {
         dependency if isinstance(dependency, str) else dependency.name for dependency in phase.settings.after
     }
@@ -269,7 +272,9 @@ class _FunctionChecker:
             self._check_node(child, is_on_loop)
 
     def _check_threaded_call(self, node: ast.Call) -> CodeRule | None:
-        """Return the rule violated by a function run in a thread, as in `asyncio.to_thread(urlopen, url)`."""
+        """Check a function that is passed to a thread, as in `asyncio.to_thread(urlopen, url)`. Return the lint rule
+        that it violates, if any.
+        """
         match node:
             case (
                 ast.Call(func=ast.Attribute(attr="to_thread"), args=[function, *arguments])
@@ -297,7 +302,9 @@ class _FunctionChecker:
 
 
 def _runtime_children(node: ast.AST) -> Iterator[ast.AST]:
-    """Yield a node's children except annotations, whose names may be defined only for type checkers."""
+    """Yield the children of an AST node, skipping type annotations. An annotation may use names that do not exist at
+    runtime.
+    """
     for name, value in ast.iter_fields(node):
         if name not in ("annotation", "returns"):
             yield from (

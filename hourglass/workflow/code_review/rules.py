@@ -12,7 +12,9 @@ class CodeRule:
     name: str
     """The rule's name, as shown in findings and used in `# hourglass: ignore[name]` comments."""
     explanation: str
-    """The explanation. It follows the offending code in a finding, as in "`time.time()` differs between operators"."""
+    """The text that explains a violation. It is printed after the offending code, as in "`time.time()` differs between
+    operators".
+    """
     remedy: str
 
 
@@ -113,7 +115,10 @@ _NETWORK = _SYNC_HTTP | {
     "websockets.connect",
 }
 _SOCKETS = _NETWORK - {"socket.gethostname", *(f"httpx.AsyncClient.{verb}" for verb in _HTTP)}
-"""An `httpx.AsyncClient` that a function receives may be `ctx.http`, so only its construction counts."""
+"""The names of functions that need a network socket.
+
+The request methods of `httpx.AsyncClient` are left out, because the client could be `ctx.http`, which needs no socket.
+"""
 _PATH_READS = ("exists", "glob", "is_dir", "is_file", "iterdir", "open", "read_bytes", "read_text", "stat")
 _FILES = {
     *(f"pathlib.{kind}.{verb}" for kind in ("Path", "PosixPath") for verb in _PATH_READS),

@@ -32,13 +32,15 @@ class Box:
 class Layout:
     """The computed position of each node and the route of each edge.
 
-    A route ends at the top of its target. It starts at the bottom of its source, or where it branches from an earlier
-    route of the same source.
+    An edge starts at the bottom of its source node and ends at the top of its target node. Edges with the same source
+    can share their first part. A later edge then starts where it branches off.
     """
 
     boxes: tuple[Box, ...]
     routes: tuple[tuple[DiagramEdge, tuple[tuple[float, float], ...]], ...]
-    """Each edge's points: two for each layer that the edge leaves or crosses, then one at the target."""
+    """The points through which each edge is drawn. There are two points for each layer that the edge leaves or crosses.
+    The last point is at the target node.
+    """
     width: float
     height: float
 
@@ -104,9 +106,10 @@ def assign_layers(drawing: Drawing) -> tuple[int, ...]:
 
 
 def _link_edge_path(line: list[_LayoutItem], target: _LayoutItem) -> list[_LayoutItem]:
-    """Link and return the part of an edge's path that earlier edges from the same source do not cover.
+    """Connect an edge's waypoints to `target`, and return the new part of the path.
 
-    `line` holds the source node and its waypoints so far, and is extended in place.
+    Edges with the same source node share waypoints. `line` holds the source node and the existing waypoints. New
+    waypoints are appended to `line`.
     """
     length = target.layer - line[0].layer
     shared = min(len(line), length)
