@@ -88,7 +88,7 @@ def _relative_spec(root: Path, spec: str, files: Mapping[str, bytes]) -> str:
 
 
 def _check_imports(root: Path, modules: Iterable[str], files: Mapping[str, bytes]) -> None:
-    """Check that the bundle contains every project module that the workflows imported. Raises ReleaseError otherwise."""
+    """Raise ReleaseError if the workflows imported a project module that is missing from the bundle."""
     installed = (
         Path(sys.prefix).resolve(),
         Path(sys.base_prefix).resolve(),

@@ -80,7 +80,9 @@ class Anvil(DevelopmentChain):
         return self._process.handle.pid
 
     async def save_and_stop(self, state: Path) -> None:
-        """Mine a block, save the chain state to a file and stop anvil. `up` restarts anvil from that file."""
+        """Mine a block, save the chain state to a file, and stop anvil. `restart_from_state` can restore the saved
+        state.
+        """
         # A transaction mined during the dump would appear in the state but in no block.
         await self.request("evm_setIntervalMining", 0)
         await self.mine()
@@ -158,9 +160,14 @@ async def _discard_output(output: asyncio.StreamReader) -> None:
 def find_anvil() -> str:
     """Return the path of the anvil binary, installing it into the user's cache if necessary.
 
-    The search order is HOURGLASS_ANVIL, a `node_modules` folder at or above the working directory or this package,
-    PATH, and the cache. Raises ConfigError if installation fails, or if the `node_modules` copy belongs to another
-    user.
+    The following places are searched in order:
+
+    1. The environment variable HOURGLASS_ANVIL.
+    2. A `node_modules` folder in or above the working directory or this package.
+    3. PATH.
+    4. The cache.
+
+    Raises ConfigError if the installation fails, or if the copy in `node_modules` belongs to another user.
     """
     configured = os.environ.get("HOURGLASS_ANVIL")
     return configured or next(_find_in_node_modules(), None) or shutil.which("anvil") or cached_anvil()

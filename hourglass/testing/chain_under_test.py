@@ -55,7 +55,8 @@ from hourglass.workflow.triggers import always
 WEIGHTS = (10, 20, 30, 40, 50)
 """The stakes of the operators of `SET`, in index order."""
 SET, OTHER_SET, NO_SET = 1, 2, 3
-"""Two operator sets with a table, and one without."""
+"""The numbers of the operator sets used in tests. `SET` and `OTHER_SET` have an operator table, and `NO_SET` has none.
+"""
 FOREIGN_AVS = Address(b"\xfa" * 20)
 MAIN_SET_ID, OTHER_SET_ID, FOREIGN_SET_ID = (
     OperatorSetId(LOCAL_AVS, SET),
@@ -86,7 +87,8 @@ MEMBERS: Mapping[OperatorSetId, tuple[OperatorSetMember, ...]] = {
         OperatorSetMember(OPERATORS[2], SecretKey(9_002), (1, 9)),
     ),
 }
-"""The members of each operator set, with their keys. The foreign AVS's set has two stake weight types."""
+"""The members of each operator set, with their keys. One set belongs to another AVS and has two kinds of stake weight.
+"""
 FIRST, SECOND = PhaseIndex(0), PhaseIndex(1)
 THIRD_PARTY = Account(address_of(b"\x21" * 32), b"\x21" * 32)
 ROUND_0 = Round(0)
@@ -106,7 +108,9 @@ class ChainUnderTest:
     reorg: Callable[[int], Awaitable[None]]
     """Replaces the given number of latest blocks with empty blocks."""
     republish: Callable[[OperatorSetId, Sequence[tuple[int, ...]], int], Awaitable[None]]
-    """Publishes a new operator table with the given weights and staleness limit in seconds (0 means no limit)."""
+    """A function that publishes a new operator table. It takes the weights and the table's maximum age in seconds,
+    where 0 means no limit.
+    """
     log: Callable[[Sequence[bytes], bytes], Awaitable[Address]]
     """Emits a log with the given topics and data from a test contract, and returns the contract's address."""
 
@@ -279,7 +283,7 @@ def build_phase_definition(
     metadata: bytes | None = None,
     **options: Any,
 ) -> PhaseDefinition:
-    """Build a phase definition that depends on the phases at the `after` indices, with valid defaults for its type."""
+    """Build a valid phase definition for a test. `after` holds the indices of the phase's dependencies."""
     gate = encode(always()) if kind is PhaseType.CONDITIONAL else b""
     plan = (
         encode_continuous_metadata(timeout_s // 2, 2, "median")

@@ -39,8 +39,10 @@ class StubConsumer:
     errors: list[Exception]
     """Receives each distinct exception that the function raises."""
     _processed: set[tuple[ExecutionId, PhaseIndex]] = field(default_factory=set)
-    """The results that were already passed to the mock function. Consumer code also runs when a delivery is simulated,
-    so this record is used to call the function only once per result.
+    """The results that the mock function has already received.
+
+    The fake chain calls a consumer for simulated deliveries as well as real ones. This record ensures that the function
+    sees each result only once.
     """
 
     def handle_result(self, certified: ReportedResult, _before: Sequence[ReportedResult]) -> None:
@@ -65,7 +67,9 @@ class StubConsumer:
 
 @contextmanager
 def noting_consumer_errors(errors: Sequence[Exception]) -> Iterator[None]:
-    """Attach the tracebacks of mock consumers to any exception that leaves the block, such as a failed assertion."""
+    """Add the errors of mock consumers to any exception raised in the `with` block. A failed assertion then also shows
+    why a consumer failed.
+    """
     try:
         yield
     except Exception as failure:
@@ -82,8 +86,8 @@ def build_mock_consumers(
 ) -> dict[Address, MemoryConsumer]:
     """Build a mock consumer for each of the workflow's `deliver_to` addresses.
 
-    A consumer without a function accepts every result. `errors` collects the functions' exceptions. Raises
-    ValueError if an address is not a `deliver_to` target, or if a function is `async def`.
+    An address without a mock function gets a consumer that accepts every result. Exceptions from the mock functions are
+    collected in `errors`. Raises ValueError for an `async def` function, or for an address that no phase delivers to.
     """
     consumers = {consumer.account: MemoryConsumer() for consumer in workflow.compile().consumers.values()}
     for key, act in functions.items():

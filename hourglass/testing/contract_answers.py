@@ -26,7 +26,9 @@ from hourglass.workflow.chain_reads import ContractError, SeenEvent
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, to_address
 
 ContractSpec = int | Mapping[str, Any]
-"""The specification of a mock: either return values and events keyed by signature, or an account's balance in wei."""
+"""The description of one mocked address. For a contract, it maps signatures to return values or events. For a plain
+account, it is the balance in wei.
+"""
 BALANCE_KEY = "balance"
 """The key that sets a mock contract's ether balance."""
 
@@ -46,7 +48,9 @@ class StubContract:
     address: Address
     balance: int = 0
     functions: dict[bytes, tuple[FunctionSignature, Any]] = field(default_factory=dict)
-    """The return value, or a function that computes it, by selector."""
+    """Maps each function selector to the mocked return value. An entry may also be a Python function that computes the
+    value.
+    """
     logs: list[Log] = field(default_factory=list)
 
     def call(self, data: bytes) -> bytes:

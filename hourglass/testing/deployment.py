@@ -26,14 +26,14 @@ BALANCE_WEI = 1_000 * 10**18
 TABLE = "OperatorTable"
 ECDSA_TABLE = "EcdsaOperatorTable"
 DEPLOY_GAS = 2_000_000
-"""Gas limit for deploying a contract, excluding the cost of storing its code. It assumes standard storage prices, as do
-the next two limits.
+"""The gas limit for deploying a contract, without the cost of storing its code. The value assumes Ethereum's standard
+storage prices.
 """
 SETUP_GAS = 2_000_000
 PUBLISH_GAS_PER_OPERATOR = 200_000
 FEE_WEI = 20 * 10**9
-"""The maximum fee per gas for deployment transactions. The base fee starts at 1 gwei, and stays below this value even
-after eight full blocks.
+"""The maximum fee per gas for deployment transactions. It leaves room for the base fee to rise from its initial 1 gwei
+during deployment.
 """
 PUSH1, PUSH32, MSTORE, LOG0, RETURN = 0x60, 0x7F, 0x52, 0xA0, 0xF3
 """EVM instructions."""
@@ -48,10 +48,10 @@ OperatorSetRef = int | OperatorSetId
 
 @dataclass(frozen=True, slots=True)
 class OperatorRegistration:
-    """An operator with its BLS keys and stake weights in its operator sets.
+    """An operator to register, with its BLS key and stake weight in each operator set.
 
-    A BLS key can be registered only once, so an operator needs one key per operator set. An operator in a single set
-    may be given just that key.
+    A BLS key can be registered only once, so the operator needs a different key for each set. If there is only one set,
+    a single key can be passed instead of a mapping.
     """
 
     address: Address
@@ -117,8 +117,9 @@ async def deploy_local(
 ) -> Deployment:
     """Deploy the contracts, register operators, publish one table per operator set, and fund all accounts.
 
-    The chain's first account becomes admin with every role, and owner of the operator table. `with_fees` adds a fee
-    vault, which is free until `setSchedule`. Raises ChainError(TRANSACTION_REVERTED) with the failed step.
+    The chain's first account becomes the admin, with every role, and owns the operator table. `with_fees` also deploys
+    a fee vault, which charges nothing until its `setSchedule` function is called. Raises
+    ChainError(TRANSACTION_REVERTED), naming the failed step.
     """
     admin = chain.accounts[0]
     script = await DeploymentScript.for_account(chain, admin)
@@ -323,7 +324,9 @@ async def emit_log(chain: DevelopmentChain, topics: Sequence[bytes], data: bytes
 
 @dataclass(slots=True)
 class DeploymentScript:
-    """A sequence of pre-signed admin transactions. Contract addresses are computed from nonces before deployment."""
+    """A sequence of transactions that the admin signs in advance and sends together. The address of each new contract
+    is predicted from the nonce.
+    """
 
     chain: DevelopmentChain
     admin: Account
@@ -378,8 +381,8 @@ class DeploymentScript:
             await self._send_and_confirm(self.steps)
 
     async def _raise_block_gas_limit(self) -> None:
-        """Raise the block gas limit if necessary: where storing code is expensive, large contracts exceed anvil's
-        default.
+        """Raise anvil's block gas limit if a deployment needs more gas. This can happen with large contracts on chains
+        where storing code is expensive.
         """
         head = await self.chain.request("eth_getBlockByNumber", "latest", False)
         if int(head["gasLimit"], 16) < self.max_gas_limit:

@@ -22,7 +22,7 @@ RPC_TIMEOUT_S = 60.0
 """The RPC request timeout. It is generous because anvil shares the machine with other tests."""
 POLL_S = 0.2
 REORG_MARGIN_BLOCKS = 16
-"""An upper bound on the number of blocks that anvil mines while a reorg is in progress."""
+"""The maximum number of blocks that anvil is expected to mine while a reorg is being performed."""
 
 
 @dataclass(slots=True)
@@ -127,8 +127,8 @@ class DevelopmentChain:
     async def reorg(self, depth: int) -> None:
         """Replace the latest `depth` blocks with empty blocks, dropping their transactions.
 
-        Concurrent transactions can leave a gap in anvil's chain. In that case, all blocks from the gap onwards are
-        replaced.
+        A transaction that arrives during the reorg can leave anvil's chain with a missing block. The reorg is then
+        repeated from that block onwards.
         """
         await self.request("anvil_reorg", depth, [])
         while gap_depth := await self._reorg_depth_to_missing_block(depth):
@@ -138,7 +138,9 @@ class DevelopmentChain:
                 await self.request("anvil_reorg", gap_depth, [])
 
     async def _reorg_depth_to_missing_block(self, depth: int) -> int:
-        """Return the reorg depth that removes the first missing or unlinked recent block, or 0 if there is none."""
+        """Find the first gap in the recent blocks, and return the reorg depth needed to remove it. Return 0 if there is
+        no gap.
+        """
         head = int(await self.request("eth_blockNumber"), 16)
         parent: str | None = None
         for number in range(max(0, head - depth - REORG_MARGIN_BLOCKS), head + 1):
@@ -155,20 +157,24 @@ class DevelopmentChain:
 
 MINING_POLL_S = 0.25
 BATCH_THRESHOLD_BLOCKS = 4
-"""The number of new blocks per poll at which mining switches from automine to batches."""
+"""The load at which anvil stops mining one block per transaction and starts mining batches. The load is measured in new
+blocks per poll.
+"""
 MAX_IDLE_POLLS = 4
-"""The number of polls without a new block after which an empty block is mined to advance the chain's clock."""
+"""The number of polls without a new block before an empty block is mined. The empty block keeps the chain's clock
+moving.
+"""
 BATCH_INTERVAL_S = 0.05
 MAX_IDLE_BATCHES = 10
-"""The number of batch intervals without a transaction after which automine is restored."""
+"""The number of intervals without a transaction after which anvil returns to mining one block per transaction."""
 
 
 async def keep_mining(chain: DevelopmentChain) -> None:
-    """Mine blocks until cancelled: one per transaction normally, and at most twenty per second under load.
+    """Keep mining blocks until cancelled.
 
-    Each block is expensive: anvil rehashes its whole state (7 ms after 300 executions), and every node reads the block.
-    On a busy network, one block per transaction would use most of the CPU time. Nothing is mined while another caller
-    has disabled automine.
+    Normally each transaction gets its own block. Under load, this would use most of the CPU time, because anvil
+    rehashes its whole state for every block. Mining then switches to batches, with at most twenty blocks per second.
+    Nothing is mined while other code has disabled automine.
     """
     last, quiet = await _head_block_number(chain), 0
     while True:

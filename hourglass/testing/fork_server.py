@@ -1,9 +1,10 @@
-"""Fork server that preloads the node code and forks a process per node: `python -m hourglass.testing.fork_server`.
+"""A server that starts nodes quickly by forking them. Run it as `python -m hourglass.testing.fork_server`.
 
-Importing the code takes a second of CPU per node, and a local network has six nodes. Requests arrive on the socket
-passed as standard input. Each request is one line of JSON (`NodeLaunch`) plus three file descriptors, for the node's
-standard output, log and exit code. The response is a line with the node's process ID. The server exits when the socket
-closes.
+Importing the node code takes a second of CPU time, so the server imports it once for all nodes.
+
+Standard input must be a socket, on which the requests arrive. A request is one line of JSON (`NodeLaunch`) and three
+file descriptors. The descriptors receive the node's standard output, log and exit code. The response is a line with the
+node's process ID. The server exits when the socket closes.
 """
 
 import faulthandler
@@ -60,7 +61,9 @@ PRELOADED_CONTRACTS = (
 )
 """The contracts whose interfaces nodes load at their start."""
 FAULT_HANDLER = "PYTHONFAULTHANDLER"
-"""Python reads this environment variable only at startup, so a forked node has to apply the setting itself."""
+"""The environment variable that enables Python's fault handler. Python reads it only at startup, so a forked node must
+enable the handler itself.
+"""
 DESCRIPTORS = 3
 CHUNK_BYTES = 65_536
 
@@ -89,7 +92,7 @@ class ForkServer:
     wakeup_socket: socket.socket
     """A socket that becomes readable when a child process exits."""
     exit_code_fds: dict[int, int] = field(default_factory=dict)
-    """The descriptor for each node's exit code, by process id."""
+    """Maps each node's process ID to the file descriptor to which its exit code is written."""
 
     def serve(self) -> None:
         """Serve requests until the socket closes."""

@@ -11,12 +11,16 @@ LOOPBACK_HOSTS = ("localhost", "127.0.0.1")
 
 @dataclass(frozen=True, slots=True)
 class HandlerAccess:
-    """One operator's policy for `ctx.http`. It applies to local files and to the developer's releases."""
+    """The secrets and mock servers that one operator provides for `ctx.http`. They apply both to local workflow files
+    and to the developer's releases.
+    """
 
     secrets: Mapping[str, str] = field(default_factory=dict)
-    """The values by name."""
+    """The value of each secret, by name."""
     bindings: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
-    """The hosts and placement of each secret, as in an agent's settings."""
+    """The rules for each secret: which hosts may receive it, and in which part of a request. The format is that of the
+    agent's settings.
+    """
     mock_hosts: Mapping[str, str] = field(default_factory=dict)
     """The URLs of mock servers, by the host that they replace."""
 

@@ -53,8 +53,10 @@ class OperatorPlan:
     performer: Mapping[str, Any] | None = None
     """The gRPC performer, as in the agent's settings."""
     releases: Mapping[str, Any] | None = None
-    """The agent's `releases` setting. `directory` defaults to a folder of the operator, `creators` to one entry with
-    no delay, and a creator's `address` to the network's user. `{}` therefore accepts the user's releases at once.
+    """The agent's `releases` setting. An empty mapping accepts the releases of the network's user without a delay.
+
+    Missing keys get defaults. `directory` is one of the operator's folders. `creators` has one entry with no delay. A
+    creator's `address` is that of the network's user.
     """
 
     def stakes(self, operator_sets: Sequence[OperatorSetRef]) -> dict[OperatorSetRef, int]:
@@ -77,14 +79,16 @@ class NetworkPlan:
     ecdsa_sets: tuple[OperatorSetRef, ...] = ()
     """The operator sets that sign with ECDSA."""
     tasks: Mapping[OperatorSetRef, TaskTerms] = field(default_factory=dict)
-    """The operator sets that also run TaskMailbox tasks. If empty, no TaskMailbox is deployed."""
+    """The operator sets that also run TaskMailbox tasks. The TaskMailbox is deployed only if there is at least one."""
     pace: Mapping[str, float] = field(default_factory=dict)
     chain_id: int = DEFAULT_CHAIN_ID
     chains: int = 1
     """The number of chains. With 2, a destination chain with the next chain ID is started as well."""
     chain_port: int | None = None
     block_s: float | None = None
-    """The block time in seconds after startup. None mines each transaction immediately."""
+    """The interval between blocks once the network has started, in seconds. If the value is None, each transaction is
+    mined immediately.
+    """
     bus_port: int | None = None
     secured: bool = False
     """If True, the bus uses TLS, keys and permissions."""

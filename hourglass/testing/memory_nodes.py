@@ -38,7 +38,7 @@ FAST_TIMING_CONFIG = {
 
 
 class NodeHost(Protocol):
-    """The parts of a `MemoryNetwork` that its nodes connect to and register with."""
+    """The interface through which in-memory nodes use their `MemoryNetwork`."""
 
     ledger: Ledger
     hub: MemoryHub

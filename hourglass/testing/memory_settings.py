@@ -1,4 +1,6 @@
-"""Builds settings and operator table rows for in-memory nodes, whose chain, bus and keys are injected by the caller."""
+"""Builds the settings and operator table rows of nodes that run in memory. The caller supplies the chain, the bus and
+the keys.
+"""
 
 import os
 from collections.abc import Iterable, Mapping, Sequence

@@ -50,9 +50,10 @@ class MockSecret:
 def mock_egress(
     permissions: Permissions, http: MockHttp | None, secrets: Mapping[str, str | MockSecret] | None
 ) -> Egress:
-    """Return an egress with an agent's default policy, but without rate limits or delays before retries.
+    """Create the object that performs a test's `ctx.http` requests, using mock servers.
 
-    Raises ValueError for a secret that the workflow does not declare.
+    It applies an agent's default policy, but has no rate limits and retries without delay. Raises ValueError for a
+    secret that the workflow does not declare.
     """
     if undeclared := sorted({*(secrets or ())} - {*permissions.secrets}):
         raise ValueError(f"{', '.join(undeclared)} is not in the workflow's `secrets`")

@@ -15,7 +15,11 @@ FRAMING_HEADERS = ("content-length", "transfer-encoding", "connection")
 
 @asynccontextmanager
 async def serve_mock(current_mock: Callable[[], MockHttp | None]) -> AsyncIterator[str]:
-    """Yield the URL of a server that passes each request to the current mock, addressed to its `Host` header."""
+    """Run a local HTTP server that forwards requests to a mock, and yield the server's URL.
+
+    `current_mock` is called for each request to get the mock. The URL that the mock sees is built from the request's
+    `Host` header.
+    """
 
     async def respond(request: web.Request) -> web.Response:
         if (mock := current_mock()) is None:

@@ -31,10 +31,14 @@ from messages.subjects import agent_consumer_name, aggregator_consumer_name
 START_TIMEOUT_S = 60.0
 PROBE_INTERVAL_S = 0.01
 LOWEST_PORT, HIGHEST_PORT = 20_000, 32_000
-"""The range of test ports. It lies below the ephemeral ports of Linux (from 32,768) and other systems (from 49,152)."""
+"""The range of ports that tests use. It lies below the ports that operating systems assign automatically, which start
+at 32,768 on Linux.
+"""
 _ports = itertools.count(secrets.randbelow(HIGHEST_PORT - LOWEST_PORT))
-"""The counter from which test ports are taken. It starts at a random port, so concurrent processes rarely collide. It
-only counts up, so this process does not hand out a port again before that port is bound.
+"""The counter from which test ports are taken.
+
+It starts at a random port, so concurrent test processes rarely choose the same port. It then counts upwards, so a port
+that is not yet bound is not handed out again.
 """
 RELOADED, NOT_RELOADED = "Reloaded server configuration", "Failed to reload"
 """The messages that nats-server logs after a successful or failed configuration reload."""
@@ -213,9 +217,10 @@ def authorize_nodes(
     aggregators: Iterable[Address],
     author: Address | None = None,
 ) -> None:
-    """Write the bus configuration that authorizes the given nodes. A running server applies the change on reload.
+    """Write the bus configuration that authorizes the given nodes. A running server applies the change when it reloads.
 
-    With `author`, the CLI's key may also upload that creator's bundles. Adding it needs a restart.
+    If `author` is given, the CLI may also upload bundles for that workflow creator. Adding an author requires a server
+    restart.
     """
     from hourglass.bus.secured_bus import BusMember, write_bus_config
     from hourglass.bus.topology import Server, Topology

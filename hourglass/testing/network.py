@@ -175,7 +175,11 @@ class MemoryNetwork:
                     yield previous_execution
 
     def _advance_clock_to(self, moment: int) -> None:
-        """Advance chain time to the given Unix timestamp, keeping the agents' journals fresh."""
+        """Advance the chain's clock to the given Unix time.
+
+        The agents record a heartbeat on the way. Otherwise they would consider their journals outdated and refuse to
+        sign.
+        """
         # After hours of inactivity, a journal only permits signing for phases that start after its next heartbeat.
         self.ledger.advance(max(1, moment - 2 - self.ledger.head.timestamp))
         for signer in self._signers:
@@ -183,7 +187,8 @@ class MemoryNetwork:
         self.ledger.advance(2)
 
     async def execute_after(self, awaited: AwaitedResult, result: object) -> ExecutionId:
-        """Start an execution as a schedule would when another workflow produces a result.
+        """Start an execution as if another workflow had just produced a result. Use this to test a `Workflow.after`
+        rule.
 
         Args:
             awaited: The value that `Workflow.after` returned.
@@ -303,7 +308,8 @@ class MemoryNetwork:
     ) -> None:
         """Wait until a phase has a status: `await network.reached(execution, ruling, "ACTIVE")`.
 
-        Returns immediately if the phase had the status in an earlier block, so a fast phase cannot be missed.
+        The method also returns if the phase had the status earlier and has since moved on. A short-lived status is
+        therefore never missed.
 
         Args:
             execution: The execution ID.
@@ -722,7 +728,9 @@ def _validate_overrides(
     stakes: Mapping[int, Sequence[int]],
     others: Mapping[int, Workflow],
 ) -> None:
-    """Reject unknown operator sets and operators, since a typo could make a test pass without testing anything."""
+    """Check that the test's options refer only to existing operator sets and operators. An unnoticed typo could make
+    the test pass for the wrong reason.
+    """
     for number, members in stakes.items():
         if number not in sets:
             raise ValueError(f"`stakes` contains operator set {number}, but the workflow uses {sorted(sets)}")

@@ -23,7 +23,9 @@ LIGHT_SCRYPT_N = 2**4
 
 @dataclass(frozen=True, slots=True)
 class NodeFolder:
-    """A node's folder, with two paths: where its files are written, and where the running node finds them."""
+    """The folder with a node's files. It has two paths, because the node may see it at a different location, for
+    example in a container.
+    """
 
     local_path: Path
     node_path: Path

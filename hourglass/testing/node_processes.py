@@ -26,7 +26,9 @@ LOG_TAIL_CHARS = 2_000
 
 @dataclass(slots=True)
 class NodeProcess:
-    """A node subprocess that is killed when the parent process exits and does not receive the terminal's Ctrl-C."""
+    """A node that runs as a subprocess. The subprocess is killed when its parent exits. Ctrl-C in the terminal does not
+    reach it.
+    """
 
     name: str
     arguments: tuple[str, ...]
@@ -69,7 +71,7 @@ class NodeProcess:
     async def stop(self, at_once: bool = False) -> None:
         """Stop the node with SIGTERM, and send SIGKILL on timeout or cancellation.
 
-        With `at_once`, a second signal makes the node exit without draining its work.
+        If `at_once` is true, a second signal is sent. The node then exits without finishing its current work.
         """
         if self.process is None or not self.is_running:
             return
@@ -94,7 +96,8 @@ class NodeProcess:
 def startup_error(name: str, log: str) -> ConfigError:
     """Return the error that explains why a node failed to start.
 
-    This is the error that the node reported, if any, and otherwise an error that quotes the end of the node's log.
+    If the node reported an error, that error is returned. Otherwise the returned error quotes the end of the node's
+    log.
     """
     message = f"\n{log}".rpartition("\nError: ")[2].strip()
     for reason in Reason:
@@ -111,7 +114,9 @@ def startup_error(name: str, log: str) -> ConfigError:
 
 
 def _inherited_environment() -> dict[str, str]:
-    """Return the current environment without `HOURGLASS_*` overrides, which are meant for the user's own node."""
+    """Return the environment for a test node. The `HOURGLASS_*` settings are removed, because they are meant for the
+    user's own node.
+    """
     return {
         name: value
         for name, value in os.environ.items()

@@ -1,4 +1,4 @@
-"""Fake chain that produces blocks at a fixed event loop interval, for chain followers' tests and benchmarks."""
+"""A fake chain that produces blocks at a fixed interval. It is used to test and benchmark code that follows new blocks."""
 
 import asyncio
 from collections import Counter
@@ -25,7 +25,9 @@ class PacedEvent(NamedTuple):
 
 @dataclass(slots=True)
 class PacedChain:
-    """A `watcher.EventSource` that counts its requests. Block `start` is made at loop time 0."""
+    """A fake source of blocks and events that counts the requests it receives. The block with the number `start` is
+    created at event loop time 0.
+    """
 
     block_s: float
     start: int = 0

@@ -8,7 +8,7 @@ from hourglass.workflow.execution import ExecutionStatus, PhaseStatus, status_at
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 FINAL_STATUSES = (PhaseStatus.COMPLETED, PhaseStatus.SKIPPED)
-"""The statuses that a phase never leaves. A phase that has timed out may still be retried."""
+"""The statuses that a phase never leaves. TIMED_OUT is not among them, because the phase may be retried."""
 
 
 def parse_status(status: PhaseStatus | str) -> PhaseStatus:
@@ -23,7 +23,9 @@ def parse_status(status: PhaseStatus | str) -> PhaseStatus:
 async def wait_for_status(
     ledger: Ledger, execution: ExecutionId, phase: PhaseIndex, status: PhaseStatus
 ) -> bool:
-    """Wait until some block shows the phase with this status. Returns False once no later block can."""
+    """Wait until the phase has this status in some block, and return True. Return False if the phase can no longer
+    reach the status.
+    """
     number = 0
     while True:
         # A reorg can shorten the chain.

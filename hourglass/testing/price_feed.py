@@ -17,7 +17,9 @@ HIGH_SERIES_CENTS = tuple(cents + 1_500 for cents in SERIES_CENTS)
 """A price series that stays above 5,000 dollars, so that the example workflow's condition holds."""
 NOISE_CENTS = 75
 PRICE_HOSTS = ("a.prices.example", "b.prices.example", "c.prices.example")
-"""The hosts that this server replaces on local networks. RFC 2606 reserves `.example`, so they never resolve."""
+"""The host names for which this server responds on local networks. They use the reserved domain `.example`, so they
+never reach a real server.
+"""
 
 
 @asynccontextmanager

@@ -1,8 +1,10 @@
 """A process group that is killed when the current process exits, even after SIGKILL.
 
-The group leader is a shell that reads from a pipe whose write end only the current process holds. When the current
-process exits, the OS closes the pipe and the shell kills the group. A child that is still starting cannot escape: the
-child holds a copy of the write end until it has joined the group and called exec.
+The group is led by a shell that waits on a pipe. The current process holds the pipe's write end. When the current
+process exits, the pipe closes and the shell kills the group.
+
+A new child inherits the write end, and keeps it until it has joined the group and called exec. The shell therefore
+cannot miss a child that is still starting.
 
 A terminal's Ctrl-C does not reach the group, so the current process can shut down its children in order.
 """
@@ -42,7 +44,9 @@ class _Group:
             os.close(read)
 
     def has_ended(self) -> bool:
-        """Return True if the group's shell has exited. This reaps the shell, so do not call again after True."""
+        """Return True if the shell that leads the group has exited. The check reaps the shell, so it must not be
+        repeated after it has returned True.
+        """
         return os.waitpid(self.id, os.WNOHANG) != (0, 0)
 
     def end(self) -> None:
@@ -84,7 +88,9 @@ def _kill_groups() -> None:
 
 
 def _release_after_fork() -> None:
-    """Close the inherited pipe in a forked child, which could otherwise keep the group alive after the parent exits."""
+    """Close the group's pipe in a forked child process. If the child kept the pipe open, the group would survive the
+    parent's exit.
+    """
     while _GROUPS:
         os.close(_GROUPS.pop().write_fd)
     _LOCK.release()

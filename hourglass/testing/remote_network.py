@@ -56,7 +56,7 @@ class RemoteNetworkPlan:
     """The chain's RPC URL as seen from the nodes."""
     bus: tuple[Server, ...]
     environment: Mapping[str, str] = field(default_factory=dict)
-    """The handlers' environment; {name} becomes the operator's name."""
+    """The environment variables of the handlers. In each value, `{name}` is replaced with the operator's name."""
     leaves: Mapping[Server, tuple[str, ...]] = field(default_factory=dict)
     """NATS leaf servers, each with the names of the operators that connect through it."""
     console_token: str | None = None
@@ -64,7 +64,7 @@ class RemoteNetworkPlan:
     on_one_machine: bool = False
     """True if all nodes run on this machine and read their files from the output folder."""
     accept_releases: bool = False
-    """True if the agents run every release of the network's user, without a delay."""
+    """True if the agents immediately accept every release that the test network's user account publishes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,7 +201,9 @@ class _Writer:
         return NodeFolder.make(self.network.folder, name, found_in)
 
     def _api_settings(self, first_port: int, nodes: Iterable[str], name: str) -> dict[str, Any]:
-        """Return API settings with a distinct port per node if all nodes share a machine, and no settings otherwise."""
+        """Return a node's API settings. If all nodes run on one machine, each gets its own port. Otherwise the settings
+        are empty.
+        """
         return {"api": {"port": first_port + list(nodes).index(name)}} if self.plan.on_one_machine else {}
 
     def _bus_settings(self, node: NodeFolder, name: str) -> dict[str, Any]:

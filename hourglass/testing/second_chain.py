@@ -1,5 +1,6 @@
-"""Starts a local destination chain with a copy of the source chain's operator tables, mimicking EigenLayer's table
-transport.
+"""Starts a second local chain, to which results can be delivered.
+
+The chain gets a copy of the first chain's operator tables. On real networks, EigenLayer transports these tables.
 """
 
 from collections.abc import AsyncIterator
@@ -13,7 +14,7 @@ from hourglass.testing.deployment import Deployment, DeploymentScript, OperatorS
 from hourglass.workflow.identifiers import Address
 
 THRESHOLD = 6_667
-"""Two thirds of the stake, in basis points."""
+"""The share of stake that must sign a cross-chain report: two thirds, in basis points."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +39,9 @@ class SecondChain:
         return config.model_dump(mode="json", exclude_defaults=True)
 
     def agent_settings(self) -> dict[str, Any]:
-        """Return the `chains` entry for agents, which only read the destination chain and need no budget."""
+        """Return the agents' `chains` setting for the destination chain. Agents send no transactions there, so the
+        setting has no gas budget.
+        """
         config = self.settings()
         return {name: value for name, value in config.items() if name in WatchedChainConfig.model_fields}
 

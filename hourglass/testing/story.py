@@ -43,9 +43,7 @@ class LocalChain:
     say: Callable[[str], None]
     """Prints a message for the user."""
     block_s: int = 0
-    """The block time in seconds, rounded up so that scripts can pass it to contracts. 0 means that each transaction is
-    mined immediately.
-    """
+    """The block time in whole seconds, rounded up. A value of 0 means that each transaction is mined immediately."""
 
     @classmethod
     def from_anvil(cls, anvil: Anvil, say: Callable[[str], None]) -> "LocalChain":

@@ -1,9 +1,9 @@
-"""Deterministic asyncio event loop with virtual time: sleeping takes no real time, and a seed determines task order.
+"""A deterministic asyncio event loop with virtual time. Sleeping takes no real time, and a seed determines the order of
+tasks.
 
-`loop.time()`, `asyncio.sleep`, `asyncio.timeout` and `call_later` all use the loop's clock, so code under test needs no
-clock parameter. The clock jumps to the next timer when no callback is ready. Ready callbacks are shuffled by the seed,
-since programs must not rely on asyncio's order. Work passed to `asyncio.to_thread` runs on the loop's thread after a
-seeded delay, which keeps runs reproducible.
+When no callback is ready, the clock jumps to the next timer. All asyncio timing functions use this clock, so the code
+under test needs no changes. Ready callbacks run in a random order, which exposes code that depends on asyncio's usual
+order. Work passed to `asyncio.to_thread` runs on the loop's own thread after a random delay.
 
 Sockets, subprocesses and signals are not supported. The loop raises `DeadlockError` if nothing is ready and no timer is
 set, or if a task spins without letting time advance.
@@ -26,7 +26,8 @@ MAX_THREAD_DELAY_S = 0.002
 
 
 MAX_ITERATIONS_PER_INSTANT = 100_000
-"""The maximum number of loop iterations without the clock advancing. A busy network needs about a thousandth of this.
+"""The number of event loop iterations after which the clock must have advanced. More iterations indicate a task in an
+endless loop. A busy network needs about a thousandth of this limit.
 """
 
 
@@ -37,7 +38,9 @@ class DeadlockError(RuntimeError):
 
 
 class SimulatedTask(asyncio.Task[T]):
-    """A task whose hash is its number, so that sets of tasks (as in a TaskGroup) have the same order in every run."""
+    """An asyncio task with a deterministic hash. Sets of such tasks, as in a TaskGroup, iterate in the same order in
+    every run.
+    """
 
     def __init__(self, number: int, *args: Any, **options: Any) -> None:
         self._number = number

@@ -1,8 +1,8 @@
-"""Measures an aggregator's latency from a `PhaseStarted` event to the calldata that submits the certificate.
+"""Measures how long an aggregator takes from a `PhaseStarted` event until the transaction with the certificate is
+ready.
 
-Every operator's attestation is signed and encoded in advance, then passed to a real session as the message bus would
-deliver it. The figures therefore exclude the network, handlers and signing, and show only the aggregator's own
-overhead.
+All attestations are signed and encoded in advance, and then passed directly to a real aggregator session. The figures
+therefore show only the aggregator's own work, without the network, handlers or signing.
 """
 
 import asyncio
@@ -56,7 +56,9 @@ PERCENTILES = 100
 
 @dataclass(slots=True)
 class _MockSessionIO:
-    """A mock of the session's I/O: a bus that replies immediately, and a sender that only encodes calldata."""
+    """A mock of an aggregator session's I/O. Its bus replies immediately, and its transaction sender only encodes the
+    calldata.
+    """
 
     answers: Sequence[tuple[str, bytes]]
     on_message: Callable[[str, bytes], None]
@@ -64,7 +66,7 @@ class _MockSessionIO:
     ready: asyncio.Event = field(default_factory=asyncio.Event)
 
     async def publish(self, _subject: str, _data: bytes, _traceparent: str | None = None) -> None:
-        """Deliver all prepared attestations in response to the first request."""
+        """Respond to the aggregator's first request with all of the prepared attestations."""
         answers, self.answers = self.answers, ()
         for subject, data in answers:
             self.on_message(subject, data)

@@ -1,7 +1,7 @@
 """Measures how many blocks and how much gas a multi-phase workflow takes on a chain with slow blocks.
 
-Two workflows run alternately on one local network. They differ in a single line: the second workflow's handlers read
-the deadline, which prevents speculative execution, so each phase waits until it has started on chain.
+Two workflows run alternately on one local network. The first allows speculative execution. The second is identical,
+except that its handlers read `ctx.deadline`. This prevents speculation, so each phase must wait for its start on chain.
 """
 
 import asyncio

@@ -1,8 +1,8 @@
-"""Compares optimistic verification of one aggregate signature with verifying each signature individually.
+"""Compares verifying one aggregate signature with verifying each signature individually.
 
-Figures are CPU time, the best of several repetitions. They depend on the machine, so compare the ratios. Each
-repetition signs a new digest, as every real certificate does, so no result is served from a cache. Only the operators'
-keys are reused, as they are in an aggregator.
+Each figure is the lowest CPU time of several repetitions. The times depend on the machine, so compare their ratios.
+Each repetition signs a new digest, so that caches cannot distort the result. The operators' keys stay the same, as they
+do in production.
 """
 
 import secrets
@@ -37,7 +37,9 @@ from hourglass.workflow.identifiers import (
 
 REPETITIONS = 5
 ONE_BY_ONE_SAMPLE = 64
-"""Maximum number of signatures to verify individually. The cost is linear, so larger sets are extrapolated."""
+"""The maximum number of signatures to verify one by one. For larger operator sets, the total time is extrapolated from
+this sample.
+"""
 REFERENCE_SAMPLE = 2
 BAD_SIGNERS = 10
 

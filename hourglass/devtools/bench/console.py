@@ -1,8 +1,8 @@
-"""Measures the web console's response times on an aggregator with a large history, using an in-process network.
+"""Measures the response times of the web console on an aggregator with a large history.
 
-A few executions actually run, so that the aggregator holds operator responses for them. The rest of the history
-consists of synthetic events. Client and server share one core, so the times include the client's work. The last pages
-measured show the largest execution that the contract allows, with 1,024 operators.
+Only a few executions really run, to give the aggregator some operator responses to display. The rest of the history is
+synthetic. The client shares a core with the server, so the times include the client's work. The benchmark also measures
+the pages of the largest possible execution, with 1,024 operators.
 """
 
 import asyncio
@@ -27,8 +27,8 @@ from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId
 
 REAL_EXECUTIONS = 30
-"""Number of three-phase executions that actually run. An aggregator keeps operator responses for about this many
-executions.
+"""The number of executions that really run. It roughly equals the number for which an aggregator keeps operator
+responses.
 """
 WARM_UP = 3
 """Number of warm-up requests per page, during which templates are compiled and block timestamps are fetched."""
@@ -88,7 +88,9 @@ async def measure(executions: int, visits: int) -> list[dict[str, Any]]:
 
 
 def largest_execution_pages(execution: ExecutionId) -> dict[str, str]:
-    """Return the pages whose size grows with the number of operators and phases that an aggregator holds."""
+    """Return the console pages to measure for the largest execution. These pages grow with the number of operators and
+    phases.
+    """
     return {
         "the largest execution": f"console/executions/0x{execution.hex()}",
         "its data": f"executions/0x{execution.hex()}",

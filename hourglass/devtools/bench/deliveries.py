@@ -24,7 +24,9 @@ NO_OP_CONSUMER_BYTECODE = bytes.fromhex(
     "602780600b6000396000f3"  # constructor that deploys the runtime code below
     "60003560e01c6301ffc9a714601057005b60043560e01c63ffffffff18151560005260206000f3"
 )
-"""Bytecode of a no-op consumer that declares support for the consumer interface through ERC-165."""
+"""The bytecode of a consumer contract that does nothing with a result. It only declares the consumer interface through
+ERC-165.
+"""
 NO_OP_CONSUMER_LABEL = "a bare consumer"
 CREDIT_WEI = 10**18
 
@@ -58,7 +60,9 @@ class DeliveryMeter:
             )
 
     async def measure_refund(self, vault: FeeVault, fee_wei: int) -> None:
-        """Measure a delivery that the workflow's creator reimburses, after a warm-up that allocates storage."""
+        """Measure the gas of a delivery whose cost the workflow's creator reimburses. An unmeasured delivery runs
+        first, to allocate storage.
+        """
         admin, submitter = self.meter.admin, self.meter.submitter
         await admin.send(vault.build_deposit_call(CREDIT_WEI, admin.account.address))
         await admin.send(vault.build_allow_call(self.deliveries, CREDIT_WEI))
@@ -85,8 +89,8 @@ class DeliveryMeter:
     async def _prepare_delivery(self, workflow: WorkflowId, fee_wei: int = 0) -> DeliverResult:
         """Start and certify a new execution, and return the call that delivers its result.
 
-        The workflow's creator starts the execution, because the consumers accept results only from the creator's
-        executions.
+        The consumers ignore executions that third parties start. The execution is therefore started from the account of
+        the workflow's creator.
         """
         event = (await self.meter.admin.send(ExecuteWorkflow(workflow, b"", fee_wei))).events[0].event
         assert isinstance(event, WorkflowExecutionStarted)

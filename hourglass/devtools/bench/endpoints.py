@@ -53,7 +53,9 @@ PHASE_TIMEOUT_S = 60.0
 
 @dataclass(slots=True)
 class _RequestRecorder:
-    """Records the event loop time of each aggregator's first phase request for each payload."""
+    """Records when each aggregator first publishes a phase request. Requests are distinguished by the execution's
+    payload.
+    """
 
     requested_at: dict[tuple[bytes, Address], float] = field(default_factory=dict)
 
@@ -74,7 +76,7 @@ class _RequestRecorder:
 
 
 async def measure(seconds: int, runs: int) -> list[dict[str, Any]]:
-    """Return one row for an idle aggregator's RPC requests, and one for the delay until it requests a phase."""
+    """Return two table rows: the RPC requests of idle aggregators, and the delay from a new block to a phase request."""
     set_up_logs(logging.ERROR)
     async with _start_network() as (network, payer, proxies):
         delays = await _measure_delays(network, payer, runs)
@@ -125,7 +127,9 @@ def _update_chain_config(network: LocalNetwork, node: str, chain: Mapping[str, A
 async def _measure_idle_requests(
     network: LocalNetwork, proxies: list[EndpointProxy], seconds: int
 ) -> tuple[float, float]:
-    """Return the RPC requests per hour of the polling and the subscribed aggregator while both are idle."""
+    """Return the number of RPC requests per hour for two idle aggregators. One polls for blocks, and the other
+    subscribes to them.
+    """
     await network.anvil.request("evm_setIntervalMining", BLOCK_S)
     await asyncio.sleep(BLOCK_S)
     before = [proxy.request_counts.total() for proxy in proxies]
@@ -138,10 +142,11 @@ async def _measure_idle_requests(
 
 
 async def _measure_delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float, float]:
-    """Return each aggregator's median delay, in ms, from a new block to its phase request.
+    """Return each aggregator's median delay from a new block to its phase request, in milliseconds.
 
-    Blocks are mined manually, so their arrival time is known. Only a phase's leader sends its request immediately, so
-    executions continue until each aggregator has led enough phases.
+    Blocks are mined manually, so that their arrival time is known. Only the leader of a phase sends its request
+    immediately, so only the leader can be measured. The benchmark runs executions until each aggregator has been the
+    leader often enough.
     """
     config, chain, anvil, recorder = payer.network, payer.chain, network.anvil, _RequestRecorder()
     assert config.bus is not None

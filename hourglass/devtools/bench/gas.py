@@ -30,7 +30,9 @@ from hourglass.workflow.schedules import build_schedule
 
 
 async def measure(contracts: Path | None) -> list[dict[str, Any]]:
-    """Return one row per transaction. `contracts` is an optional directory of compiled contracts to measure instead."""
+    """Return one table row per measured transaction. If `contracts` is given, the compiled contracts in that directory
+    replace the bundled ones.
+    """
     registrations = [
         OperatorRegistration(operator, key, {SET: (1_000 if number < MAJOR_OPERATOR_COUNT else 1,)})
         for number, (operator, key) in enumerate(KEYS.items())
@@ -58,7 +60,10 @@ async def measure(contracts: Path | None) -> list[dict[str, Any]]:
 
 
 async def _measure_schedule(meter: GasMeter, chain: DevelopmentChain, contract: Address) -> None:
-    """Measure a scheduled start's gas and the share reimbursed, after a warm-up start that allocates storage slots."""
+    """Measure the gas of starting an execution from a schedule, and how much of the cost is reimbursed.
+
+    An unmeasured start runs first, to allocate storage.
+    """
     schedules, owner, starter = (
         EvmSchedules(meter.chain, contract),
         meter.admin.account,

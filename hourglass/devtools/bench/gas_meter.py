@@ -36,8 +36,10 @@ ONE_NON_SIGNER, TEN_NON_SIGNERS = (
     range(MAJOR_OPERATOR_COUNT, MAJOR_OPERATOR_COUNT + 1),
     range(MAJOR_OPERATOR_COUNT + 1, MAJOR_OPERATOR_COUNT + 11),
 )
-"""Indexes of the operators that do not sign in the one-non-signer and ten-non-signer measurements. The two groups do
-not overlap, so the verifier has not cached any of these operators.
+"""The indexes of the operators that do not sign: one operator in one measurement, and ten in another.
+
+The verifier caches each non-signer, which makes later calls cheaper. The two measurements therefore use different
+operators.
 """
 KEYS = {
     Address(bytes([0x11, number]) * 10): SecretKey(50_000 + number) for number in range(TEN_NON_SIGNERS.stop)
@@ -45,7 +47,9 @@ KEYS = {
 MAX_STORED_RESULT_BYTES = 4_096
 """Size of the largest result that the contract stores in full."""
 HASH, PRICE, TEXT = 0xA5 << 248, 5_008, int.from_bytes(b"\x07" * MAX_STORED_RESULT_BYTES, "big")
-"""Sample results, as integers."""
+"""The results that the benchmark submits, as integers: a 32-byte hash, a small price, and the longest result that is
+stored in full.
+"""
 FIRST_PHASE, ROUND_0 = PhaseIndex(0), Round(0)
 BATCH_SIZE = 8
 ETHER = 10**18
@@ -138,9 +142,10 @@ class GasMeter:
     async def measure(
         self, name: str, call: Call, vault: FeeVault | None = None, by: TransactionSender | None = None
     ) -> int:
-        """Send a call and add its row. Return its cost in wei, at the gas price used for reimbursements.
+        """Send a transaction and add its gas usage to the results table. Return the cost in wei.
 
-        If `vault` is given, the row also shows the share of that cost that the vault reimburses.
+        The cost is computed at the gas price that reimbursements use. If `vault` is given, the table also shows the
+        share that the vault reimburses.
         """
         receipt = await (by or self.submitter).send(call)
         tracer = {"tracer": "prestateTracer", "tracerConfig": {"diffMode": True}}
@@ -171,11 +176,11 @@ class GasMeter:
     async def build_submission(
         self, execution: ExecutionId, result: int, size: int = WORD_BYTES, missing: Collection[int] = ()
     ) -> SubmitPhaseResult:
-        """Build a submission for a result close to `result`, signed by all operators except those in `missing`.
+        """Build a call that submits a certified result. All operators sign, except those in `missing`.
 
-        The contract hashes each digest to the curve by try-and-increment, at about 5,000 gas per iteration. To make
-        measurements comparable, the result is adjusted until hashing takes exactly two iterations, which is the
-        average.
+        The contract hashes the signed digest to the curve in a loop, at about 5,000 gas per iteration. The number of
+        iterations depends on the result. To keep measurements comparable, `result` is changed slightly until the loop
+        takes two iterations, the average.
         """
         chain, view = self.chain, await self.chain.phase(execution, FIRST_PHASE)
         assert view is not None

@@ -40,12 +40,14 @@ from hourglass.workflow.identifiers import (
 from messages.types import Attestation, Refusal
 
 REFUSAL_EVERY = 10
-"""Every Nth operator responds with a refusal."""
+"""The interval between the operators that refuse to sign: one operator in this many sends a refusal."""
 PAYLOAD = b"payload"
 
 
 def add_largest_execution(node: AggregatorNode, operators: int) -> ExecutionId:
-    """Add a 64-phase execution to a synced node. Each phase depends on all earlier phases; half are in flight."""
+    """Add an execution with 64 phases to an aggregator's state. Each phase depends on all earlier phases. Half of the
+    phases are in progress.
+    """
     source, me, head = node.phases.source, node.edges.account.address, node.head
     assert isinstance(source, PhaseSource)
     assert head is not None
@@ -90,7 +92,7 @@ def _build_operator_table(operators: int) -> EcdsaOperatorTable:
 
 
 def _feed_responses(driver: SessionDriver, table: EcdsaOperatorTable) -> None:
-    """Feed the driver an attestation or a refusal from every operator."""
+    """Give the aggregator one response from every operator, either an attestation or a refusal."""
     terms, reason = driver.session.terms, Reason.HANDLER_FAILED
     operator_set, events = (
         terms.operator_set,

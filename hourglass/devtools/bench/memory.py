@@ -1,9 +1,10 @@
 """Measures the memory of an aggregator and an agent after many executions.
 
-Both are production nodes running on virtual time. They fully process only some executions. The other executions appear
-as if another aggregator had processed them: this aggregator only reads their events, and the agent never sees them. The
-in-memory chain and bus prune old data, so any growth belongs to the nodes. The agent's journal is a file, as in
-production.
+Both nodes run production code on virtual time. They process only some of the executions. For the other executions, the
+aggregator just reads synthetic events, as if another aggregator had done the work.
+
+The fake chain and bus delete old data, so any growth in memory comes from the nodes. The agent's journal is a file, as
+in production.
 """
 
 import asyncio
@@ -102,7 +103,7 @@ class PruningLedger(LongLedger):
     def simulate(
         self, call: Call, sender: Address, at: MinedBlock, after_pool: bool = False, gas_price_wei: int = 0
     ) -> tuple[RevertedCall, ...]:
-        """Simulate the call without the mempool, since the many pending submissions are independent of each other."""
+        """Simulate the call, ignoring pending transactions. In this benchmark, no pending transaction affects another."""
         return LongLedger.simulate(self, call, sender, at, False, gas_price_wei)
 
     def latest_execution(self) -> "ExecutionTemplate":
@@ -180,14 +181,14 @@ class Nodes:
     tasks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
     executions: int = 0
     processed_count: int = 0
-    """Number of executions that these nodes processed. The rest appear to be processed by other aggregators."""
+    """The number of executions that these nodes processed themselves. Synthetic executions are not counted."""
     _dropped: dict[str, int] = field(default_factory=dict)
     """Number of messages pruned from the bus, per stream."""
 
     async def run_executions(self, executions: int, worked: int) -> None:
-        """Add executions until there are `executions` in total, and wait for all of them to end.
+        """Bring the total number of executions to `executions`, and wait until all have ended.
 
-        The nodes fully process `worked` of the new executions.
+        `worked` is the number of new executions that the nodes really process. The others are synthetic.
         """
         worked = min(worked, executions - self.executions)
         for first in range(0, worked, EXECUTIONS_PER_BLOCK):
@@ -245,11 +246,13 @@ class Nodes:
 
 
 EXCLUDED_TYPES = type, ModuleType, asyncio.AbstractEventLoop, LongLedger, MinedBlock, ContractState, MemoryHub
-"""Types that nodes reference but that belong to the interpreter, the chain or the bus, and are not counted."""
+"""The object types to skip when measuring a node's memory. Such objects belong to the interpreter, the chain or the
+bus.
+"""
 
 
 def _reachable_bytes(root: object, outside: set[int]) -> int:
-    """Return the total size of all objects reachable from `root`, without traversing the IDs in `outside`."""
+    """Return the total size of all objects reachable from `root`. Objects whose `id()` is in `outside` are skipped."""
     seen, pending, total = set(outside), [root], 0
     while pending:
         current = pending.pop()
@@ -266,7 +269,10 @@ def _resident_bytes() -> int:
 
 
 def measure(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
-    """Return one row per execution count, in ascending order. The nodes fully process `worked` executions per row."""
+    """Return a table row with the memory usage after each given number of executions.
+
+    For each row, the nodes really process `worked` executions. The others are synthetic.
+    """
     set_up_logs(logging.ERROR)
     return run_simulated(lambda: _build_result_rows(counts, worked), 0)
 

@@ -32,7 +32,7 @@ async def start_bench_network(
     prepare: PrepareHook | None = None,
     **plan: Any,
 ) -> AsyncIterator[tuple[LocalNetwork, Payer]]:
-    """Start a local network that serves these workflows. Yield it with the account that registered them.
+    """Start a local network and register these workflows. Yield the network and the registering account.
 
     `code` maps each workflow's variable name to its source code. `plan` holds extra `NetworkPlan` fields.
     """

@@ -1,4 +1,5 @@
-"""Measures monitoring overhead with two local networks, of which only one is scraped for metrics and exports traces.
+"""Measures the overhead of monitoring by comparing two local networks. Only one of them has metrics and tracing
+enabled.
 
 The networks run the same executions alternately, so background load affects both equally.
 """
@@ -24,7 +25,9 @@ from hourglass.testing.local_network import LocalNetwork
 SCRAPE_INTERVAL_S = 15.0
 """A typical scrape interval. Prometheus defaults to one minute."""
 USER_TIME, SYSTEM_TIME = 11, 12
-"""Indexes of `utime` and `stime` (in clock ticks) among the fields after the process name in /proc/PID/stat."""
+"""The positions of the CPU time fields `utime` and `stime` in /proc/PID/stat. Positions are counted from the field
+after the process name.
+"""
 
 
 @dataclass(slots=True)
@@ -47,7 +50,9 @@ class _MeasuredNetwork:
 
 
 async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
-    """Return rows for a phase's latency and CPU time, each without monitoring, with monitoring, and as a ratio."""
+    """Return table rows for a phase's latency and CPU time. Each figure is given with and without monitoring, along
+    with the ratio.
+    """
     async with (
         _run_mock_collector() as collector,
         start_bench_network({"echo": WORKFLOW}, operators) as unwatched,

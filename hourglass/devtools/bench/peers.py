@@ -1,8 +1,8 @@
-"""Compares how upstream ("stock") Hourglass and this aggregator turn attestations into a certificate.
+"""Compares the time that this aggregator and the upstream Hourglass aggregator need to build a certificate.
 
-The upstream aggregator processes attestations sequentially. For each attestation it fetches the message hash and the
-digest from the chain, then verifies the signature. Both methods use the same curve and RPC code here, so compare the
-ratios. On a busy machine, compare CPU time: preemption inflates the faster method's wall-clock time disproportionately.
+The upstream aggregator handles one attestation at a time. It makes two contract calls for each, and then verifies the
+signature. The benchmark runs both algorithms with the same curve and RPC code, so their ratio is meaningful. On a busy
+machine, use the CPU times, because other processes distort short wall-clock times.
 """
 
 import secrets
@@ -136,7 +136,9 @@ async def certify_like_upstream(attested_task: AttestedTask, contracts: Contract
 
 
 def certify_with_session(attested_task: AttestedTask) -> Certificate:
-    """Build a certificate as this aggregator does: a real session tallies attestations, then certifies them at once."""
+    """Build a certificate with this project's aggregator session, which collects the attestations and verifies them
+    together.
+    """
     session = PhaseSession(attested_task.terms)
     effects: Effects = session.receive(SessionOpened(), 0.0)
     for attestation in attested_task.attestations:

@@ -27,7 +27,9 @@ STEPS = ("opened", "asked", "first attestation", "quorum", "certified", "submitt
 
 
 async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
-    """Return one row per step, with its time in ms since `PhaseStarted` was seen and its share of the total."""
+    """Return one table row per step of a phase. Each row shows the milliseconds since `PhaseStarted` and the step's
+    share of the total time.
+    """
     journeys = await _collect_step_times(operators, runs)
     reached = {step: [1000 * timeline[step] for timeline in journeys] for step in STEPS}
     whole = statistics.median(reached["mined"]) or 1.0

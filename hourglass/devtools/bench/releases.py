@@ -1,4 +1,6 @@
-"""Measures the time from publishing a release to a ready quorum, and the memory that idle releases add to an agent."""
+"""Measures how soon a quorum of operators is ready to run a newly published release. Also measures how much memory an
+agent uses for idle releases.
+"""
 
 import asyncio
 import io
@@ -33,13 +35,17 @@ async def number(ctx: Context) -> int:
     return {number}
 """
 IDLE_S = 10.0
-"""Shorter than the default, so that the benchmark need not wait five minutes. All other settings are the defaults."""
+"""The number of seconds after which agents treat an unused release as idle. The default of five minutes would make the
+benchmark too slow.
+"""
 POLL_INTERVAL_S = ReleasesConfig.model_fields["poll_interval_s"].default
 TIMEOUT_S = 120.0
 
 
 async def measure(operators: int, releases: int) -> list[dict[str, Any]]:
-    """Publish releases one after another, and return one row per figure. Raises ConfigError if one is never ready."""
+    """Publish several releases in turn, and return one table row per measurement. Raises ConfigError if a release never
+    becomes ready.
+    """
     if sys.platform != "linux":
         raise ConfigError(Reason.SANDBOX_UNAVAILABLE, "Releases run only on Linux.")
     setting = {"poll_interval_s": POLL_INTERVAL_S, "idle_s": IDLE_S}

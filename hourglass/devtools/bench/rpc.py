@@ -1,8 +1,8 @@
-"""Counts the RPC requests of idle nodes, and measures how quickly a chain follower receives a new block's events.
+"""Counts the RPC requests of idle nodes, and measures how quickly a node receives the events of a new block.
 
-Production nodes run with default settings on virtual time. Their contract calls go to a local chain with the real
-contracts, whose state does not change. Block headers are simulated and have no logs bloom, so the bloom filter never
-lets a node skip a block.
+The nodes run production code with default settings, on virtual time. Their contract calls go to a local chain with the
+real contracts. Block headers are simulated. These headers have no bloom filter, so a node must query the logs of every
+block.
 """
 
 import asyncio
@@ -64,14 +64,14 @@ WARM_UP_S = 120
 ROUND_TRIP_S = 0.08
 POLL_S = 1.0
 EVENT_INTERVAL_BLOCKS = 7
-"""Blocks between events when delays are measured."""
+"""The number of blocks between two simulated events in the measurement of event delays."""
 
 Config = TypeVar("Config", AgentConfig, AggregatorConfig)
 
 
 @dataclass(frozen=True, slots=True)
 class BlockTiming:
-    """A chain's block time, and the range of delays with which its blocks reach the endpoint."""
+    """The timing of a simulated chain: the block time, and how late a new block may reach the RPC endpoint."""
 
     name: str
     block_s: float

@@ -1,6 +1,7 @@
-"""Measures the cost of the sandbox: the same empty handler in a confined and in an unconfined process.
+"""Measures the overhead of the sandbox by running an empty handler with and without it.
 
-CPU time is that of the agent and the worker together, so it includes the agent's sampling of the confined process.
+The CPU time covers both the handler process and the agent. It therefore includes the agent's monitoring of the
+sandboxed process.
 """
 
 import asyncio
@@ -31,7 +32,9 @@ MEASURES = ("start, ms", "start, CPU ms", "call, CPU µs")
 
 
 async def measure(calls: int, runs: int) -> list[dict[str, Any]]:
-    """Return one row per measure. Runs alternate between the methods. Raises ConfigError if there is no sandbox."""
+    """Measure handler processes with and without the sandbox, and return the table rows. Raises ConfigError if the
+    sandbox is unavailable.
+    """
     samples: dict[bool, list[tuple[float, float, float]]] = {False: [], True: []}
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder, "workflow.py")
@@ -56,7 +59,9 @@ async def measure(calls: int, runs: int) -> list[dict[str, Any]]:
 
 
 async def _run(file: Path, is_confined: bool, calls: int) -> tuple[float, float]:
-    """Start a process, call it and stop it. Return the seconds until it was ready, and the total CPU seconds."""
+    """Start a handler process, call its handler, and stop the process. Return the startup time and the total CPU time,
+    in seconds.
+    """
     confinement = Confinement((file.parent,)) if is_confined else None
     began, cpu_before = time.perf_counter(), _cpu_s()
     async with PythonPerformer.start([str(file)], {}, confinement=confinement) as performer:

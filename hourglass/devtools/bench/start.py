@@ -18,11 +18,13 @@ from hourglass.testing.virtual_time import run_simulated
 
 LATENCY_S = 0.05
 BLOCK_RANGE_LIMITS = (10_000, 10)
-"""The limits on a log query's block range to measure with: a typical RPC provider's limit, and the lower limit of some
-free plans.
+"""The maximum block ranges of a log query that the benchmark simulates. One is typical of RPC providers, and the
+smaller one is typical of free plans.
 """
 MAX_SCANNED_RANGES = 1_600
-"""Maximum number of block ranges that the full-scan baseline reads. Longer chains are extrapolated linearly."""
+"""The maximum number of log queries for measuring a scan of the whole chain. If the scan needs more queries, its
+duration is extrapolated.
+"""
 
 
 def measure(blocks: int) -> list[dict[str, Any]]:

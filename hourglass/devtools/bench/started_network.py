@@ -1,8 +1,10 @@
-"""Runs a local network for `hourglass bench throughput` until standard input is closed.
+"""Runs a local network for `hourglass bench throughput`, until standard input is closed.
 
-The script runs under the interpreter of the measured version, which may be older: `python -P started_network.py SPEC 5
-1`. It must therefore use only APIs that both versions have. Its first output line is a JSON object with the network's
-addresses and process IDs.
+The arguments are the workflow, the number of operators and the number of aggregators. The first line of output is a
+JSON object with the network's addresses and process IDs.
+
+The benchmark can run this script with an older version of Hourglass. The script must therefore use only APIs that the
+older version also has.
 """
 
 import asyncio

@@ -188,9 +188,9 @@ class _Bench:
         return latest
 
     async def measure_feed_updates(self) -> list[dict[str, Any]]:
-        """Measure the gas of `StreamFeed.update` when all operators sign, and when one operator does not sign.
+        """Measure the gas of `StreamFeed.update`, with all operators signing and with one signature missing.
 
-        The second case is measured for the operator's first absence and for later absences.
+        An operator's first missing signature is measured separately from later ones.
         """
         if not await self.network.anvil.request("anvil_getAutomine"):
             await self.network.anvil.request("evm_setIntervalMining", 0)
@@ -230,9 +230,10 @@ class _Bench:
         return statistics.median_high([await self._send_feed_update(feed, everybody) for _ in range(UPDATES)])
 
     async def _send_feed_update(self, feed: Address, everybody: bool) -> int:
-        """Submit the stream's next value that has the requested participation (all operators, or not all).
+        """Send the stream's next suitable value to the feed, and return the gas used.
 
-        Returns the gas used. Raises TimeoutError.
+        If `everybody` is true, all operators must have signed the value. Otherwise at least one signature must be
+        missing. Raises TimeoutError if no such value arrives.
         """
         async with asyncio.timeout(GAS_TIMEOUT_S), aclosing(self._iter_verified_proofs()) as proven:
             async for proof in proven:

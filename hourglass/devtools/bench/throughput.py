@@ -1,7 +1,8 @@
 """Measures a local network's throughput in phases per second, and each process's CPU time per phase.
 
-Two versions can be measured alternately in one run. Rely on CPU times and ratios, because other programs on the same
-cores slow every network down. A pairing check is timed during the run to provide a machine-independent unit.
+One run can compare two versions of Hourglass by alternating between them. Other programs can slow a network down, so
+CPU times and ratios are the most reliable figures. The benchmark also times a BLS pairing check, as a reference for the
+machine's speed.
 """
 
 import asyncio
@@ -63,8 +64,8 @@ async def third(ctx: Context) -> bytes:
 WARM_UP = 5
 """Number of warm-up executions, during which nodes load operator tables, parse keys and open connections."""
 POLL_S = 0.05
-"""Interval between polls for finished executions. It must be much shorter than an execution, or fewer executions run
-concurrently than requested.
+"""The interval between checks for finished executions. A new execution starts only after such a check, so a long
+interval would reduce the concurrency.
 """
 SAMPLE_FILE_POLL_S = 0.01
 PAIRING_EVERY_S = 0.5
@@ -89,8 +90,8 @@ ACTIVITY_PATHS = {
     "bus and messages": ("hourglass/bus/", "nats/", "messages/"),
     "decide": ("aggregator/", "agent/"),
 }
-"""Maps each category of CPU activity to the source paths that identify it in a stack sample. Paths from older versions
-are included. The first matching category is used.
+"""The source paths by which profiler samples are assigned to activities, such as decoding. A sample belongs to the
+first activity that matches. Paths from older versions are included.
 """
 OTHER_ACTIVITY = "event loop, connections"
 

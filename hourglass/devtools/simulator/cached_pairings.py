@@ -1,7 +1,7 @@
 """A BLS backend that caches pairing checks to speed up the simulation.
 
-The simulated contract verifies each certificate during gas estimation and again when it is mined, and two aggregators
-may submit the same certificate.
+The same certificate is often verified several times: during gas estimation, when it is mined, and when a second
+aggregator submits it.
 """
 
 from collections.abc import Sequence

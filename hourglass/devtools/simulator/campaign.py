@@ -23,7 +23,7 @@ class CampaignTotals(EventCounts):
 
     seeds: int = 0
     first: int | None = None
-    """The first seed of the consecutive range."""
+    """The first seed. The other seeds follow consecutively."""
     virtual_s: float = 0.0
     cpu_s: float = 0.0
     faults: Counter[str] = field(default_factory=Counter)
@@ -70,9 +70,10 @@ def run_seeds(plan: Plan, seeds: Sequence[int], jobs: int = 0) -> Iterator[SeedR
 
 
 def _exit_with_parent() -> None:
-    """Make this worker process ignore Ctrl-C and exit when its parent exits, even if the parent has already exited.
+    """Make this worker process exit when its parent exits, and ignore Ctrl-C. The worker also exits if the parent is
+    already gone.
 
-    `child_process_group` is not sufficient: a worker could join the group after all its members were killed.
+    Killing the process group is not enough, because a new worker could join the group just after the kill.
     """
     os.setpgid(0, 0)
     parent = multiprocessing.parent_process()
@@ -147,14 +148,17 @@ def render_report(plan: Plan, tally: CampaignTotals) -> str:
 
 
 MAX_SHRINK_RUNS = 200
-"""Maximum number of simulations for shrinking. At this limit, the shortest failing list so far is used."""
+"""The maximum number of simulations to run while minimizing the faults of a failing seed. At the limit, the smallest
+failing set found so far is reported.
+"""
 
 
 def minimize_faults(numbers: Sequence[int], fails: Callable[[Sequence[int]], bool]) -> tuple[int, ...]:
-    """Return a minimal subset of faults that still fails, by delta debugging (Zeller & Hildebrandt, 2002).
+    """Reduce a failing simulation's faults to a minimal subset that still fails.
 
-    `fails` must be true for the full list `numbers`, and is called with up to `MAX_SHRINK_RUNS` non-empty subsets.
-    Removing any single fault from the result makes the simulation pass, unless the run limit was reached.
+    The algorithm is delta debugging (Zeller & Hildebrandt, 2002). `fails` tests a non-empty subset, and must return
+    True for the full list `numbers`. Every fault in the result is needed for the failure, unless the search stopped
+    after `MAX_SHRINK_RUNS` tests.
     """
     kept, parts, runs = list(numbers), 2, 0
     if fails(()):

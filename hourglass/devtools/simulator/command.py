@@ -107,7 +107,8 @@ def sim(
 def exit_immediately_on_interrupt() -> Iterator[None]:
     """Exit the process immediately on Ctrl-C.
 
-    A simulation has nothing to clean up, and each of its many asyncio tasks would otherwise report the interruption.
+    A normal shutdown would print an error for each of the simulation's many asyncio tasks. A simulation has nothing to
+    clean up.
     """
 
     def end(*_: object) -> None:

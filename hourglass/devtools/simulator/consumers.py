@@ -13,8 +13,8 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, PhaseIndex, W
 
 ACCEPTING_CONSUMER, REVERTING_CONSUMER = Address(b"\xc1" * ADDRESS_BYTES), Address(b"\xc2" * ADDRESS_BYTES)
 CRE_RECEIVER = Address(b"\xc3" * ADDRESS_BYTES)
-"""The address of a consumer written for the Chainlink Runtime Environment (CRE). Such a consumer is not told an
-execution's initiator or sequence number.
+"""The address of the simulated consumer that uses the Chainlink Runtime Environment (CRE) interface. This interface
+passes neither an execution's initiator nor its sequence number.
 """
 
 

@@ -1,8 +1,7 @@
 """Crash injection for simulated nodes, including crashes in the middle of an I/O operation.
 
-A killed process must not send, write or receive anything. The wrappers around a node's connections therefore check
-before and after each operation whether the process is alive. After a crash, their operations never succeed, no matter
-how long the node's tasks take to be cancelled.
+Cancelling a node's tasks takes time, but a crashed node must stop all I/O at once. The node's connections are therefore
+wrapped. Each wrapper checks that the node is alive before and after every operation.
 """
 
 import asyncio
@@ -66,13 +65,15 @@ class NodeRun:
     """Callback invoked once when the process is killed."""
     alive: bool = True
     armed: CrashPoint | None = None
-    """The crash point at which the process will be killed, if any."""
+    """The crash point at which the process is scheduled to be killed, or None if no crash is scheduled."""
     passes_before_crash: int = 0
-    """Number of times the process may pass the armed crash point before it is killed."""
+    """The number of times that the process survives the scheduled crash point before it is killed there."""
     passed: Counter[CrashPoint] = field(default_factory=Counter)
 
     def survives_crash_point(self, step: CrashPoint) -> bool:
-        """Pass a crash point from synchronous code. Return True if the process is still alive."""
+        """Reach a crash point in synchronous code, and crash if a crash is scheduled there. Return True if the process
+        is still alive.
+        """
         if not self.alive:
             return False
         self.passed[step] += 1
@@ -81,7 +82,7 @@ class NodeRun:
         return self.alive
 
     async def pass_crash_point(self, step: CrashPoint) -> None:
-        """Pass a crash point. Blocks forever if the process is dead."""
+        """Reach a crash point, and crash if a crash is scheduled there. After a crash, this method never returns."""
         if not self.survives_crash_point(step):
             await asyncio.get_running_loop().create_future()
 
@@ -105,7 +106,7 @@ class CrashableDelivery:
 
     @property
     def backlog_age_s(self) -> float:
-        """See `Delivery`."""
+        """How long the message waited on the bus, in seconds. See `Delivery`."""
         return self._inner.backlog_age_s
 
     async def ack(self) -> None:
@@ -116,7 +117,9 @@ class CrashableDelivery:
 
 
 OutgoingMessages = Callable[[str, bytes], list[tuple[str, bytes]]]
-"""A hook that maps a node's outgoing message to the messages actually published. Honest nodes change nothing."""
+"""A function that takes a node's outgoing message and returns the messages to publish instead. Byzantine nodes use it
+to tamper with their messages.
+"""
 
 
 def send_unchanged(subject: str, data: bytes) -> list[tuple[str, bytes]]:
@@ -224,11 +227,11 @@ class CrashableJournal:
     disk: Disk
     process: NodeRun
     on_signed: Callable[[Observation | Attestation], None] = lambda _: None
-    """Callback invoked as soon as a signature is journaled, since the node may publish it much later."""
+    """A callback that is invoked when a signature is written to the journal."""
 
     @property
     def watermark(self) -> ChainTime:
-        """The watermark of the journal on disk."""
+        """The chain time before which the journal on disk may be incomplete."""
         return self.disk.journal.watermark
 
     @property
@@ -258,12 +261,12 @@ class CrashableJournal:
         return self.disk.journal.attestation(slot)
 
     def may_contain(self, slot: ObservationSlot | Slot) -> bool:
-        """Delegate to the journal on disk. Raises SignerError after a crash."""
+        """Return True if the journal may hold a signature for the slot. Raises SignerError after a crash."""
         self._require_alive()
         return self.disk.journal.may_contain(slot)
 
     def is_pruned(self, slot: ObservationSlot | Slot) -> bool:
-        """Delegate to the journal on disk. Raises SignerError after a crash."""
+        """Return True if the journal may have pruned the slot's signatures. Raises SignerError after a crash."""
         self._require_alive()
         return self.disk.journal.is_pruned(slot)
 

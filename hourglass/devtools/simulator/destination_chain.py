@@ -51,13 +51,13 @@ DESTINATION_CHAIN_ID = ChainId(8_453)
 REMOTE_DELIVERIES_ADDRESS = Address(b"\xde" * ADDRESS_BYTES)
 THRESHOLD = BasisPoints(6_667)
 CONFIRMATIONS = UNTIL_FINALIZED
-"""The confirmations required before a cross-chain report is signed. Reports wait for finality, because no simulated
-reorg replaces a finalized block.
+"""The confirmations that a result needs before its cross-chain report is signed. The value means "wait for finality",
+which is safe from all simulated reorgs.
 """
 LIMITS = RemoteLimits(min_stake=1, max_table_age_s=DEFAULT_TABLE_AGE_S)
 """The destination's minimum stake and maximum table age, chosen so that no simulation hits either limit."""
 FAILURE_RATE = 0.3
-"""Fraction of requests that fail until faults are cleared."""
+"""The fraction of requests to the destination chain that fail while faults are active."""
 DeliveryKey = tuple[WorkflowId, PhaseIndex, int]
 
 
@@ -100,7 +100,9 @@ class SimulatedDestinationChain:
         number: int,
         named: ConsumerRegistration | None = None,
     ) -> bool:
-        """Return True if the result was delivered. `named` is ignored, because simulations never replace a consumer."""
+        """Return True if the result was delivered. The consumer registration `named` is ignored, because each simulated
+        phase keeps the same consumer.
+        """
         self._maybe_fail()
         return (workflow_id, phase_index, number) in self.delivered
 
@@ -194,7 +196,7 @@ class ByzantineRelayer:
     random: Random
 
     async def send(self, call: Call, *_: object) -> Receipt:
-        """Send the call, corrupting one byte of a report delivery half of the time."""
+        """Send the transaction. If it delivers a report, corrupt one byte with a probability of 50%."""
         if isinstance(call, DeliverReport) and self.random.random() < 0.5:
             call = replace(call, data=corrupt_result(call.data))
         return await self.chain.send(call)

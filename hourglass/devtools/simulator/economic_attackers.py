@@ -32,15 +32,18 @@ INSURED_PAYLOAD = b"as agreed"
 MAX_INSURED_WEI = ETHER
 PREMIUM_BPS = 200
 MAX_EARLY_START_S = 100.0
-"""Maximum time by which an attacker starts an execution before emitting its event. It exceeds the phase timeout, so the
-execution can fail before the event exists.
+"""The maximum time between an attacker's start of an execution and the event that is supposed to have caused it.
+
+The value exceeds the phase timeout, so the execution can fail before the event happens.
 """
 MAX_UINT256 = 2**256 - 1
 
 
 @dataclass(slots=True)
 class EconomicAttackers:
-    """Economic attacks, each with its own account. `services` holds the schedules under attack."""
+    """Simulated attackers that try to profit at the expense of others. Each attacker has its own account. `services`
+    holds the attacked schedules.
+    """
 
     ledger: Ledger
     random: Random
@@ -60,7 +63,9 @@ class EconomicAttackers:
     # ── Third party ──
 
     async def start_before_event(self, force: float) -> None:
-        """Start an execution for an event before emitting the event, possibly after the execution has failed."""
+        """Start an execution for an event that has not happened yet, and emit the event later. By then, the execution
+        may have failed.
+        """
         word = self.services.unique_word()
         try:
             # The nonce gap keeps this transaction in the mempool until the gap is filled below.

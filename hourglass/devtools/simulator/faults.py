@@ -25,16 +25,17 @@ MAX_HANDLER_DELAY_S = 30.0
 CLOCK_SKEWS_S = (-3_600.0, -5.0, 5.0, 50.0, 3_600.0)
 """Possible offsets of a skewed clock, in seconds. Positive values run ahead."""
 MAX_OUTAGE_S = 5.0
-"""Maximum downtime when all nodes are killed. It is short, so nodes resume open phases from their journals."""
+"""The maximum duration of an outage of all nodes. The outage is short enough for the nodes to resume their open phases.
+"""
 STALE_JOURNAL_AGE_S = 75.0
-"""Age beyond which an agent treats its journal as stale: the freshness limit plus the heartbeat interval."""
+"""The age in seconds beyond which an agent considers its journal outdated."""
 MAX_BLOCKS_BEFORE_REORG = 3
 """Maximum number of blocks between a phase's completion and the reorg that removes it."""
 COMPLETION_TIMEOUT_S = 30.0
 """How long to wait for a phase's completion."""
 RATED_CONCURRENCY = 1
-"""Number of concurrent executions that every simulated network can handle. A load burst starts twice this number of
-extra executions.
+"""The number of concurrent executions that a simulated network must be able to handle. To overload the network, a burst
+adds twice this number.
 """
 
 
@@ -218,7 +219,9 @@ def _reorg(world: SimulatedNetwork, fault: InjectedFault) -> None:
 
 
 async def _reorg_completed_phase(world: SimulatedNetwork, fault: InjectedFault) -> None:
-    """Wait for a phase to complete, optionally let the nodes see it, then reorg out its block."""
+    """Wait for a phase to complete, and then remove its block with a reorg. Optionally, the nodes get time to see the
+    block first.
+    """
     first = world.ledger.head.number + 1
     completed = None
     for _ in range(int(COMPLETION_TIMEOUT_S / BLOCK_S)):

@@ -44,15 +44,15 @@ class EventCounts:
     only waste gas.
     """
     speculative: int = 0
-    """Number of phases completed with speculative signatures, made before the phase started on chain."""
+    """The number of phases that completed with signatures made before the phase had started on chain."""
     speculation_discarded: int = 0
-    """Number of phases that honest operators signed speculatively but that completed in a regular round."""
+    """The number of phases whose speculative signatures went unused, because the phase completed in a regular round."""
     delivered: int = 0
     """Number of results delivered to consumer contracts."""
     delivered_cross_chain: int = 0
     """Number of results delivered on the destination chain."""
     scheduled: Counter[str] = field(default_factory=Counter)
-    """The outcomes of schedules' occurrences and events."""
+    """Counts how the schedules' occurrences and events were handled, by outcome."""
     checked_signatures: Counter[str] = field(default_factory=Counter)
     """Number of honest signatures checked by the oracle, by kind."""
     mutations: Counter[Mutation] = field(default_factory=Counter)
@@ -61,9 +61,10 @@ class EventCounts:
 
 @dataclass(slots=True)
 class EconomicInvariantChecker:
-    """Checks economic invariants: insurance and schedule solvency, and which results the CRE receiver accepts.
+    """Checks the simulation's economic invariants.
 
-    `report_violation` is called with a description of each violation.
+    The insurance contract and the schedules must stay solvent. The Chainlink CRE receiver must get only the results
+    that it should accept. `report_violation` is called with a description of each violation.
     """
 
     report_violation: Callable[[str], None]
@@ -266,7 +267,9 @@ class InvariantChecker:
             )
 
     def _may_be_certified(self, slot: Slot, table: AnyTable, digest: bytes, threshold: BasisPoints) -> bool:
-        """Return True if the honest signatures on this digest plus all Byzantine operators reach the threshold."""
+        """Return True if a valid certificate could exist for this digest. All Byzantine operators are assumed to sign
+        along with the honest signers.
+        """
         honest = [operator for operator in self.honest if self._digests.get((operator, slot)) == digest]
         signers = [
             operator
@@ -295,8 +298,8 @@ class InvariantChecker:
     def _should_reach_receiver(self, execution_id: ExecutionId) -> bool:
         """Return True if this execution's result should be delivered to the Chainlink CRE receiver.
 
-        The workflow's creator must have started the execution, and it must be newer than every execution whose result
-        the receiver has accepted.
+        There are two requirements. The workflow's creator must have started the execution. The receiver must not have
+        accepted a result of the same or a newer execution.
         """
         state = self.ledger.latest_block.state
         execution, number = state.executions[execution_id], execution_number(state, execution_id)
@@ -309,8 +312,10 @@ class InvariantChecker:
     # ── Final checks ──
 
     def check_final_state(self, must_complete: Sequence[ExecutionId]) -> None:
-        """Run the final checks: all executions ended, all results were delivered, and the executions in `must_complete`
-        succeeded.
+        """Check the state at the end of a simulation.
+
+        All executions must have ended, and all results must have been delivered. The executions in `must_complete` must
+        have succeeded.
         """
         state = self.ledger.latest_block.state
         for execution_id, execution in state.executions.items():
@@ -334,8 +339,9 @@ class InvariantChecker:
                 )
 
     def check_liveness(self, calm_since: float) -> None:
-        """Check that authorized executions and tasks succeeded without a retry if they started after the period of
-        heavy faults.
+        """Check that the network works normally after the period of heavy faults.
+
+        Every authorized execution or task that started after this period must have succeeded without a retry.
         """
         history, state = self.oracle.history, self.ledger.latest_block.state
         history.update(self.oracle.clock())

@@ -109,7 +109,9 @@ AGGREGATOR_TIMING = {"solicit_s": 2.0, "turn_s": 6.0, "resubmit_s": 3.0, "recall
 POLL_S = 2.0
 BACKUP_S = 15.0
 MAX_TASKS_PER_NODE = 300
-"""Maximum average number of asyncio tasks per node. Each in-flight job needs only a few, so more indicates a leak."""
+"""The maximum number of asyncio tasks per node, averaged over all nodes. A higher number indicates that tasks are
+leaking.
+"""
 
 
 @cache
@@ -155,7 +157,7 @@ class SimulatedNetwork:
     opponents: EconomicAttackers | None = None
     """The economic attackers, or None if their fault types are disabled."""
     final_block: int = 0
-    """Reorgs never replace this block or earlier ones."""
+    """The number of the latest block that is safe from simulated reorgs."""
     started_at: ChainTime = ChainTime(0)
     """The time at which nodes start."""
     _executions: int = 0
@@ -264,7 +266,7 @@ class SimulatedNetwork:
             self.attacker.attack()
 
     async def execute(self) -> ExecutionId:
-        """Start an execution, resending until it is mined, since users' transactions can also be dropped."""
+        """Start an execution. The simulation can drop the transaction, so it is sent again until it is mined."""
         number, self._executions = self._executions, self._executions + 1
         chosen_workflow = self.workflows[(self.seed + number) % len(self.workflows)]
         payload = f"execution {number}".encode()
@@ -297,7 +299,9 @@ class SimulatedNetwork:
             await asyncio.sleep(BACKUP_S)
 
     def check_resource_bounds(self) -> None:
-        """Check that duty and task counts stay bounded, and that no honest operator is accused of equivocation."""
+        """Check that the nodes' pending work and asyncio tasks stay within limits. Also check that no honest operator
+        is accused of signing conflicting results.
+        """
         for node in self.agents:
             if node.inner is not None and len(node.inner.duties) > MAX_DUTIES:
                 self.checker.report_violation(
@@ -325,7 +329,7 @@ class SimulatedNetwork:
         ]
 
     def open_tasks(self) -> list[TaskHash]:
-        """List the mailbox's tasks that have neither a result nor expired."""
+        """List the TaskMailbox tasks that are still waiting for a result and have not expired."""
         tasks, now = self.ledger.latest_block.state.tasks, self.ledger.head.timestamp
         return [task_hash for task_hash, task in tasks.items() if task.status_at(now) is TaskStatus.CREATED]
 
@@ -495,7 +499,9 @@ def _derive_operator_keys(index: int) -> OperatorKeys:
 
 
 def _is_committed_to_judge(seed: int, index: int) -> bool:
-    """Return True if this simulated operator enables `committed_to_judge`. Two thirds of the operators enable it."""
+    """Return True if this simulated operator enables the `committed_to_judge` setting. The setting is enabled for two
+    thirds of the simulated operators.
+    """
     return (seed + index) % 3 != 0
 
 

@@ -93,10 +93,12 @@ class SimulatedNode:
     clock_ahead_s: float = 0.0
     """The node's clock skew in seconds. Negative values mean that the clock is behind."""
     fault_exposure: FaultExposure = field(default_factory=FaultExposure)
-    """The injected faults that have affected this node, which the oracle takes into account."""
+    """A record of the faults that were injected into this node. The checks of the node's signatures make allowances for
+    these faults.
+    """
     inner: Any = None
-    """The production node object, set once the node is ready. After a crash, the old object stays here until the
-    restarted node is ready.
+    """The production agent or aggregator that this simulated node runs. It is set when the node becomes ready, and
+    replaced after each restart.
     """
     crash_count: int = 0
     _process: NodeRun | None = None
@@ -130,7 +132,7 @@ class SimulatedNode:
             self._process.kill()
 
     def schedule_crash(self, step: CrashPoint, spared: int = 0) -> None:
-        """Kill the node when it reaches this crash point, after letting it pass `spared` times."""
+        """Schedule a crash at this crash point. The node first passes the point unharmed `spared` times."""
         if self._process is not None:
             self._process.armed = step
             self._process.passes_before_crash = self._process.passed[step] + spared
@@ -183,7 +185,9 @@ SLOW_REQUEST_RATE = 0.25
 
 @dataclass(slots=True, kw_only=True)
 class CrashableChain(MemoryChain):
-    """A `MemoryChain` for one run of a node that can crash, with a faulty endpoint."""
+    """A node's connection to the fake chain, with injected crashes and RPC faults. Each restart of the node creates a
+    new connection.
+    """
 
     endpoint_faults: EndpointFaults
     process: NodeRun

@@ -100,7 +100,7 @@ MAX_FAULT_DURATION_S = 40.0
 REORG_DEPTHS = (1, 1, 2, 2, 8, 64)
 """Depths of reorgs, in blocks."""
 SHALLOW_REORG_FORCE = 0.6
-"""Threshold on a fault's intensity (`force`). A reorg with a lower intensity replaces at most two blocks."""
+"""The fault intensity (`force`) below which a reorg is shallow. A shallow reorg replaces at most two blocks."""
 BRIEF_FAULT_DURATION_S = 1.0
 BRIEF_FAULT_INTERVAL_S = (4.0, 20.0)
 
@@ -133,7 +133,7 @@ class InjectedFault:
     kind: FaultKind
     lasts_s: float
     target: int
-    """The node's index, modulo the number of nodes."""
+    """Selects the node that the fault affects. The node's index is this value modulo the number of nodes."""
     force: float
     """The fault's intensity, from 0 to 1."""
 
@@ -145,8 +145,8 @@ class InjectedFault:
 
 
 def seeded_random(seed: int, name: str) -> Random:
-    """Return a separate random generator for one part of the simulation, so that its draws do not affect the other
-    parts.
+    """Return a random generator for one part of the simulation. Each part has its own generator, so the parts do not
+    change each other's random numbers.
     """
     return Random(int.from_bytes(sha256(f"{seed}/{name}".encode()).digest()[:8], "big"))
 
@@ -179,7 +179,9 @@ def schedule_faults(plan: Plan, seed: int, length_s: float) -> tuple[InjectedFau
 
 
 def generate_brief_faults(plan: Plan, seed: int) -> Iterator[InjectedFault]:
-    """Yield an endless series of brief faults for the period after the main faults. `at_s` is the delay before each."""
+    """Yield brief faults endlessly, for the calm period that follows the heavy faults. Each fault's `at_s` is the time
+    to wait before injecting it.
+    """
     kinds = sorted(
         (plan.faults & TRANSIENT_FAULTS) - _excluded_faults(plan, seed), key=lambda kind: kind.name
     )
@@ -198,9 +200,9 @@ def generate_brief_faults(plan: Plan, seed: int) -> Iterator[InjectedFault]:
 def _excluded_faults(plan: Plan, seed: int) -> frozenset[FaultKind]:
     """Return the fault types that this seed excludes.
 
-    Each seed injects either reorgs or journal loss, never both, because the combination is unsafe. A reorg can restart
-    a signed attempt with different inputs, and an operator that has lost its journal would sign the attempt again. In
-    production, `chain.confirmations` must cover the depth of reorgs to prevent this.
+    A seed never combines reorgs with journal loss, because the protocol is unsafe under both. A reorg can restart a
+    signed attempt with different inputs. An operator without its journal would then sign the same attempt twice.
+    Production nodes prevent this by setting `chain.confirmations` to cover the deepest reorg.
     """
     if not (plan.faults & REORG_FAULTS and plan.faults & JOURNAL_LOSS_FAULTS):
         return frozenset()
@@ -230,7 +232,7 @@ def choose_byzantine_operators(plan: Plan, seed: int, weights: Collection[int]) 
 
 
 def choose_byzantine_aggregators(plan: Plan, seed: int) -> frozenset[int]:
-    """Choose the index of at most one Byzantine aggregator, and only if an honest aggregator remains."""
+    """Choose the indexes of the Byzantine aggregators. At most one is chosen, and at least one aggregator stays honest."""
     if FaultKind.AGGREGATOR_LIES not in plan.faults or plan.aggregators < 2:
         return frozenset()
     random = seeded_random(seed, "lying aggregators")

@@ -35,14 +35,16 @@ class ScheduleChecker:
     report_violation: Callable[[str], None]
     """Callback invoked with a description of each invariant violation."""
     counts: Counter[str]
-    """The outcomes of occurrences and events."""
+    """Counts how the schedules' occurrences and events were handled, by outcome."""
     _events: dict[bytes, list[TriggerEvent]] = field(default_factory=dict)
     """Cache of each block's trigger events, by block hash."""
 
     # ── Final checks ──
 
     def pending_starts(self) -> list[str]:
-        """Describe the occurrences and events that are due and affordable but still need an execution."""
+        """List the executions that schedules should have started but have not, as descriptions. A start that the
+        schedule cannot pay for is left out.
+        """
         now, found = self.ledger.head.timestamp, []
         for address, schedule in self._creator_schedules():
             if isinstance(schedule.kind, TimedScheduleState):
@@ -157,8 +159,8 @@ class ScheduleChecker:
             yield mined
 
     def _creator_schedules(self) -> Iterator[tuple[Address, StoredSchedule]]:
-        """Yield the schedules that are owned by their workflow's creator. Schedules owned by third parties are not
-        checked, because nothing is guaranteed for them.
+        """Yield the schedules that belong to the creator of their workflow. The protocol gives no guarantees for other
+        schedules, so those are not checked.
         """
         schedules = self.ledger.latest_block.state.schedules
         return (
@@ -175,10 +177,10 @@ class ScheduleChecker:
         return started
 
     def _is_event_handled(self, executions: list[ExecutionState], event_block: BlockNumber) -> bool:
-        """Return True if the event needs no further execution.
+        """Return True if the schedule does not need to start another execution for the event.
 
-        That is the case if one of its executions is running or has a result, or if no retries remain. Executions that
-        started before the event's block are ignored.
+        An event is handled if one of its executions is running or has a result. It is also handled if no retries
+        remain. Executions that started before the event are ignored.
         """
         before = self.ledger.get_block(event_block - 1)
         assert before is not None
@@ -220,7 +222,11 @@ class ScheduleChecker:
 
 
 def _is_due(event: TriggerEvent, awaited: EventScheduleState, mined: MinedBlock) -> bool:
-    """Return True if the schedule awaits the event, and the creator authorized its upstream execution, if any."""
+    """Return True if the schedule should start an execution for this event.
+
+    The event must match the schedule's filter. If the event is another execution's result, the workflow's creator must
+    have authorized that execution.
+    """
     topics = zip(awaited.topics, event.topics, strict=False)
     if event.emitter != awaited.emitter or any(any(wanted) and wanted != topic for wanted, topic in topics):
         return False

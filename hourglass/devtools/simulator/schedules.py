@@ -29,17 +29,21 @@ GWEI, ETHER = 10**9, 10**18
 TIMED_SCHEDULE_COUNT = 1
 """Number of time-based schedules."""
 SCHEDULE_DURATION_S = 130
-"""Seconds until the schedules end. Some occurrences fall after the main faults have stopped."""
+"""The number of seconds for which the simulated schedules run. They continue into the calm period after the heavy
+faults.
+"""
 INTERVALS_S = (17, 29, 43)
 CATCH_UPS_S = (0, 0, 20, 90)
 BURSTS = 2
 BURST_SIZE_LIMITS = (1, 1, 2, 2, 8)
-"""Possible upper limits for the number of event-emitting transactions in a burst."""
+"""The possible size limits of a burst of events. A size is the number of transactions that are sent together."""
 MAX_EVENTS_PER_TRANSACTION = 2
 """Maximum number of events per transaction."""
 FAKE_TRANSACTION_FORCE = 0.4
-"""Threshold on a fault's intensity (`force`) that selects the kind of fake event. Up to this value, the fake event
-refers to a nonexistent transaction. Above it, the event refers to a nonexistent log of a real transaction.
+"""The fault intensity (`force`) that separates the two kinds of fake event.
+
+Up to this intensity, the attacker invents a whole transaction. Above it, the attacker invents a log in a real
+transaction.
 """
 
 
@@ -105,7 +109,9 @@ class SimulatedSchedules:
             self._send(self.user, CallContract(EMITTER, b"".join(self.unique_word() for _ in range(words))))
 
     def start_for_fake_event(self, force: float) -> None:
-        """Start an execution for an event that never happened, which the schedule contract cannot detect."""
+        """Start an execution for an event that never happened. The schedule contract cannot verify events, so it
+        accepts the start.
+        """
         for address, schedule_state in self.ledger.latest_block.state.schedules.items():
             if (
                 not isinstance(schedule_state.kind, EventScheduleState)

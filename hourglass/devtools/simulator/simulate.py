@@ -25,8 +25,8 @@ MIN_FAULT_PERIOD_S = 36.0
 EXECUTION_INTERVAL_S = 12.0
 """Interval between the starts of two executions."""
 CALM_SHARE = 4
-"""A fraction 1 / CALM_SHARE of the executions starts in the calm period, after the heavy faults. Executions in that
-period must complete.
+"""Sets the share of executions that start after the heavy faults have ended: one in `CALM_SHARE`. These executions must
+complete.
 """
 ATTEMPTS, DEPTH = 3, 4
 """The maximum number of attempts per phase, and the length of the longest chain of dependent phases."""
@@ -35,8 +35,8 @@ EXECUTION_TIMEOUT_S = 2.0 * TIMEOUT_S * ATTEMPTS * DEPTH
 
 
 DELIVERY_TIMEOUT_S = 900.0
-"""Time limit for all results to be delivered. Retries use exponential backoff, so the delay after an outage is at most
-as long as the outage itself.
+"""The time limit for delivering all results. It allows for exponential backoff, which can delay a retry by as long as
+the preceding outage lasted.
 """
 
 
@@ -67,10 +67,10 @@ class SeedResult:
 def simulate(
     plan: Plan, seed: int, only: Collection[int] | None = None, keep_trace: bool = False
 ) -> SeedResult:
-    """Run one seed. `only` selects faults by number; None injects all of them.
+    """Run the simulation for one seed.
 
-    Byzantine nodes are active regardless of `only`, unless `plan.faults` excludes them. The simulation runs on virtual
-    time and uses no files, sockets or subprocesses.
+    `only` lists the numbers of the faults to inject, and None injects all faults. `only` does not affect Byzantine
+    nodes, which `plan.faults` controls. The simulation runs on virtual time and uses no files, sockets or subprocesses.
     """
     executions = required_execution_count(plan, seed)
     calm = max(1, executions // CALM_SHARE)
@@ -104,7 +104,9 @@ Scenario = Callable[[SimulatedNetwork], Awaitable[None]]
 def run_scenario(
     plan: Plan, seed: int, script: Scenario, faults: tuple[InjectedFault, ...] = (), keep_trace: bool = False
 ) -> SeedResult:
-    """Build a network, run the scenario, and return the result. `faults` is only copied into the result."""
+    """Build a network, run the scenario on it, and return the result. This function does not inject `faults`, but lists
+    them in the result.
+    """
     world = SimulatedNetwork.build(plan, seed, keep_trace)
     began = process_time()
     ended_at = 0.0

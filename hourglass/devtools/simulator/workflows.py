@@ -72,7 +72,9 @@ def main_workflows() -> tuple[CompiledWorkflow, ...]:
 
 @cache
 def scheduled_workflow() -> CompiledWorkflow:
-    """The workflow that schedules execute: a single phase, so that there can be many executions."""
+    """Return the workflow that the simulated schedules start. It has only one phase, which keeps its many executions
+    cheap.
+    """
     return _compile(_single_phase_workflow(Workflow("service")))
 
 
@@ -112,7 +114,9 @@ def event_triggered_workflow() -> CompiledWorkflow:
 
 @cache
 def upstream_workflow() -> CompiledWorkflow:
-    """Return the upstream workflow of `downstream_workflow`. It also defines the handler for TaskMailbox tasks."""
+    """Return the workflow whose results start `downstream_workflow`. The returned workflow also has the handler for
+    TaskMailbox tasks.
+    """
     workflow = _single_phase_workflow(Workflow("source"))
 
     @workflow.task
@@ -124,7 +128,7 @@ def upstream_workflow() -> CompiledWorkflow:
 
 @cache
 def downstream_workflow() -> CompiledWorkflow:
-    """The workflow that starts after each result of `source`."""
+    """Return the workflow that starts after each result of `upstream_workflow`."""
     workflow = Workflow("follower")
 
     @workflow.immediate(**ON_ECDSA)

@@ -38,10 +38,10 @@ from hourglass.workflow.trigger_conditions import ChainEvent
 EVENT_EMITTER = Address(b"\xe8" * ADDRESS_BYTES)
 """Address of the contract that emits the events for the event-triggered workflow."""
 WORKLOAD_PROBABILITY = 0.2
-"""The probability of each workload in a seed."""
+"""The probability that a simulation includes a given extra workload."""
 LATEST_START_S = 110.0
-"""The latest time at which a workload starts. It is late enough that some workloads start after the heavy faults, and
-those workloads must complete.
+"""The latest time at which an extra workload can start. It lies after the heavy faults, so some workloads run in the
+calm period and must complete.
 """
 RESULT_WAIT_S = 30
 """How long the simulated third party waits for the result of the upstream execution that it started."""
@@ -114,7 +114,9 @@ class Workloads:
                 await self._trigger_with_third_party_result(word)
 
     async def _trigger_with_third_party_result(self, word: bytes) -> None:
-        """Trigger the creator's schedule with a fake result, or with the result of a third party's execution."""
+        """Try to start the creator's workflow with an unauthorized result. The result is either fake or comes from an
+        execution that a third party started.
+        """
         if self.random.random() < 0.25:
             awaited = self._upstream_result_filter()
             self._start_schedules_for_event(

@@ -35,7 +35,7 @@ class Faults:
     """The probabilities, from 0 to 1, that a published message is dropped, duplicated or delayed."""
 
     drop: float = 0.0
-    """The probability that the stream acknowledges a message without storing it."""
+    """The probability that a message is lost, although the publisher receives an acknowledgement."""
     duplicate: float = 0.0
     delay: float = 0.0
     """The probability that a message arrives up to `max_delay_s` late, possibly out of order."""
@@ -77,10 +77,10 @@ class _DurableConsumer:
     """The time at which the consumer last received a message."""
     notes: MetadataProvider = dict
     listeners: set[object] = field(default_factory=set)
-    """One marker for each connection that waits for messages."""
+    """The connections that are waiting for messages. Each is represented by a unique object."""
     next: int = 0
     unacknowledged: dict[int, float] = field(default_factory=dict)
-    """The redelivery time of each unacknowledged message, by stream position."""
+    """Maps the stream position of each unacknowledged message to the time at which it will be delivered again."""
 
 
 @dataclass(slots=True)
@@ -243,7 +243,9 @@ class MemoryBus:
         return ConsumerState(found.since, found.last, bool(found.listeners), found.notes())
 
     async def history_complete_since(self, stream: str) -> float | None:
-        """Return the stream's creation time. The fake never evicts messages, so its history starts at that time."""
+        """Return the time since which the stream has kept every message. The fake never evicts messages, so this is the
+        stream's creation time.
+        """
         await self._wait_until(self._is_connected)
         stored_stream = self.hub.streams.get(stream)
         return None if stored_stream is None else stored_stream.since

@@ -52,7 +52,9 @@ class MemoryJournal:
         return self._attestations.get(slot.observation_slot, {}).get(slot.round)
 
     def is_pruned(self, slot: ObservationSlot | Slot) -> bool:
-        """Return True if signatures for the slot may have been pruned, by this journal or by an imported journal."""
+        """Return True if the slot's signatures may have been deleted because of their age. This includes deletions in a
+        journal that was imported.
+        """
         if slot.tick and self._latest_ticks.get(_attempt_key(slot), 0) >= slot.tick + RETAINED_TICKS:
             return True
         return (slot.execution_id, slot.phase_index, slot.attempt) in self._past
@@ -79,7 +81,9 @@ class MemoryJournal:
             self._observations.pop(old, None)
 
     def record_heartbeat_time(self, alive: ChainTime, watermark: ChainTime) -> None:
-        """Advance the heartbeat time and the watermark. Neither value ever decreases."""
+        """Record the heartbeat time and the watermark, the time before which the journal may be incomplete. Neither
+        value ever decreases.
+        """
         self.last_heartbeat = ChainTime(max(self.last_heartbeat or 0, alive))
         self.watermark = ChainTime(max(self.watermark, watermark))
 

@@ -1,4 +1,4 @@
-"""Byzantine nodes whose message mutations are derived from the message schema.
+"""Byzantine nodes for the simulator. They use the message schema to mutate any field of any message.
 
 | module | contents |
 |---|---|
@@ -8,7 +8,7 @@
 | `chain_requests` | the requests that anybody can build from chain state |
 | `aggregator`, `operators` | the Byzantine nodes |
 
-A new field or message type needs no change here, but a new kind of signature does. `Coalition.re_sign_message` must
-be able
-to produce it, or every mutation of the signed fields is rejected by the signature check and tests nothing else.
+New fields and message types are covered automatically. A new kind of signature must be added to
+`Coalition.re_sign_message`. Otherwise the mutated messages would all fail the signature check, and later checks would
+go untested.
 """

@@ -1,7 +1,7 @@
-"""A Byzantine aggregator: a production aggregator whose output is tampered with, plus an active attacker.
+"""A Byzantine aggregator for the simulator. It runs the production code, tampers with the output, and sends attacks of
+its own.
 
-The attacker is a rushing adversary: it sees each block and each honest message first, and its own messages arrive
-before the honest messages.
+The attacker sees every block and every honest message first. Its own messages arrive before the honest ones.
 """
 
 import asyncio
@@ -37,26 +37,30 @@ from messages.wire import Message
 INITIAL_MUTATIONS = 2
 """Number of mutated requests sent for a new slot, before any honest request."""
 REPEAT_ATTACK_PROBABILITY = 0.4
-"""Base probability of attacking an open slot again in each pass over the slots. It is divided by the square of the
-number of earlier attacks on that slot.
+"""The base probability of attacking an open slot again. The actual probability is this value divided by n², where n is
+the number of earlier attacks on the slot.
 """
 LATE_ATTACK_PROBABILITY = 0.05
-"""Probability per pass of attacking a previously attacked slot, which may have closed."""
+"""The probability of attacking an old slot during one pass over the slots. The old slot may already be closed."""
 ATTACK_INTERVAL_RANGE_S = (0.2, 6.0)
 """The range of the time between two passes over all open slots."""
 FRONT_RUN_PROBABILITY = 0.15
-"""Fraction of honest aggregators' messages that the attacker front-runs with a mutated copy."""
+"""The fraction of honest aggregators' messages for which the attacker publishes a mutated copy first."""
 UNMUTATED_PROBABILITY = 0.4
 """Fraction of the attacker's own messages that are sent without mutation."""
 
 
 @dataclass(slots=True)
 class ByzantineAggregator:
-    """Tampers with a production aggregator's output and attacks slots from the coalition's aggregator account."""
+    """A Byzantine aggregator. It tampers with the output of a production aggregator, and also sends forged messages of
+    its own.
+    """
 
     account: Account
     relayer: Account
-    """The account that submits the attacker's certificates, so that the production node's nonces are not disturbed."""
+    """The account from which the attacker submits certificates. A separate account avoids nonce conflicts with the
+    production aggregator.
+    """
     coalition: Coalition
     hub: MemoryHub
     random: Random
@@ -82,7 +86,9 @@ class ByzantineAggregator:
         )
 
     def tamper_with_call(self, call: Call) -> Call:
-        """Return the transaction to send in place of the node's call: unchanged, a no-op, or with falsified data."""
+        """Return a replacement for the aggregator's transaction. The replacement is the original, a no-op, or a copy
+        with falsified data.
+        """
         if not isinstance(
             call, Batch | SubmitPhaseResult | SubmitTaskResult | DeliverResult | StartOccurrence
         ):
@@ -185,7 +191,7 @@ class ByzantineAggregator:
         )
 
     def _next_leader_slot(self, target: Target) -> Slot:
-        """Return the slot of the earliest current or future round that this aggregator leads."""
+        """Find the next round that this aggregator leads, counting the current round. Return the slot for that round."""
         aggregators, slot = self.coalition.ledger.latest_block.state.aggregators, target.request.slot
         first = round_at(self.clock() - target.opened_at, target.length_s)
         if target.request.certified is not None:
@@ -214,8 +220,8 @@ class ByzantineAggregator:
         return coalition.re_sign_message(proposal)
 
     def _submit(self, target: Target) -> None:
-        """Submit a randomly chosen result for this phase or task that has a quorum of signatures, from any round or
-        tick.
+        """Submit a random result for this phase or task. Any result with a quorum of signatures may be chosen, whatever
+        its round or tick.
         """
         slot = target.request.slot
         claims = self.coalition.certifiable_claims(slot.execution_id, slot.phase_index, target.threshold)

@@ -1,4 +1,6 @@
-"""Builds the requests that anybody can derive from chain state, whether or not an honest aggregator would send them."""
+"""Builds phase and task requests from public chain state, as any attacker could. They include requests that an honest
+aggregator would not send.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -78,7 +80,9 @@ def _open_phase_targets(
 def _speculative_targets(
     coalition: Coalition, execution: ExecutionState, sender: Address
 ) -> Iterator[Target]:
-    """Yield the pending phases whose dependencies are all completed or certifiable."""
+    """Yield the phases that can be attacked before they start. Each dependency of such a phase has completed or has
+    enough signatures for a certificate.
+    """
     state, machine_settings = coalition.ledger.latest_block.state, coalition.ledger.home
     workflow, execution_id = state.workflows[execution.workflow_id], execution.execution_id
     results: dict[PhaseIndex, bytes] = {}

@@ -121,10 +121,9 @@ class Coalition:
     # ── Signatures ────────────────────────────────────────────────────────────────────────────────────
 
     def re_sign_message(self, message: Message, mutated: frozenset[str] = frozenset()) -> Message:
-        """Recompute the message's hashes, signatures and certificates, as far as the coalition's keys allow.
+        """Recompute the hashes, signatures and certificates of a mutated message, using the Byzantine nodes' keys.
 
-        `mutate_message` holds the field names on the paths of the mutations. A mutated hash or signature is not
-        recomputed.
+        `mutated` holds the names of the mutated fields. A hash or signature that was itself mutated stays as it is.
         """
         match message:
             case PhaseRequest():
@@ -186,7 +185,10 @@ class Coalition:
         )
 
     def _recompute_inputs(self, request: PhaseRequest, mutated: frozenset[str]) -> PhaseRequest:
-        """With 50% probability, recompute the request's inputs from its certificates, and the inputs hash to match."""
+        """Make a mutated request consistent again, with a probability of 50%.
+
+        The dependency results are copied from the request's certificates, and the inputs hash is recomputed.
+        """
         if "inputs_hash" in mutated or self.random.random() < 0.5:
             return request
         results = request.dependency_results
@@ -201,7 +203,9 @@ class Coalition:
     def certifiable_claims(
         self, execution_id: ExecutionId, phase_index: PhaseIndex, threshold: BasisPoints
     ) -> list[Claim]:
-        """List the claims about a phase or task that have a quorum once the coalition adds its signatures."""
+        """List the results of a phase or task for which the attacker can build a certificate. The honest and Byzantine
+        signatures together must reach a quorum.
+        """
         found = []
         for claim, signatures in self._attested[execution_id, phase_index].items():
             table = self._find_operator_table(claim)
@@ -212,7 +216,9 @@ class Coalition:
         return found
 
     def build_certificate(self, claim: Claim) -> AnyCertificate | None:
-        """Aggregate all available signatures, even below quorum. Return None for an unknown operator table."""
+        """Build a certificate from all available signatures, even if they fall short of a quorum. Return None if the
+        operator table is unknown.
+        """
         table = self._find_operator_table(claim)
         if table is None:
             return None
@@ -226,7 +232,7 @@ class Coalition:
         return certify(table, signed_hash, points, self.ledger.home.backend)
 
     def certified_tick(self, claim: Claim) -> CertifiedTick | None:
-        """Build the claim's certificate in the format of a certified tick."""
+        """Build a certified tick from the signatures that are available for the claim."""
         table, certificate = self._find_operator_table(claim), self.build_certificate(claim)
         if table is None or certificate is None:
             return None

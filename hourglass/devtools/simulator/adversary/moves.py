@@ -1,4 +1,6 @@
-"""A schema-driven fuzzer that mutates any field of any message. It edits wire values, so results may be malformed."""
+"""A fuzzer that can mutate any field of any message, guided by the message schema. It edits the raw encoded values, so
+a mutated message may be malformed.
+"""
 
 from collections import Counter, defaultdict, deque
 from collections.abc import Sequence
@@ -28,9 +30,9 @@ from hourglass.devtools.simulator.adversary.schema import (
 )
 
 RECORDED_MESSAGES_PER_TYPE = 24
-"""Number of recent messages kept per type as a source of values for swaps and replays."""
+"""The number of recent messages to keep for each message type. Mutations copy field values from these messages."""
 MAX_DONOR_ATTEMPTS = 12
-"""Maximum attempts to find a recorded value that fits a field and differs from its current value."""
+"""The maximum number of tries to find a replacement for a field's value among the recorded messages."""
 SECOND_MUTATION_PROBABILITY = 0.25
 """Probability of applying a second mutation to the same message."""
 WORD = 32
@@ -81,7 +83,7 @@ class Mutator:
         return [Mutation(kind, path, move) for path in self._fields[kind] for move in MutationKind]
 
     def record_message(self, data: bytes) -> None:
-        """Keep a well-formed message as a source of values."""
+        """Record a well-formed message, so that later mutations can copy its field values."""
         envelope = msgpack.unpackb(data)
         self._seen[envelope["t"]].append(self._envelope_to_row(envelope))
 
@@ -116,7 +118,9 @@ class Mutator:
         return deck.pop()
 
     def _apply_at_path(self, play: Mutation, layout: Layout, value: Any, depth: int) -> Any:
-        """Apply the mutation to a value that lies `depth` steps along its path. Missing parent values are created."""
+        """Follow the mutation's field path from step `depth` onwards, and mutate the field at the end. Missing parent
+        values are created on the way.
+        """
         if depth == len(play.path):
             return self._apply_mutation(play, layout, value)
         step, above = play.path[depth], play.path[:depth]
@@ -158,7 +162,9 @@ class Mutator:
                 return self._forge_value(layout, value)
 
     def _similar_fields(self, play: Mutation, layout: Layout) -> list[tuple[str, Path]]:
-        """List the fields with the same name (likely to hold valid values) or, half of the time, with the same type."""
+        """List other fields from which a replacement value can be copied. Half of the time these are the fields with
+        the same name, and otherwise those with the same type.
+        """
         by_name = self.random.random() < 0.5
         return [
             (kind, path)
@@ -169,7 +175,9 @@ class Mutator:
         ]
 
     def _copy_recorded_value(self, donors: Sequence[tuple[str, Path]], layout: Layout, present: Any) -> Any:
-        """Return a different value from the `donors` fields of recorded messages, or `present` if none is found."""
+        """Pick a replacement for the value `present` from the `donors` fields of recorded messages. Return `present` if
+        no different value is found.
+        """
         for _ in range(MAX_DONOR_ATTEMPTS if donors else 0):
             kind, path = self.random.choice(donors)
             if not self._seen[kind]:

@@ -21,7 +21,7 @@ from messages.types import Attestation, Observation
 from messages.wire import MAX_MESSAGE_BYTES, Message, decode
 
 FLOOD_SIZE = 12
-"""Number of messages in a flood. More would only slow down the simulation."""
+"""The number of messages that a Byzantine operator sends when it floods the bus."""
 
 
 class Tactic(Enum):
@@ -99,10 +99,10 @@ class ByzantineOperator:
         )
 
     def _shift_signature(self, signed: Attestation) -> Attestation:
-        """Return the attestation with a curve point X added to its BLS signature, or subtracted for every second
-        operator.
+        """Corrupt an attestation's BLS signature by adding or subtracting a fixed curve point.
 
-        Each altered signature is invalid on its own, but the two offsets cancel in an aggregate signature.
+        Half of the operators add the point, and the other half subtract it. Each signature is then invalid, but a pair
+        of opposite errors cancels out in an aggregate signature.
         """
         point = hash_to_g1(sha256(repr(tuple(signed.slot)).encode()).digest())
         shift = point if self.index % 2 else -point

@@ -67,12 +67,14 @@ Layout = Integer | Binary | Text | AbsentValue | ListOf | Row | Choice
 
 
 def message_layout(fields: Mapping[str, FieldCodec]) -> Row:
-    """Return the layout of a message with these fields. Raises ValueError as `layout_from_schema` does."""
+    """Return the layout of a message with these fields. Raises ValueError if a field's schema is unsupported."""
     return Row(tuple(fields), tuple(map(layout_from_schema, fields.values())))
 
 
 def layout_from_schema(shape: FieldCodec | Mapping[str, Any]) -> Layout:
-    """Convert a field's JSON schema. Raises ValueError for an unknown construct, so that no field goes untested."""
+    """Convert a field's JSON schema to a layout. An unsupported schema raises ValueError, because skipping the field
+    would leave it untested.
+    """
     schema = shape.schema if isinstance(shape, FieldCodec) else shape
     match schema:
         case {"oneOf": options}:
@@ -98,7 +100,7 @@ def layout_from_schema(shape: FieldCodec | Mapping[str, Any]) -> Layout:
 
 
 def fields_of(layout: Layout, path: Path = ()) -> dict[Path, Layout]:
-    """Return the layout itself and all fields below it, by path."""
+    """Return the layouts of all nested fields by path, including the given layout itself."""
     found = {path: layout}
     for name, child in child_fields(layout):
         found |= fields_of(child, (*path, name))

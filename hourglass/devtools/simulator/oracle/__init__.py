@@ -7,6 +7,6 @@
 | `values` | the correct results of the simulated workflows |
 | `signatures` | the rules for observations and attestations |
 
-The oracle deliberately reimplements the protocol's rules. An import-linter contract forbids it from using the agent's
-checks or their helpers, so that a bug in the agent is not repeated here.
+The oracle has its own implementation of the protocol's rules. If it shared code with the agent, it would also share the
+agent's bugs. An import-linter rule therefore forbids importing the agent's checks.
 """

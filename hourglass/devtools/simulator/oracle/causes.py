@@ -80,7 +80,10 @@ def decode_claimed_event(payload: bytes) -> TriggerEvent | None:
 
 
 def is_authorized(state: ContractState, execution: ExecutionState) -> bool:
-    """Return True if the workflow's creator, or their schedule, started the execution and all upstream ones."""
+    """Return True if the workflow's creator started the execution, directly or through a schedule.
+
+    If another execution's result caused this execution, the other execution must be authorized too.
+    """
     creator = state.workflows[execution.workflow_id].creator
     schedule = state.schedules.get(execution.initiator)
     if (execution.initiator if schedule is None else schedule.owner) != creator:
@@ -94,7 +97,10 @@ def is_authorized(state: ContractState, execution: ExecutionState) -> bool:
 
 
 def check_cause(history: ChainHistory, head: RecordedBlock, execution_id: ExecutionId) -> str | None:
-    """Check an execution's triggering event, if any, on the fork of `head`. Return the violation, or None."""
+    """Verify the event that started an execution, on the fork that ends at `head`.
+
+    Returns a description of the violation. Returns None if the event is valid or no event started the execution.
+    """
     state = head.mined.state
     if execution_id not in state.executions:
         return "the execution does not exist"

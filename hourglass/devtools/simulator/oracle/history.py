@@ -10,7 +10,7 @@ from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 
 @dataclass(slots=True, eq=False)
 class RecordedBlock:
-    """A block on any fork, with the interval during which it was the head, in true Unix time."""
+    """A block on any fork, with the times at which it became and stopped being the chain's head."""
 
     mined: MinedBlock
     parent: "RecordedBlock | None"
@@ -23,7 +23,7 @@ class RecordedBlock:
         return self.mined.header.number
 
     def ancestor(self, number: int) -> "RecordedBlock | None":
-        """Return the block with this number on the same fork, up to this block itself."""
+        """Return the ancestor that has the given block number. A block counts as its own ancestor."""
         block: RecordedBlock | None = self
         while block is not None and block.number > number:
             block = block.parent

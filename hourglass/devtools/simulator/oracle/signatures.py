@@ -1,7 +1,7 @@
 """The rules that every signature of an honest operator must satisfy. Each check returns the violation, or None.
 
-An operator reads the chain before signing, so a signature is valid if it matches any block that was recently the head.
-Older blocks are accepted only if a fault was injected into that same operator.
+The chain can change between an operator's read and its signature. A signature is therefore valid if it matches any
+recent head block. An older block is accepted only if an injected fault has delayed the operator.
 """
 
 import asyncio
@@ -48,12 +48,18 @@ Signed = Observation | Attestation
 SPECULATIVE_ROUND, SPECULATIVE_TICK = 2**31, 2**32 - 1
 HANDLER_ROUNDS = (0, *range(SPECULATIVE_ROUND, SPECULATIVE_ROUND + 4))
 MAX_READ_TO_SIGN_S = 2.5
-"""The longest time from a healthy operator's read of the chain to its signature."""
+"""The longest time that may pass between an operator's read of the chain and its signature, if no fault affects the
+operator.
+"""
 RECOVERY_S = 60.0
-"""How long the oracle relaxes its timing checks after an injected fault last affected an operator."""
+"""The grace period after an injected fault, in seconds. During this period, the affected operator's signatures get more
+lenient timing checks.
+"""
 CLOCK_PRECISION_S = 1e-3
 SERIES_SKEW_S = 1.0
-"""Tolerance for signing a series before its last tick is due, since the proposer's clock may be fast."""
+"""The number of seconds by which a series may be signed before its last tick is due. The margin allows for a leader
+with a fast clock.
+"""
 MAX_REPORT_LIFETIME_S = 3_600
 FINALITY_BLOCKS = 64
 """The depth of the simulated chain's finalized block."""
@@ -62,7 +68,9 @@ PHASE_INPUTS = keccak(b"PhaseInputs(bytes32 payloadHash,uint32[] dependencies,by
 
 @dataclass(slots=True)
 class FaultExposure:
-    """The injected faults that have affected one operator and relax the oracle's checks. Times are event loop times."""
+    """A record of the faults that were injected into one operator. The checks of the operator's signatures make
+    allowances for these faults. Times use the event loop's clock.
+    """
 
     slow_at: float = -inf
     """The last time the operator's endpoint lagged or stalled, or its handler was slow."""
@@ -72,7 +80,9 @@ class FaultExposure:
 
 
 class AttemptParameters(NamedTuple):
-    """The parameters with which a phase attempt is open, or would open."""
+    """The parameters of a phase attempt. For a phase that has not started, these are the parameters that it would start
+    with.
+    """
 
     attempt: int
     operator_set: OperatorSetId
@@ -96,7 +106,9 @@ class Oracle:
     """The number of signatures of each kind."""
     fault_exposure: dict[Address, FaultExposure] = field(default_factory=lambda: defaultdict(FaultExposure))
     committed: set[Address] = field(default_factory=set)
-    """Operators with `committed_to_judge`. They must not sign conflicting rounds, even after losing their journal."""
+    """The operators that have enabled the `committed_to_judge` setting. They must never sign conflicting results in
+    different rounds, even after losing their journal.
+    """
     _known: set[Signed] = field(default_factory=set)
     _observations: dict[ObservationSlot, list[Observation]] = field(default_factory=lambda: defaultdict(list))
     _attestations: dict[ObservationSlot, list[Attestation]] = field(default_factory=lambda: defaultdict(list))
@@ -107,7 +119,10 @@ class Oracle:
         return self.epoch + asyncio.get_running_loop().time()
 
     def check_and_record(self, signed: Signed, journal_losses: int) -> None:
-        """Check and record a signature, unless already seen. `journal_losses` counts the operator's data losses."""
+        """Check a signature and record it. A signature that was already recorded is ignored.
+
+        `journal_losses` is the number of times that the operator has lost its journal.
+        """
         if signed in self._known:
             return
         self._known.add(signed)
@@ -240,9 +255,10 @@ class Oracle:
     def _possible_attempt_parameters(
         self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex
     ) -> Iterator[AttemptParameters]:
-        """Yield the parameters with which the phase's attempt is open.
+        """Yield the parameters that an operator could legitimately have signed for this phase attempt.
 
-        For a pending phase, yield every set of parameters with which valid certificates could start it.
+        An open attempt has one set of parameters. A pending phase can have several, depending on which results its
+        dependencies may get.
         """
         state = head.mined.state
         workflow, current = state.workflows[execution.workflow_id], execution.phase(index)
@@ -270,7 +286,9 @@ class Oracle:
     def _possible_results(
         self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex
     ) -> list[bytes]:
-        """List a phase's on-chain result or, if it has none, every result for which a valid certificate could exist."""
+        """List the results that a phase could have. If a result is on chain, it is the only one. Otherwise, list every
+        result with enough signatures for a certificate.
+        """
         if (completed := execution.phase(index).completed) is not None:
             return [completed.result]
         machine_settings, state = self.history.ledger.home, head.mined.state
@@ -513,7 +531,9 @@ def _execution_number(state: ContractState, execution: ExecutionState) -> int:
 
 
 def _tick_timetable(state: ContractState, slot: ObservationSlot | Slot) -> TickTimetable | None:
-    """Return the tick timetable of the slot's attempt, or None if it is not a CONTINUOUS phase's latest attempt."""
+    """Return the tick timetable of the slot's attempt. Return None unless the phase is CONTINUOUS and the attempt is
+    the latest one.
+    """
     execution = state.executions.get(slot.execution_id)
     started = None if execution is None else execution.phase(slot.phase_index).started
     if execution is None or started is None or started.attempt != slot.attempt:

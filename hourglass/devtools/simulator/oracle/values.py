@@ -8,7 +8,7 @@ from hourglass.workflow import abi
 from hourglass.workflow.definition import PhaseDefinition
 
 AWAITED_DELIVERIES = {"validate": "update"}
-"""Phases whose condition is the delivery of another phase's result."""
+"""Maps the name of a phase to the name of the phase whose delivery it waits for."""
 SERIES_ABI = ("uint32", "uint32", "bool", "uint256", "bytes[]")
 LATEST_VALUE_ABI = ("uint32", "uint32", "uint64", "bytes")
 
@@ -58,9 +58,9 @@ def computed_result(name: str, payload: bytes, dependencies: Mapping[str, bytes 
 
 
 def tick_header(phase: PhaseDefinition, ticks: TickTimetable, tick: int) -> bytes:
-    """Return the expected prefix of a tick's encoded value.
+    """Return the bytes with which a tick's encoded value should start.
 
-    For a stream, the prefix holds the tick's timestamp. For a series, it is the flag that means the series continues.
+    For a stream, these bytes hold the tick's timestamp. For a series, they hold a stop flag that is not set.
     """
     return b"\2" + ticks.timestamp(tick).to_bytes(8, "big") if phase.is_stream else b"\0"
 
@@ -68,7 +68,8 @@ def tick_header(phase: PhaseDefinition, ticks: TickTimetable, tick: int) -> byte
 def claimed_ticks(
     phase: PhaseDefinition, ticks: TickTimetable, result: bytes
 ) -> tuple[int, dict[int, bytes]]:
-    """Return the number of ticks in a CONTINUOUS phase's result, and the signed value of each tick that it claims.
+    """Decode the result of a CONTINUOUS phase. Return the number of ticks, and the value that operators must have
+    signed for each included tick.
 
     Raises ValueError for a malformed result.
     """

@@ -42,10 +42,10 @@ def action_after_deadline(
 
 
 def _may_condition_be_unmet(definition: PhaseDefinition, phase: PhaseState, is_met: bool) -> bool:
-    """Return True if the contract cannot be sure that the phase's condition was met.
+    """Return True if the contract has no proof that the phase's condition was met.
 
-    The contract can verify conditions on earlier results and on trigger sources, because both are on-chain. It cannot
-    know what operators observed for any other condition.
+    The contract itself checks conditions on earlier results, and data from trigger sources. Other conditions are
+    checked only by operators, so the contract does not know their outcome.
     """
     if definition.phase_type is not PhaseType.CONDITIONAL:
         return False

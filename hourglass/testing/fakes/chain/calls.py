@@ -110,7 +110,7 @@ ONLY_ROUND = Round(0)
 
 @dataclass(slots=True)
 class CallExecutor(CallState):
-    """Executes one call on a copy of the contract state. The caller keeps the changes only if `perform` returns."""
+    """Executes one contract call on a copy of the state. If the call reverts, the copy is discarded."""
 
     def perform(self, call: Call) -> None:
         """Execute the call. Raises RevertedError where the real contract would revert."""
@@ -264,7 +264,7 @@ class CallExecutor(CallState):
     def _require_tables(self, workflow: RegisteredWorkflow, lasting: bool) -> None:
         """Check that every phase's operator set has a table with enough stake.
 
-        With `lasting`, also check that the table's staleness limit is at least the phase's timeout.
+        If `lasting` is true, also check that each table's maximum age is at least as long as the phase's timeout.
         """
         for index, phase in enumerate(workflow.definition.phases):
             operator_set = workflow.operator_set(PhaseIndex(index))

@@ -1,8 +1,9 @@
-"""In-memory fake of the chain client: an RPC endpoint for a `Ledger`, tested by the same suite as the real client.
+"""An in-memory fake of the chain client. It acts as an RPC endpoint for a `Ledger`, and passes the same tests as the
+real client.
 
-Several endpoints can share one ledger, each with its own faults. A `MemoryChain` that lags or fails simulates a node
-with a bad endpoint. The fake has no fee vault, so the state machine accepts no ether. For third-party contracts,
-`logs_matching` returns only the events that a test added to the ledger.
+Several endpoints can share one ledger. Each endpoint can lag or fail independently, to simulate a node with a bad
+connection. The fake has no fee vault, so the state machine accepts no ether. Third-party contracts have only the events
+that a test adds to the ledger.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
@@ -81,7 +82,7 @@ class MemoryChain:
 
     @property
     def head_notifier(self) -> None:
-        """Always None: the fake has no new-head subscription, so followers poll."""
+        """Always None. The fake does not push new blocks, so nodes must poll for them."""
 
     # ── Blocks and events ─────────────────────────────────────────────────────────────────────────────
 
@@ -203,9 +204,9 @@ class MemoryChain:
         indices: Sequence[PhaseIndex],
         before: Sequence[PhaseIndex] = (),
     ) -> tuple[PhaseView, ...] | None:
-        """Simulate submitting the certified results, and return the phases' states.
+        """Simulate the submission of certified results, and return the states of selected phases.
 
-        The phases in `before` are read before the simulation, and the phases in `indices` are read after it. Returns
+        `before` lists the phases to read before the submission. `indices` lists the phases to read afterwards. Returns
         None if the state machine does not support batches.
         """
         await self.before("phases_after")
@@ -265,8 +266,8 @@ class MemoryChain:
         return await self.call_at_block(to, data, self._visible_head.header)
 
     async def call_at_block(self, to: Address, data: bytes, block: Block) -> bytes:
-        """Call a contract at a block. The fake `Reports` contract uses that block's state; mock contracts ignore the
-        block.
+        """Call a contract at the given block. The block matters only for the fake `Reports` contract, because mock
+        contracts have no history.
         """
         await self.before("call_at")
         mined = self._require_block(block)
@@ -287,7 +288,9 @@ class MemoryChain:
         return is_valid_erc1271_signature(self.ledger.contracts.get(account), digest, signature)
 
     async def schedule_start_block(self, account: Address, block: Block) -> BlockNumber | None:
-        """Return the block from which an event schedule watches events, or None if the account is no event schedule."""
+        """Return the first block in which an event schedule looks for events. Return None if the account is not an
+        event schedule.
+        """
         await self.before("schedule_since")
         schedule = self._require_block(block).state.schedules.get(account)
         return (
@@ -323,7 +326,9 @@ class MemoryChain:
     async def stored_non_signers(
         self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, indices: Collection[int]
     ) -> frozenset[int]:
-        """Return an empty set: the fake verifier caches no operators, so every non-signer needs a proof."""
+        """Return the non-signers that the verifier has cached. The fake verifier has no cache, so the set is always
+        empty.
+        """
         return frozenset()
 
     # ── Sending ───────────────────────────────────────────────────────────────────────────────────────
@@ -363,10 +368,10 @@ class MemoryChain:
         return GAS_USED
 
     async def build_batch(self, calls: Sequence[SubmitPhaseResult], sender: Address) -> Batch | None:
-        """Return a batch of the calls that would succeed, or None if there are fewer than two or batches are
-        unsupported.
+        """Combine the calls that would succeed into one batch.
 
-        If any call is contested, the simulation runs after the mempool's transactions.
+        Returns None if fewer than two calls would succeed, or if the ledger does not support batches. If any call is
+        marked `is_contested`, the simulation applies pending transactions first.
         """
         await self.before("batch")
         if not self.ledger.supports_batches:

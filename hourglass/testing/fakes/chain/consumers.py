@@ -43,10 +43,10 @@ class ConsumerReverted(Exception):
 
 
 ConsumerLogic = Callable[[ReportedResult, Sequence[ReportedResult]], None]
-"""A fake consumer's logic. It receives a result and the previously processed results, and may raise ConsumerReverted.
+"""A function that implements a fake consumer contract. It receives the new result and the earlier results, and may
+raise ConsumerReverted.
 
-Like contract code, the function runs in every simulation and again when the call is mined, so it must have no side
-effects.
+The function must have no side effects. It runs each time a delivery is simulated, and again when the delivery is mined.
 """
 
 
@@ -60,9 +60,10 @@ class MemoryConsumer:
 
     judge: ConsumerLogic = accept_any_result
     gas: int = DEFAULT_CONSUMER_GAS
-    """The gas that a call uses. With a lower gas limit, the call reverts without revert data."""
+    """The gas that the consumer needs for one call. If the call gets less gas, it reverts without revert data."""
     is_receiver: bool = False
-    """True if the consumer is a Chainlink CRE receiver, for which `Deliveries` checks the initiator and result order.
+    """True if the consumer uses the Chainlink CRE receiver interface. For such a consumer, `Deliveries` checks who
+    started the execution and that results arrive in order.
     """
 
 

@@ -23,7 +23,7 @@ class Offer:
     free_wei: int
     covered_wei: int = 0
     is_suspended: bool = False
-    """True if the offer is suspended after a payout, until the underwriter renews it."""
+    """True if the offer is suspended. A payout suspends the offer until the underwriter renews it."""
 
 
 @dataclass(frozen=True, slots=True)

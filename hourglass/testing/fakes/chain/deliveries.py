@@ -84,7 +84,9 @@ class MemoryDeliveries:
         return execution_number(state, execution_id)
 
     async def is_sponsored_initiator(self, workflow_id: WorkflowId, initiator: Address) -> bool:
-        """Return True if the workflow's creator sponsors the account's executions. Here only the creator qualifies."""
+        """Return True if the workflow's creator sponsors the executions that this account starts. In the fake, the
+        account must be the creator.
+        """
         workflow = (await self.chain.visible_head_with_state()).state.workflows.get(workflow_id)
         return workflow is not None and workflow.creator == initiator
 

@@ -30,7 +30,7 @@ MAX_GAS_LIMIT = 10_000_000
 MAX_REASON_BYTES = 256
 GAS_RESERVE = 8_000
 DELIVER_OVERHEAD_GAS = 130_000
-"""Gas that `deliver` uses without its consumer, for a result of 32 bytes. Anvil estimates 127,000."""
+"""The gas that `deliver` uses for a 32-byte result, excluding the call to the consumer. Anvil estimates 127,000."""
 
 
 class DeliveriesReverted(RevertedError):
@@ -42,7 +42,7 @@ class DeliveriesReverted(RevertedError):
 
 
 def gas_needed(consumer: Consumer) -> int:
-    """Return the gas that must remain when the consumer is called, so that the consumer gets its full gas limit."""
+    """Return the gas that `Deliveries` must have left in order to give the consumer its full gas limit."""
     return consumer.gas_limit * 64 // 63 + GAS_RESERVE
 
 
@@ -113,7 +113,9 @@ def _deliver(progress: CallState, arguments: DeliveryArguments) -> None:
 def _check_cre_receiver_rules(
     certified: ReportedResult, before: Sequence[ReportedResult], named_at: ChainTime
 ) -> None:
-    """Check the initiator, start time and order of a result on behalf of a CRE receiver. Raises DeliveriesReverted."""
+    """Apply the extra checks for a Chainlink CRE receiver: who started the execution, when, and whether the result is
+    in order. Raises DeliveriesReverted.
+    """
     creator, number = certified.creator, certified.execution_number
     if certified.initiator != creator:
         raise DeliveriesReverted("Deliveries", "StartedByStranger", str(creator), str(certified.initiator))

@@ -24,9 +24,10 @@ class MemoryInitiators:
         return False
 
     async def event_starter(self, schedule: Address, event: StartingEvent) -> Address | None:
-        """Return the account that last started an execution for the event, or the zero address if none did.
+        """Return the account that most recently started an execution for this event.
 
-        Returns None if the given account is not an event schedule.
+        Returns the zero address if no execution was started. Returns None if the queried address is not an event
+        schedule.
         """
         record = (await self.chain.visible_head_with_state()).state.schedules.get(schedule)
         if record is None or not isinstance(record.kind, EventScheduleState):

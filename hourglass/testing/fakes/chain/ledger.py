@@ -92,7 +92,7 @@ class MinedBlock:
 
 @dataclass(slots=True)
 class Ledger:
-    """A fake chain with one state machine and its operator tables. The admin has every role, as after `initialize`.
+    """A fake blockchain with one state machine and its operator tables. The admin account has every role.
 
     With `auto_mine`, each transaction is mined on arrival, as on anvil.
     """
@@ -101,7 +101,7 @@ class Ledger:
     aggregators: tuple[Address, ...]
     auto_mine: bool = True
     supports_batches: bool = True
-    """False simulates a state machine of an older release, without `batch`."""
+    """True if the state machine has the `batch` function. Set it to False to simulate an older contract."""
     drop_transactions: bool = False
     """If True, accept transactions and then silently drop them, as a full mempool does."""
     base_fee_wei: int = BASE_FEE_WEI
@@ -117,7 +117,9 @@ class Ledger:
     remote_consumers: RemoteConsumers = field(default_factory=dict)
     """The consumer contracts registered on destination chains."""
     emitters: dict[Address, bytes] = field(default_factory=dict)
-    """Event topics of mock emitter contracts, by address. An emitter logs one event per 32-byte word of calldata."""
+    """Maps the address of each mock event emitter to the topics that it logs. A call to an emitter logs one event for
+    each 32-byte word of calldata.
+    """
     _blocks: list[MinedBlock] = field(default_factory=list)
     _pool: list[PooledTransaction] = field(default_factory=list)
     _receipts: dict[TxHash, Receipt] = field(default_factory=dict)
@@ -161,7 +163,7 @@ class Ledger:
     # ── State changes ─────────────────────────────────────────────────────────────────────────────────
 
     def send(self, call: Call, account: SigningAccount, ahead: int = 0) -> TxHash:
-        """Submit the account's next transaction with sufficient gas and fees, skipping `ahead` nonces."""
+        """Submit a transaction from the account, with enough gas and fees. `ahead` is the number of nonces to skip."""
         nonce = self.next_nonce(account.address) + ahead
         return self.submit(call, TransactionPlan(nonce, ENOUGH_GAS, ENOUGH_FEE_WEI, BASE_FEE_WEI), account)
 
@@ -242,7 +244,7 @@ class Ledger:
     def simulate(
         self, call: Call, sender: Address, at: MinedBlock, after_pool: bool = False, gas_price_wei: int = 0
     ) -> tuple[RevertedCall, ...]:
-        """Simulate a call on the state of block `at`, and return the sub-calls that revert if the call is a batch.
+        """Simulate a call on the state of block `at`. For a batch, return the calls within it that would revert.
 
         If `after_pool` is set and `at` is the head, mempool transactions are applied first. Raises RevertedError if the
         call itself would revert.
@@ -263,8 +265,8 @@ class Ledger:
     def simulate_certified_results(
         self, execution_id: ExecutionId, certified: Sequence[PhaseCertificate], at: MinedBlock
     ) -> MinedBlock:
-        """Return block `at` as if the certified results had been submitted in it. Results that would revert are
-        skipped.
+        """Return a copy of block `at` with the certified results applied to its state. A result whose submission would
+        revert is skipped.
         """
         state = at.state
         for submission in certified:
@@ -357,7 +359,9 @@ class Ledger:
     # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 
     def _executable_transactions(self) -> tuple[PooledTransaction, ...]:
-        """The executable transactions: each account's in the order of their nonces, without gaps."""
+        """Return the pending transactions that can be mined. Each account's transactions are in nonce order, and end at
+        the first missing nonce.
+        """
         nonces = dict(self.latest_block.nonces)
         ready: list[PooledTransaction] = []
         for transaction in sorted(self._pool, key=lambda waiting: waiting.plan.nonce):

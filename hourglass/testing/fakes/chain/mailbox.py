@@ -79,5 +79,7 @@ class MemoryMailbox:
     async def build_cache_non_signers_call(
         self, task_hash: TaskHash, certificate: Certificate
     ) -> CacheNonSigners:
-        """Raise ChainError. The fake has no gas limit, so caching non-signers in advance is never necessary."""
+        """Always raise ChainError. Real chains cache non-signers in advance to stay within the gas limit, but the fake
+        has no gas limit.
+        """
         raise ChainError(Reason.TOO_MUCH_GAS, "The in-memory fake's verifier does not cache operators.")

@@ -1,4 +1,4 @@
-"""In-memory fake of the `Reports` client. All consumers appear as registered in block 1."""
+"""An in-memory fake of the `Reports` client. It reports block 1 as the registration block of every consumer."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass

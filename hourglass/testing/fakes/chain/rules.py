@@ -105,8 +105,8 @@ class ContractState:
     execution_periods: Mapping[ExecutionId, ExecutionPeriod] = field(default_factory=dict)
     attempt_starts: Mapping[tuple[ExecutionId, PhaseIndex], AttemptStart] = field(default_factory=dict)
     tables: Mapping[OperatorSetId, tuple[AnyTable, ...]] = field(default_factory=dict)
-    """Each operator set's tables, oldest first. New phases use the latest table. The latest table's staleness limit
-    applies to all of the set's tables.
+    """The operator tables of each operator set, oldest first. New phases use the latest table. The maximum age that is
+    set in the latest table also applies to the older tables.
     """
     tasks: Mapping[TaskHash, StoredTask] = field(default_factory=dict)
     """The mailbox's tasks, in the order of their creation."""
@@ -181,7 +181,7 @@ def require_fresh_table(state: ContractState, table: AnyTable, deadline: ChainTi
 def require_certificate_matches(
     certificate: AnyCertificate, pinned: ReferenceTimestamp, expected: MessageHash
 ) -> None:
-    """Raises RevertedError unless the certificate is for the pinned table and exactly this result."""
+    """Raise RevertedError unless the certificate has the expected reference timestamp and message hash."""
     if certificate.reference_timestamp != pinned:
         raise revert_error("InvalidReferenceTimestamp", pinned, certificate.reference_timestamp)
     if certificate.message_hash != expected:
@@ -232,9 +232,10 @@ def verified_weights(
 def require_quorum(
     signed: Sequence[StakeWeight], total: Sequence[StakeWeight], threshold: BasisPoints
 ) -> None:
-    """Raise RevertedError unless the signed stake reaches the threshold for every stake weight type.
+    """Raise RevertedError unless the signers form a quorum.
 
-    The signed stake of the first weight type must also be greater than zero.
+    An operator can have several kinds of stake weight. The signers must reach the threshold in every kind. Their weight
+    in the first kind must also be above zero.
     """
     if signed[0] == 0:
         raise revert_error("NoStakeSigned")

@@ -174,7 +174,7 @@ class ScheduleCall:
         self._log_started(found.at, execution_id, self._reimburse_gas())
 
     def _is_running_after_timeouts(self, execution_id: ExecutionId) -> bool:
-        """Time out the execution's overdue phases, then return True if the execution is still running."""
+        """Mark the execution's overdue phases as timed out. Return True if the execution is still running afterwards."""
         for phase_index in overdue_phases(self.progress.execution(execution_id), self.progress.now):
             if self.progress.execution(execution_id).status is ExecutionStatus.RUNNING:
                 self.perform(self.address, CheckPhaseTimeout(execution_id, phase_index))
@@ -236,9 +236,9 @@ class ScheduleCall:
         )
 
     def _require_restartable_event(self, execution_id: ExecutionId) -> tuple[bytes, EventStartRecord]:
-        """Return the payload and the start record of the event that started this execution.
+        """Check that this execution may be replaced, and return the payload and start record of its event.
 
-        Reverts unless the execution is the event's latest one and has no result.
+        Reverts if the execution has a result, or if a newer execution exists for the same event.
         """
         execution = self.progress.execution(execution_id)
         latest = self._event_schedule_state.begun.get(execution.payload)
@@ -248,7 +248,9 @@ class ScheduleCall:
         return execution.payload, latest
 
     def _start_event_execution(self, payload: bytes, previous: EventStartRecord | None = None) -> ExecutionId:
-        """Start an execution for an event. The schedule reimburses only its owner and allowlisted aggregators."""
+        """Start an execution for an event. The caller's gas is reimbursed if the caller is the schedule's owner or an
+        allowlisted aggregator.
+        """
         record, sender, event = self._schedule, self.progress.sender, decode_event_payload(payload)
         assert event is not None
         if record.is_paused or record.limits.runs == 0:
@@ -346,9 +348,10 @@ def overdue_phases(execution: ExecutionState, now: int) -> tuple[PhaseIndex, ...
 
 
 def _topics_match(topic_filter: tuple[bytes, ...], topics: tuple[bytes, ...]) -> bool:
-    """Return True if a log's topics match the filter, where a zero topic is a wildcard.
+    """Return True if a log's topics match the filter. A zero topic in the filter matches any value.
 
-    The number of topics is also limited, so that one log cannot be submitted in two different encodings.
+    A log with too many topics does not match. Otherwise, a caller could submit the same log twice in different
+    encodings.
     """
     return len(topic_filter) <= len(topics) <= max(len(topic_filter), MAX_LOG_TOPICS) and all(
         not any(expected) or expected == topic for expected, topic in zip(topic_filter, topics, strict=False)

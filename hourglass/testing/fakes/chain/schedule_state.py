@@ -19,7 +19,7 @@ class TimedScheduleState:
 
     schedule: Schedule
     next_at: int | None
-    """The earliest occurrence that has not been started, skipped or missed. None if no occurrences remain."""
+    """The time of the earliest occurrence that the schedule has yet to handle, or None if no occurrences remain."""
 
     def due_occurrence(self, runs: int, now: int) -> NextOccurrence:
         """Return the occurrence that is due at `now`, given the number of remaining runs."""
@@ -64,7 +64,7 @@ class StoredSchedule:
     balance_wei: int
     is_paused: bool = False
     spent_on: int = 0
-    """The day to which `spent_wei` refers, in days since the Unix epoch."""
+    """The day on which the amount in `spent_wei` was spent, counted from the Unix epoch."""
     spent_wei: int = 0
     """The amount spent on the day `spent_on`, in wei."""
     last_execution: ExecutionId | None = None

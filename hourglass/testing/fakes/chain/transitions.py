@@ -52,7 +52,7 @@ class CallState:
     home: StateMachineSettings
     state: ContractState
     block: Block
-    """The block in which the call is performed, or at whose end it is simulated."""
+    """The block in which the call runs. A simulated call runs at the end of this block."""
     sender: Address
     gas: int = GAS_CAP
     """The transaction's gas limit, which only the fake `Deliveries` contract checks."""
@@ -64,7 +64,7 @@ class CallState:
     reverted: list[RevertedCall] = field(default_factory=list)
     """The reverted calls of a batch."""
     contracts: Mapping[Address, MemoryContract] = field(default_factory=dict)
-    """Mock contracts by address. They are called only to verify approvals by contract accounts."""
+    """The mock contracts, by address. The fake state machine calls them only to verify ERC-1271 approvals."""
 
     @property
     def now(self) -> ChainTime:
@@ -100,7 +100,9 @@ class CallState:
     # ── Starting phases ───────────────────────────────────────────────────────────────────────────────
 
     def start_attempt(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
-        """Open the phase's next attempt. Raises RevertedError without a usable table, and then changes nothing."""
+        """Start the phase's next attempt. If there is no usable operator table, raise RevertedError and leave the state
+        unchanged.
+        """
         execution, workflow = self.execution_and_workflow(execution_id, index)
         phase, operator_set = workflow.definition.phases[index], workflow.operator_set(index)
         before = execution.phase(index)
