@@ -1,4 +1,4 @@
-"""A fake chain that produces blocks at a fixed interval. It is used to test and benchmark code that follows new blocks."""
+"""A fake chain that produces blocks at a fixed interval, for testing code that follows new blocks."""
 
 import asyncio
 from collections import Counter

@@ -76,7 +76,7 @@ class _RequestRecorder:
 
 
 async def measure(seconds: int, runs: int) -> list[dict[str, Any]]:
-    """Return two table rows: the RPC requests of idle aggregators, and the delay from a new block to a phase request."""
+    """Return two table rows: the RPC requests of idle aggregators, and the delay from a block to a phase request."""
     set_up_logs(logging.ERROR)
     async with _start_network() as (network, payer, proxies):
         delays = await _measure_delays(network, payer, runs)

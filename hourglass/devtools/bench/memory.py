@@ -103,7 +103,7 @@ class PruningLedger(LongLedger):
     def simulate(
         self, call: Call, sender: Address, at: MinedBlock, after_pool: bool = False, gas_price_wei: int = 0
     ) -> tuple[RevertedCall, ...]:
-        """Simulate the call, ignoring pending transactions. In this benchmark, no pending transaction affects another."""
+        """Simulate the call without the pending transactions, which are independent of each other here."""
         return LongLedger.simulate(self, call, sender, at, False, gas_price_wei)
 
     def latest_execution(self) -> "ExecutionTemplate":

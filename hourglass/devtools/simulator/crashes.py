@@ -106,7 +106,7 @@ class CrashableDelivery:
 
     @property
     def backlog_age_s(self) -> float:
-        """How long the message waited on the bus, in seconds. See `Delivery`."""
+        """The message's age in seconds when the subscriber connected, or 0 if the message arrived later."""
         return self._inner.backlog_age_s
 
     async def ack(self) -> None:

@@ -232,7 +232,7 @@ def choose_byzantine_operators(plan: Plan, seed: int, weights: Collection[int]) 
 
 
 def choose_byzantine_aggregators(plan: Plan, seed: int) -> frozenset[int]:
-    """Choose the indexes of the Byzantine aggregators. At most one is chosen, and at least one aggregator stays honest."""
+    """Choose the indexes of the Byzantine aggregators: at most one, and only if an honest one remains."""
     if FaultKind.AGGREGATOR_LIES not in plan.faults or plan.aggregators < 2:
         return frozenset()
     random = seeded_random(seed, "lying aggregators")

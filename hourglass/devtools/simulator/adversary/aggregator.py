@@ -191,7 +191,7 @@ class ByzantineAggregator:
         )
 
     def _next_leader_slot(self, target: Target) -> Slot:
-        """Find the next round that this aggregator leads, counting the current round. Return the slot for that round."""
+        """Return the slot of the next round that this aggregator leads, which may be the current round."""
         aggregators, slot = self.coalition.ledger.latest_block.state.aggregators, target.request.slot
         first = round_at(self.clock() - target.opened_at, target.length_s)
         if target.request.certified is not None:

@@ -162,8 +162,10 @@ class Mutator:
                 return self._forge_value(layout, value)
 
     def _similar_fields(self, play: Mutation, layout: Layout) -> list[tuple[str, Path]]:
-        """List other fields from which a replacement value can be copied. Half of the time these are the fields with
-        the same name, and otherwise those with the same type.
+        """List the fields from which a replacement value can be copied.
+
+        Half of the time, these are the fields with the same name as the mutated field. Otherwise they are the fields
+        with the same type.
         """
         by_name = self.random.random() < 0.5
         return [

@@ -174,7 +174,7 @@ class ScheduleCall:
         self._log_started(found.at, execution_id, self._reimburse_gas())
 
     def _is_running_after_timeouts(self, execution_id: ExecutionId) -> bool:
-        """Mark the execution's overdue phases as timed out. Return True if the execution is still running afterwards."""
+        """Mark the execution's overdue phases as timed out. Return True if the execution is still running."""
         for phase_index in overdue_phases(self.progress.execution(execution_id), self.progress.now):
             if self.progress.execution(execution_id).status is ExecutionStatus.RUNNING:
                 self.perform(self.address, CheckPhaseTimeout(execution_id, phase_index))
