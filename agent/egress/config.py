@@ -104,7 +104,7 @@ class EgressConfig(StrictModel):
     """Maximum sustained request rate, including retries, redirects and cache hits. A burst may use one second's worth.
     """
     cpu_share: float = Field(default=DEFAULT_SHARE, gt=0, le=1)
-    """The fraction of one core that the agent spends on parsing, decompressing and scrubbing responses. Further work
+    """The fraction of one core that the agent spends on checking requests and processing responses. Further work
     waits. 1 means no limit.
     """
     timeout_s: float = Field(default=300.0, gt=0, allow_inf_nan=False)

@@ -54,7 +54,7 @@ class Egress:
         if not overlap(self.permissions.hosts, secret.binding.hosts):
             return f"It is bound to {', '.join(secret.binding.hosts)}, which the workflow does not declare."
         try:
-            secret.value()
+            secret.wire_forms()
         except ConfigError as error:
             return error.detail
         return None

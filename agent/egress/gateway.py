@@ -17,12 +17,13 @@ from agent.egress.placement import insert_secrets
 from agent.egress.requests import Request, Response, canonical_name, parse_request
 from agent.egress.responses import prepare_response
 from agent.egress.retries import is_retryable, retry_delay_s
+from agent.egress.secret_history import SecretHistory
 from agent.egress.secrets import BoundSecret
 from agent.egress.sender import NetworkSender, Sender
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.address_guard import AddressGuard, Resolve
-from hourglass.runtime.cpu_budget import CpuBudget
+from hourglass.runtime.cpu_budget import CpuBudget, Steps
 from hourglass.secrets.files import build_client_tls_context
 from hourglass.secrets.known import KNOWN, KnownSecrets
 from hourglass.workflow.permissions import Permissions, covers
@@ -40,6 +41,7 @@ class Gateway:
         secrets: Secrets in addition to those in `config`.
         sleep: Waits before a retry.
         known: The registry against which the author's results and errors are checked. The secrets are added to it.
+        histories: The histories of the author's secrets by name, shared with the gateways of earlier settings.
 
     Raises:
         ConfigError: `ca_file` is unusable.
@@ -54,11 +56,16 @@ class Gateway:
         secrets: Iterable[BoundSecret] = (),
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
         known: KnownSecrets = KNOWN,
+        histories: dict[str, SecretHistory] | None = None,
     ) -> None:
         self.config, self.known = config, known
         self._budget = CpuBudget(config.cpu_share)
-        from_files = [BoundSecret.from_config(name, secret, known) for name, secret in config.secrets.items()]
-        self.secrets = {secret.name: secret for secret in (*from_files, *secrets)}
+        self._histories = {} if histories is None else histories
+        self.secrets = {secret.name: secret for secret in secrets}
+        self._histories.update({name: secret.history for name, secret in self.secrets.items()})
+        for name, secret in config.secrets.items():
+            history = self._histories.setdefault(name, SecretHistory(name))
+            self.secrets.setdefault(name, BoundSecret.from_config(secret, known, history))
         tls = None if config.ca_file is None else build_client_tls_context(config.ca_file, None, None)
         self._guard = AddressGuard(
             config.private_hosts, resolve=resolve, tls=tls, allow_plain_http=True, budget=self._budget
@@ -86,33 +93,59 @@ class Gateway:
 
         Redirects are returned to the handler's client, so each hop passes through these checks.
         """
+        now = asyncio.get_running_loop().time()
+        timeout_s = min(self.config.timeout_s, max(0.0, deadline - now))
+        subject = "The request"
+        try:
+            async with asyncio.timeout(timeout_s) as timeout:
+                request = await self._admit(message, permissions)
+                subject = f"The request to {request.host}"
+                if request.timeout_s is not None and request.timeout_s < timeout_s:
+                    timeout_s = request.timeout_s
+                    timeout.reschedule(now + timeout_s)
+                with self._budget.charging():
+                    cached = self._cache.get(request, now)
+                if cached is not None:
+                    # Copying a large response to the handler costs CPU, so cache hits are rate-limited too.
+                    async with self._limits.slot():
+                        return cached
+                response = await self._send_with_retries(request, now + timeout_s)
+        except TimeoutError:
+            raise RefusedError(Reason.HTTP_TIMED_OUT, f"{subject} took over {timeout_s:.3g} s.") from None
+        with self._budget.charging():
+            self._cache.put(request, response, now)
+        return response
+
+    async def _admit(self, message: object, permissions: Permissions) -> Request:
+        """Build the request within the author's CPU share. A refusal counts towards the rate like a request."""
+        await self._budget.turn()
+        try:
+            with self._budget.charging():
+                return self._build_request(message, permissions)
+        except Exception:
+            await self._limits.count()
+            raise
+
+    def _build_request(self, message: object, permissions: Permissions) -> Request:
         request = parse_request(message, self._guard, self.config.max_request_bytes)
         host, port = request.host, request.url.port
         if not covers(permissions.hosts, host, port):
             raise RefusedError(
                 Reason.HOST_NOT_DECLARED, f"{host} (port {port}) is not in the workflow's `hosts`."
             )
-        # Scrub even if this request has no secret: the host may have stored one from an earlier request.
+        request = insert_secrets(request, partial(self._secret_for, request, permissions))
+        return _negotiate(request, bool(self._secrets_known_to(request)))
+
+    def _secrets_known_to(self, request: Request) -> list[SecretHistory]:
+        """Return the secrets that the host may echo, also from an earlier request or under earlier settings."""
+        host, port = request.host, request.url.port
         bound = [secret for secret in self.secrets.values() if secret.is_bound_to(host, port)]
-        request = _negotiate(
-            insert_secrets(request, partial(self._secret_for, request, permissions)), bool(bound)
-        )
-        now = asyncio.get_running_loop().time()
-        timeouts = (request.timeout_s, self.config.timeout_s, max(0.0, deadline - now))
-        timeout_s = min(timeout for timeout in timeouts if timeout is not None)
-        try:
-            async with asyncio.timeout(timeout_s):
-                if (cached := self._cache.get(request, now)) is not None:
-                    # Copying a large response to the handler costs CPU, so cache hits are rate-limited too.
-                    async with self._limits.slot():
-                        return cached
-                response = await self._send_with_retries(request, bound, now + timeout_s)
-        except TimeoutError:
-            raise RefusedError(
-                Reason.HTTP_TIMED_OUT, f"The request to {host} took over {timeout_s:.3g} s."
-            ) from None
-        self._cache.put(request, response, now)
-        return response
+        _refresh(bound)
+        return [
+            history
+            for history in self._histories.values()
+            if covers(tuple(history.hosts), host, port) or any(secret.history is history for secret in bound)
+        ]
 
     def _secret_for(self, request: Request, permissions: Permissions, name: str) -> BoundSecret:
         if name not in permissions.secrets:
@@ -125,16 +158,14 @@ class Gateway:
             )
         return secret
 
-    async def _send_with_retries(
-        self, request: Request, bound: list[BoundSecret], deadline: float
-    ) -> Response:
+    async def _send_with_retries(self, request: Request, deadline: float) -> Response:
         retries = (
             self.config.retries if request.retries is None else min(request.retries, self.config.retries)
         )
         attempt = 0
         while True:
             try:
-                outcome: Response | RefusedError = await self._send(request, bound)
+                outcome: Response | RefusedError = await self._send(request)
             except RefusedError as error:
                 outcome = error
             delay_s = retry_delay_s(outcome, attempt, time.time(), random.random())
@@ -147,12 +178,14 @@ class Gateway:
             await self._sleep(delay_s)
             attempt += 1
 
-    async def _send(self, request: Request, bound: list[BoundSecret]) -> Response:
-        max_bytes = self.config.max_response_bytes
+    async def _send(self, request: Request) -> Response:
         async with self._limits.slot():
-            response = await self._sender.send(request, max_bytes)
-            _refresh(bound)
-            return await self._budget.run(prepare_response(response, bound, max_bytes))
+            response = await self._sender.send(request, self.config.max_response_bytes)
+            return await self._budget.run(self._prepare_response(request, response))
+
+    def _prepare_response(self, request: Request, response: Response) -> Steps[Response]:
+        secrets = self._secrets_known_to(request)
+        return (yield from prepare_response(response, secrets, self.config.max_response_bytes))
 
 
 def _negotiate(request: Request, host_has_secrets: bool) -> Request:
@@ -171,4 +204,4 @@ def _refresh(secrets: Iterable[BoundSecret]) -> None:
     """Read the current values, so that they are scrubbed. A missing secret fails only the requests that use it."""
     for secret in secrets:
         with suppress(ConfigError):
-            secret.value()
+            secret.wire_forms()

@@ -18,10 +18,14 @@ class RequestLimits:
     @asynccontextmanager
     async def slot(self) -> AsyncIterator[None]:
         """Wait until a request may be sent, and count it as in flight."""
-        clock = asyncio.get_running_loop().time
         async with self._slots:
-            async with self._bucket:
-                if (wait_s := self._next_at - self._burst_s - clock()) > 0:
-                    await asyncio.sleep(wait_s)
-                self._next_at = max(self._next_at, clock()) + self._interval_s
+            await self.count()
             yield
+
+    async def count(self) -> None:
+        """Wait until the rate allows another request, and count it."""
+        clock = asyncio.get_running_loop().time
+        async with self._bucket:
+            if (wait_s := self._next_at - self._burst_s - clock()) > 0:
+                await asyncio.sleep(wait_s)
+            self._next_at = max(self._next_at, clock()) + self._interval_s

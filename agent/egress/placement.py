@@ -5,14 +5,15 @@ through the excerpt that a server's error message quotes.
 """
 
 import re
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from collections.abc import Callable
 from dataclasses import replace
-from urllib.parse import quote, unquote
+from urllib.parse import unquote
 
 from yarl import URL
 
 from agent.egress.requests import Request, canonical_name
+from agent.egress.secret_history import WireForm
 from agent.egress.secrets import BoundSecret
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
@@ -52,13 +53,13 @@ def _in_header(name: str, value: str, is_unique: bool, lookup: Lookup) -> str:
         raise _misplaced(secret, f"in the header {name[:64]!a}")
     before, after = found.string[: found.start()], found.string[found.end() :]
     if is_unique and credentials is None and SCHEME.fullmatch(before) and not after:
-        return before + _value_of(secret)
+        return before + _wire_text(secret, WireForm.HEADER)
     is_password = secret.binding.basic_user is not None and (before, after) == (
         f"{secret.binding.basic_user}:",
         "",
     )
     if is_unique and credentials is not None and (is_password or (before, after) == ("", ":")):
-        return "Basic " + b64encode((before + _value_of(secret) + after).encode()).decode()
+        return "Basic " + _wire_text(secret, WireForm.BASIC_PASSWORD if is_password else WireForm.BASIC_USER)
     raise _misplaced(secret, "next to other text, except a scheme such as `Bearer`, or in a repeated header")
 
 
@@ -78,7 +79,7 @@ def _in_path(path: str, lookup: Lookup) -> str:
     secret, before, after = lookup(found[1]), path[: found.start()], path[found.end() :]
     if before != secret.binding.path_prefix or after[:1] not in ("", "/") or PLACEHOLDER.search(after):
         raise _misplaced(secret, "at this place in the path")
-    return before + quote(_value_of(secret), safe=":") + after
+    return before + _wire_text(secret, WireForm.PATH) + after
 
 
 def _in_query(query: str, lookup: Lookup) -> str:
@@ -89,13 +90,13 @@ def _in_query(query: str, lookup: Lookup) -> str:
             secret, (name, _, value) = lookup(found[1]), parameter.partition("=")
             if name not in secret.binding.query or value != found[0] or names.count(name) > 1:
                 raise _misplaced(secret, f"at this place in the query parameter {name[:64]!a}")
-            parameters[index] = f"{name}={quote(_value_of(secret), safe='')}"
+            parameters[index] = f"{name}={_wire_text(secret, WireForm.QUERY)}"
     return "&".join(parameters)
 
 
-def _value_of(secret: BoundSecret) -> str:
+def _wire_text(secret: BoundSecret, form: WireForm) -> str:
     try:
-        return secret.value()
+        return secret.wire_forms()[form]
     except ConfigError:
         # The cause names the operator's file, and the author reads this message.
         raise RefusedError(

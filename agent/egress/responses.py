@@ -5,7 +5,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from agent.egress.requests import Response, header
-from agent.egress.secrets import BoundSecret, scrub
+from agent.egress.secret_history import SecretHistory
+from agent.egress.secrets import scrub
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.cpu_budget import Steps
@@ -29,18 +30,19 @@ ARCHIVE_SIGNATURES = (
     b"PK\x03\x04",
     b"\x28\xb5\x2f\xfd",
     b"\xfd7zXZ\x00",
-    b"BZh9",
-    b"\x78\x9c",
-    b"\x78\xda",
+    b"7z\xbc\xaf\x27\x1c",
+    b"\x04\x22\x4d\x18",
+    *(b"BZh%d" % level for level in range(1, 10)),
+    *(b"\x78" + bytes([level]) for level in (0x01, 0x5E, 0x9C, 0xDA)),
 )
-"""The first bytes of gzip, ZIP, Zstandard, xz, bzip2 and zlib data."""
+"""The first bytes of gzip, ZIP, Zstandard, xz, 7z, LZ4, bzip2 and zlib data, at every compression level."""
 GZIP_OR_ZLIB = zlib.MAX_WBITS | 32
 PARTIAL_CONTENT = 206
 INFLATE_BYTES = 1024
 """The compressed input of one step. It expands to at most about 1 MiB."""
 
 
-def prepare_response(response: Response, secrets: Sequence[BoundSecret], max_bytes: int) -> Steps[Response]:
+def prepare_response(response: Response, secrets: Sequence[SecretHistory], max_bytes: int) -> Steps[Response]:
     """Return what the handler may see of a response from a host that may know `secrets`. Raises RefusedError."""
     body = yield from _decompress(response, max_bytes)
     headers = [(name, value) for name, value in response.headers if name not in FRAMING_HEADERS]

@@ -5,13 +5,12 @@ handler could have a server echo guesses and recover the secret part by part.
 """
 
 import re
-from base64 import b64decode
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
 from agent.egress.config import SecretBinding, SecretConfig
+from agent.egress.secret_history import MAX_BACKSLASHES, SCHEME, SecretHistory, WireForm
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.cpu_budget import Steps
@@ -20,15 +19,12 @@ from hourglass.secrets.known import KNOWN, MIN_DISTINCT, MIN_LENGTH_IN_RESULTS, 
 from hourglass.workflow.permissions import covers, placeholder_for
 
 MAX_LENGTH = 4_096
-MAX_BACKSLASHES = 2
-"""Each backslash can be escaped in several ways, and their combinations multiply the cost of a search."""
+MAX_SYMBOLS = 256
+"""The limit on characters that servers escape. Each adds to the time for which compiling a search blocks the agent."""
+SYMBOL = re.compile(r"[^0-9A-Za-z]|fj")
 MAX_MATCHES = 10_000
 """The limit on matches in one text. An echo may match in several encodings."""
-VALUES_KEPT = 4
-"""How many values of a rotated secret are scrubbed. An earlier value may still be valid, or be in flight."""
 PRINTABLE = re.compile(r"[\x20-\x7e]+")
-SCHEME = re.compile(r"^[A-Za-z-]{1,20} (?=\S{8,}$)")
-"""The start of a value such as `Bearer token`. A server may echo the token alone."""
 
 
 class BoundSecret:
@@ -39,50 +35,68 @@ class BoundSecret:
         binding: The allowed hosts and places.
         read: Returns the current value. Raises ConfigError if there is none.
         known: The registry against which the author's results are checked. None for a secret that is not real.
+        history: The secret's history under earlier settings.
     """
 
     def __init__(
-        self, name: str, binding: SecretBinding, read: Callable[[], str], known: KnownSecrets | None = None
+        self,
+        name: str,
+        binding: SecretBinding,
+        read: Callable[[], str],
+        known: KnownSecrets | None = None,
+        history: SecretHistory | None = None,
     ) -> None:
         self.name, self.binding = name, binding
+        self.history = history or SecretHistory(name)
         self._read, self._known = read, known
-        self._values: list[str] = []
-        self.echoes = KnownSecrets()
-        """The forms in which a server may echo the secret."""
+        self._registered: set[str] = set()
 
     @classmethod
-    def from_config(cls, name: str, config: SecretConfig, known: KnownSecrets) -> "BoundSecret":
+    def from_config(cls, config: SecretConfig, known: KnownSecrets, history: SecretHistory) -> "BoundSecret":
         """Return the secret that is stored in the operator's file."""
-        return cls(name, config, partial(_read_file, config.file), known)
+        return cls(history.name, config, partial(_read_file, config.file), known, history)
 
     def is_bound_to(self, host: str, port: int | None) -> bool:
         """Return True if the host may receive the secret."""
         return covers(self.binding.hosts, host, port)
 
-    def value(self) -> str:
-        """Return the current value, which `scrub` removes from now on. Raises ConfigError."""
-        value = self._read()
-        if [value] != self._values[:1]:
-            self._values = [*dict.fromkeys([value, *self._values])][:VALUES_KEPT]
-            self.echoes.register(self.name, [form for kept in self._values for form in _variants(kept)])
-            if self._known is not None:
-                source = f"egress.secrets.{self.name}"
-                self._known.register(source, map(Secret, self._values))
-                if self._known is not KNOWN and isinstance(self.binding, SecretConfig):
-                    # Only for logs. An author may have chosen the value, so it must not block others' results.
-                    hidden = [Secret(kept, blocks_results=False) for kept in self._values]
-                    KNOWN.register(f"{source} in {self.binding.file}", hidden)
-        return value
+    def wire_forms(self) -> Mapping[WireForm, str]:
+        """Return the current value as it may be sent. `scrub` removes every form from now on.
+
+        Raises only ConfigError, whatever the file contains.
+        """
+        try:
+            forms = self.history.admit(self._read(), self.binding, verify=self._known is not None)
+            self._register()
+        except ConfigError:
+            raise
+        except Exception as error:
+            # The error's text may quote the value.
+            detail = f"The value of {self.name} cannot be scrubbed from responses ({type(error).__name__})."
+            raise ConfigError(Reason.KEY_UNUSABLE, detail) from None
+        return forms
+
+    def _register(self) -> None:
+        texts = {text for value, forms in self.history.values.items() for text in (value, *forms)}
+        if self._known is None or texts == self._registered:
+            return
+        source = f"egress.secrets.{self.name}"
+        self._known.register(source, map(Secret, texts))
+        if self._known is not KNOWN and isinstance(self.binding, SecretConfig):
+            # Only for logs. An author may have chosen the value, so it must not block others' results.
+            hidden = [Secret(text, blocks_results=False) for text in texts]
+            KNOWN.register(f"{source} in {self.binding.file}", hidden)
+        self._registered = texts
 
 
-def scrub(text: str, secrets: Sequence[BoundSecret]) -> Steps[str]:
+def scrub(text: str, secrets: Sequence[SecretHistory]) -> Steps[str]:
     """Replace the secrets, in their usual encodings, with their placeholders. Raises RefusedError.
 
     All are searched in the original text, because replacing one would hide a longer one that contains it.
     """
     found: list[tuple[int, int, str]] = []
     for secret in secrets:
-        for spans in secret.echoes.search(text):
+        for spans in (spans for echoes in secret.searches() for spans in echoes.search(text)):
             found += [(start, end, secret.name) for start, end in spans]
             if len(found) > MAX_MATCHES:
                 raise RefusedError(Reason.HTTP_LIMIT_EXCEEDED, "The response repeats a secret too often.")
@@ -93,23 +107,6 @@ def scrub(text: str, secrets: Sequence[BoundSecret]) -> Steps[str]:
             parts += [text[position:start], placeholder_for(name)]
         position = max(position, end)
     return "".join([*parts, text[position:]])
-
-
-def _variants(value: str) -> Iterator[Secret]:
-    """Yield the forms of a value that servers produce, beyond the encodings that `KnownSecrets` derives."""
-    token = SCHEME.sub("", value)
-    yield Secret(token, may_wrap=True)
-    yield from map(Secret, (token.lower(), token.upper()))
-    with suppress(ValueError):
-        # A server decodes the credentials of Basic authentication. Some APIs leave the user or password empty.
-        credentials = b64decode(token + "=" * (-len(token) % 4), validate=True).decode()
-        if ":" in credentials and credentials.isprintable() and credentials.count("\\") <= MAX_BACKSLASHES:
-            yield Secret(credentials.strip(":"))
-    for escape in ("%{:02x}", "%{:02X}", "\\u{:04x}", "\\u{:04X}", "&#{};", "&#x{:x};"):
-        yield Secret("".join(map(escape.format, token.encode())).encode())
-    for encoding in ("utf-16-le", "utf-32-le"):
-        # Without the last character's padding, the same bytes also occur in big-endian text.
-        yield Secret(token.encode(encoding).rstrip(b"\0"))
 
 
 def _read_file(path: Path) -> str:
@@ -125,8 +122,10 @@ def _read_file(path: Path) -> str:
             Reason.KEY_UNUSABLE,
             f"{path} must contain one line of {MIN_LENGTH_IN_RESULTS} to {MAX_LENGTH:,} printable ASCII characters.",
         )
-    if len(set(SCHEME.sub("", value))) < MIN_DISTINCT:
+    if len(set(SCHEME.sub("", value).lower())) < MIN_DISTINCT:
         raise ConfigError(Reason.KEY_UNUSABLE, f"{path} has fewer than {MIN_DISTINCT} distinct characters.")
     if value.count("\\") > MAX_BACKSLASHES:
         raise ConfigError(Reason.KEY_UNUSABLE, f"{path} has more than {MAX_BACKSLASHES} backslashes.")
+    if len(SYMBOL.findall(value)) > MAX_SYMBOLS:
+        raise ConfigError(Reason.KEY_UNUSABLE, f"{path} has more than {MAX_SYMBOLS} punctuation characters.")
     return value

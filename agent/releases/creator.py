@@ -26,7 +26,7 @@ from hourglass.chain.releases import MAX_ANNOUNCEMENTS, Announcement, Announceme
 from hourglass.errors import HandlerError, HourglassError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KnownSecrets
-from hourglass.secrets.redaction import ConfinedText, redact_for_publication, truncate
+from hourglass.secrets.redaction import ConfinedText, redact, redact_for_publication
 from hourglass.workflow.identifiers import Address
 from messages.releases import ReleaseState, ReleaseStatus
 
@@ -175,9 +175,7 @@ class CreatorReleases:
     async def run(self) -> None:
         """Follow the creator until cancelled, then stop all of the creator's processes."""
         try:
-            await self._installer.scan()
-            self._saved = await self._installer.in_thread(self._installer.folder.read_records)
-            self._records = dict(self._saved)
+            await self._read_folder()
             async with self._tasks:
                 self._tasks.create_task(self._follow_chain())
                 self._tasks.create_task(self._follow_policy())
@@ -186,6 +184,17 @@ class CreatorReleases:
             self._installer.close()
             await self._close_retired()
             await self._runtime.close()
+
+    async def _read_folder(self) -> None:
+        """Load the creator's records, and retry until that succeeds. An error must not stop the other creators."""
+        is_read = False
+        while not is_read:
+            async with self._reporting("cannot read a creator's folder"):
+                await self._installer.scan()
+                self._saved = await self._installer.in_thread(self._installer.folder.read_records)
+                self._records, is_read = dict(self._saved), True
+            if not is_read:
+                await asyncio.sleep(self._shared.poll_interval_s)
 
     async def _close_retired(self) -> None:
         while self._retired:
@@ -264,12 +273,12 @@ class CreatorReleases:
         if (state := self._state(digest)).status in REFUSALS:
             raise self._refusal(digest, state)
         if (failure := self._records[digest].failure) is not None:
-            raise HandlerError(*failure)
+            raise HandlerError(failure[0], ConfinedText(failure[1]))
 
     def _refusal(self, digest: bytes, state: ReleaseState) -> HandlerError:
         remaining = "" if state.until is None else f"{state.until - self._now} s remain"
         parts = f"Release 0x{digest.hex()} of {self.address}", remaining, state.detail
-        return HandlerError(REFUSALS[state.status], ": ".join(filter(None, parts)) + ".")
+        return HandlerError(REFUSALS[state.status], ConfinedText(": ".join(filter(None, parts)) + "."))
 
     def _job_for_call(self, digest: bytes) -> Job:
         job = self._active_job(digest)
@@ -580,7 +589,10 @@ class CreatorReleases:
         self._records[digest] = replace(self._records[digest], **changes)  # type: ignore[arg-type]
 
     def _describe(self, error: BaseException) -> tuple[Reason, str]:
-        """Return an error's reason and a detail that may be published: without secrets or the operator's paths."""
+        """Return an error's reason and a detail that may be published: without secrets or the operator's paths.
+
+        Any error may quote the author's text, such as a file name, so only the creator's own secrets are searched.
+        """
         while isinstance(error, BaseExceptionGroup):
             error = error.exceptions[0]
         if isinstance(error, HourglassError) and error.reason is Reason.SANDBOX_EXPOSES_SECRET:
@@ -588,9 +600,8 @@ class CreatorReleases:
             return error.reason, "The operator's log has the details."
         if isinstance(error, HourglassError):
             detail = error.detail.replace(f"{self._installer.folder.installed}/", "")
-            if isinstance(error.detail, ConfinedText):
-                return error.reason, redact_for_publication(ConfinedText(detail))[:MAX_FAILURE_LENGTH]
-            return error.reason, truncate(redact_for_publication(detail), MAX_FAILURE_LENGTH)
+            detail = ConfinedText(redact(detail, self.known_secrets))
+            return error.reason, redact_for_publication(detail)[:MAX_FAILURE_LENGTH]
         if isinstance(error, OSError):
             return Reason.RELEASE_STORAGE_FAILED, f"{error.strerror}."
         self._log.error("unexpected error while handling a release", exc_info=error)

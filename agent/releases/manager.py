@@ -131,3 +131,5 @@ class ReleaseManager:
                 log.warning(
                     "the changed settings are invalid; the earlier ones stay in use", detail=error.detail
                 )
+            except Exception:
+                log.exception("the changed settings could not be applied; the earlier ones stay in use")

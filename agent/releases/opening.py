@@ -2,7 +2,6 @@
 
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
-from functools import partial
 from pathlib import Path
 
 from agent.config import AgentConfig
@@ -10,7 +9,7 @@ from agent.releases.chains import CreatorChains
 from agent.releases.creator import Sources
 from agent.releases.manager import ChangedSettings, ReleaseManager
 from agent.releases.port import NoReleases, Releases
-from agent.releases.runtime import ConfinedRuntime
+from agent.releases.runtime import ConfinedRuntimes
 from agent.sandbox.confinement import protected_paths
 from agent.sandbox.quota import CHAIN_READ_SLOTS
 from agent.sandbox.shared_slots import SharedSlots
@@ -41,8 +40,7 @@ async def follow_releases(
     async def head_time() -> int:
         return (await chain.head()).timestamp
 
-    runtime = partial(
-        ConfinedRuntime,
+    runtime = ConfinedRuntimes(
         store=store,
         environment={CHAIN: str(config.chain.chain_id)},
         protected=protected_paths(config, settings_file),

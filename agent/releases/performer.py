@@ -10,6 +10,7 @@ from agent.releases.creator import CreatorReleases
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
+from hourglass.secrets.redaction import ConfinedText, redact
 from hourglass.workflow.chain_reads import SeenEvent
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.trigger_conditions import Condition
@@ -70,10 +71,15 @@ class ReleasePerformer:
     ) -> T:
         clock = asyncio.get_running_loop().time
         deadline = clock() + timeout_s
-        async with self.creator.serving(self.digest, timeout_s) as code:
-            if definition_hash not in code.definition_hashes:
-                raise HandlerError(
-                    Reason.RELEASE_MISMATCH,
-                    f"Release 0x{self.digest.hex()}, definition 0x{definition_hash.hex()}.",
-                )
-            return await call(code, max(deadline - clock(), 0.0))
+        try:
+            async with self.creator.serving(self.digest, timeout_s) as code:
+                if definition_hash not in code.definition_hashes:
+                    raise HandlerError(
+                        Reason.RELEASE_MISMATCH,
+                        f"Release 0x{self.digest.hex()}, definition 0x{definition_hash.hex()}.",
+                    )
+                return await call(code, max(deadline - clock(), 0.0))
+        except HandlerError as error:
+            # Any error may quote the author's text, such as a file name, so none is searched for other secrets.
+            error.detail = ConfinedText(redact(error.detail, self.creator.known_secrets))
+            raise

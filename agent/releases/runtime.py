@@ -6,6 +6,7 @@ from pathlib import Path
 
 from agent.egress.egress import Egress
 from agent.egress.gateway import Gateway
+from agent.egress.secret_history import SecretHistory
 from agent.performers.python import PythonPerformer
 from agent.releases.config import CreatorConfig
 from agent.releases.installer import Installation
@@ -60,6 +61,7 @@ class ConfinedRuntime(Downloader):
         environment: Public variables for every release. The agent's `environment` is only for its local workflows.
         protected: The agent's keys and other files that no release may be able to read.
         chain_slots: The pool that the chain reads of all creators share.
+        histories: The histories of the creator's secrets, which outlive a change of settings.
     """
 
     def __init__(
@@ -69,6 +71,7 @@ class ConfinedRuntime(Downloader):
         environment: Mapping[str, str],
         protected: tuple[Path, ...],
         chain_slots: SharedSlots,
+        histories: dict[str, SecretHistory] | None = None,
     ) -> None:
         super().__init__(config, store)
         self._environment = {**environment, **config.environment}
@@ -77,7 +80,7 @@ class ConfinedRuntime(Downloader):
         self.known_secrets = KnownSecrets()
         for name, secrets in secrets_in_environment(config.environment).items():
             self.known_secrets.register(f"environment.{name}", secrets)
-        self._gateway = Gateway(config.egress, known=self.known_secrets)
+        self._gateway = Gateway(config.egress, known=self.known_secrets, histories=histories)
         self._egresses: BoundedCache[tuple[Names, Names], Egress] = BoundedCache(MAX_ANNOUNCEMENTS)
 
     def missing_secrets(self, hosts: Names, secrets: Names) -> Names:
@@ -122,3 +125,21 @@ class ConfinedRuntime(Downloader):
     async def close(self) -> None:
         """Close the gateway's connections."""
         await self._gateway.close()
+
+
+class ConfinedRuntimes:
+    """Creates a `ConfinedRuntime` for each version of a creator's settings. The arguments are passed on to it."""
+
+    def __init__(
+        self,
+        store: BundleStore,
+        environment: Mapping[str, str],
+        protected: tuple[Path, ...],
+        chain_slots: SharedSlots,
+    ) -> None:
+        self._shared = store, environment, protected, chain_slots
+        self._histories: dict[str, dict[str, SecretHistory]] = {}
+
+    def __call__(self, config: CreatorConfig) -> ConfinedRuntime:
+        """Return a runtime that also scrubs the secrets of the creator's earlier runtimes. Raises ConfigError."""
+        return ConfinedRuntime(config, *self._shared, self._histories.setdefault(config.address.lower(), {}))

@@ -9,9 +9,10 @@ import aiohttp
 
 from hourglass.bus.store import BundleStore
 from hourglass.common.logger import Logger
-from hourglass.errors import HourglassError, RefusedError
+from hourglass.errors import BusError, HourglassError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.address_guard import AddressGuard
+from hourglass.secrets.redaction import redact
 
 MAX_MIRRORS = 8
 """How many of an announcement's mirrors are tried."""
@@ -75,6 +76,9 @@ async def fetch_bundle(
                 if failures:
                     log.info("fetched a bundle from a mirror", source=name, detail=" ".join(failures))
                 return data
+        except BusError as error:
+            # The detail is published, and unlike a mirror's it describes the operator's own connection.
+            cause = redact(error.detail)
         except HourglassError as error:
             cause = error.detail
         except TimeoutError:

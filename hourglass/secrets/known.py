@@ -10,6 +10,9 @@ from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 
+from hourglass.secrets.escapes import ALPHANUMERIC, MAX_ESCAPE_LENGTH, escape_tolerant_pattern
+from hourglass.secrets.unwrapping import UnwrappedText
+
 MIN_LENGTH = 6
 MIN_DISTINCT = 4
 """The minimum number of distinct characters in a secret. Values such as `00000000` occur in normal output by chance, so
@@ -20,19 +23,12 @@ MIN_LENGTH_IN_RESULTS = 8
 false positive would stop a phase.
 """
 HEXADECIMAL = re.compile(r"(?:0x)?((?:[0-9a-fA-F]{2}){8,64})")
-ALPHANUMERIC = re.compile(r"[0-9A-Za-z]+")
 PIECE = re.compile(r"[0-9A-Za-z]+|\\+|.", re.DOTALL)
-BACKSLASHES = r"\\{1,8}"
-"""Matches the backslashes of nested escaping, such as a repr inside JSON inside a JSON log line."""
 URL_SAFE = str.maketrans("+/", "-_")
-SHORT_ESCAPES = {"\n": "n", "\r": "r", "\t": "t", "\b": "b", "\f": "f"}
-LINE_BREAK = rf"(?:[\r\n\t ]|{BACKSLASHES}[rn]|%0[AaDd]|&#1[03];){{0,16}}+"
-"""Matches an optional line break, plain or escaped, with the next line's indentation."""
-MAX_ESCAPE_LENGTH = 64
-MAX_LINE_BREAK_LENGTH = 16 * 9
+MAX_NUMBER_BYTES = 64
+"""Longer values are not searched as decimal numbers. Python refuses to format very large integers."""
 WINDOW = 32 * 1024
 """The number of positions that one step of `search` tries."""
-ENTITIES = {"&": "amp", "<": "lt", ">": "gt", '"': "quot"}
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -45,7 +41,9 @@ class Secret:
     honest handler may return it.
     """
     may_wrap: bool = False
-    """True to also find the value's base64 and hex forms when they are broken into lines, which is slower."""
+    """True if `search` also finds the value's base64 and hex forms when they are broken into lines."""
+    is_literal: bool = False
+    """True to find only this exact text, without encodings or escapes."""
 
 
 @dataclass(frozen=True, repr=False)  # without slots, for the cached pattern
@@ -58,6 +56,7 @@ class _SecretEncoding:
     anchor: str
     """A substring that escaping never changes. Searching for it first is much faster than running the pattern."""
     is_wrapped: bool = False
+    """True if `search` also looks for the text in `UnwrappedText`."""
 
     @cached_property
     def max_length(self) -> int:
@@ -65,16 +64,13 @@ class _SecretEncoding:
         if self.anchor == self.text:
             return len(self.text)
         escapable = len(ALPHANUMERIC.sub("", self.text))
-        breaks = len(self.text) if self.is_wrapped else 0
-        return len(self.text) + escapable * MAX_ESCAPE_LENGTH + breaks * MAX_LINE_BREAK_LENGTH
+        return len(self.text) + escapable * MAX_ESCAPE_LENGTH
 
     @cached_property
     def pattern(self) -> re.Pattern[str]:
-        if self.is_wrapped:
-            return re.compile(LINE_BREAK.join(map(_escape_tolerant_pattern, self.text)))
         if self.anchor == self.text:
             return re.compile(re.escape(self.text))
-        return re.compile("".join(map(_escape_tolerant_pattern, PIECE.findall(self.text))))
+        return re.compile("".join(map(escape_tolerant_pattern, PIECE.findall(self.text))))
 
 
 class KnownSecrets:
@@ -113,7 +109,8 @@ class KnownSecrets:
 
     def search(self, text: str) -> Generator[list[tuple[int, int]], None, None]:
         """Search a long text in short steps. Each yields the spans that it found, which may overlap others."""
-        for form in self._forms:
+        forms = [form for form in self._forms if len(form.text) <= len(text)]
+        for form in forms:
             for start in range(0, len(text), WINDOW):
                 end = start + WINDOW + form.max_length
                 if text.find(form.anchor, start, end) < 0:
@@ -121,6 +118,8 @@ class KnownSecrets:
                 else:
                     spans = (match.span() for match in form.pattern.finditer(text, start, end))
                     yield [span for span in spans if span[0] < start + WINDOW]
+        if wrapped := [form.text for form in forms if form.is_wrapped]:
+            yield from _search_unwrapped(text, wrapped)
 
     def find_leaked_secret_source(self, result: bytes, inputs: Iterable[bytes] = ()) -> str | None:
         """Return the source of a secret that the result contains, or None.
@@ -152,24 +151,45 @@ KNOWN = KnownSecrets()
 """The process-wide secret registry. Code that reads a secret registers it here, and all output is redacted with it."""
 
 
+def _search_unwrapped(text: str, needles: Iterable[str]) -> Iterator[list[tuple[int, int]]]:
+    unwrapped = UnwrappedText(text)
+    for _ in unwrapped.build():
+        yield []
+    for needle in needles:
+        for start in range(0, len(unwrapped.text), WINDOW):
+            position, end = start, start + WINDOW + len(needle) - 1
+            while (found := unwrapped.text.find(needle, position, end)) >= 0:
+                position = found + len(needle)
+                yield [unwrapped.original_span(found, position)]
+            yield []
+
+
 def _secret_encodings(source: str, secret: Secret) -> Iterator[_SecretEncoding]:
     value = secret.value
     if not _is_distinctive(value):
         return
     if isinstance(value, bytes):
         binary, texts = value, set[str]()
+    elif secret.is_literal:
+        yield _SecretEncoding(source, secret, value, value)
+        return
     else:
-        texts = {value, *_encodings(value.encode("utf-8", "replace"))}
+        encoded = {*_encodings(value.encode("utf-8", "replace"))}
+        texts = {value} if secret.may_wrap else {value, *encoded}
+        if secret.may_wrap:
+            yield from (_SecretEncoding(source, secret, text, text, True) for text in sorted(encoded))
         digits = HEXADECIMAL.fullmatch(value)
         binary = bytes.fromhex(digits[1]) if digits else b""
     if _is_distinctive(binary.lstrip(b"\0")):
-        texts |= {*_encodings(binary), repr(binary)[2:-1], str(int.from_bytes(binary, "big"))}
+        texts |= {*_encodings(binary)}
+        if len(binary) <= MAX_NUMBER_BYTES:
+            texts |= {repr(binary)[2:-1], str(int.from_bytes(binary, "big"))}
+        else:
+            # Every `\\x00` of a long value would be a separate, slow piece of the pattern.
+            yield _SecretEncoding(source, secret, repr(binary)[2:-1], repr(binary)[2:-1])
         yield _SecretEncoding(source, secret, binary.decode("latin-1"), binary.decode("latin-1"))
     for text in sorted(texts):
         yield _SecretEncoding(source, secret, text, max(ALPHANUMERIC.findall(text), key=len, default=""))
-    if secret.may_wrap and isinstance(value, str):
-        for text in sorted({*_encodings(value.encode("utf-8", "replace"))}):
-            yield _SecretEncoding(source, secret, text, "", is_wrapped=True)
 
 
 def _is_distinctive(value: str | bytes) -> bool:
@@ -187,25 +207,3 @@ def _encodings(data: bytes) -> Iterator[str]:
             -(-offset * 8 // 6) : (offset + len(data)) * 8 // 6
         ]
         yield from (encoded, encoded.translate(URL_SAFE))
-
-
-def _escape_tolerant_pattern(piece: str) -> str:
-    """Return a pattern for a piece of text, plain or escaped. Libraries differ in which characters they escape."""
-    if ALPHANUMERIC.fullmatch(piece):
-        return piece
-    if piece.startswith("\\"):
-        return rf"(?:\\|%(?:25)?5[Cc]){{{len(piece)},{8 * len(piece)}}}"
-    code, utf8, utf16 = (
-        ord(piece),
-        piece.encode("utf-8", "replace"),
-        piece.encode("utf-16-be", "replace").hex(),
-    )
-    escaped = [
-        "".join(f"(?:%(?:25)?|{BACKSLASHES}x){byte:02x}" for byte in utf8),
-        "".join(f"{BACKSLASHES}u{utf16[offset : offset + 4]}" for offset in range(0, len(utf16), 4)),
-        f"{BACKSLASHES}(?:x{code:02x}|u{code:08x}|{SHORT_ESCAPES.get(piece) or re.escape(piece)})",
-        f"&(?:#0{{0,8}}{code}|#x{code:x}|{ENTITIES.get(piece, 'apos')});",
-    ]
-    # Results are searched as Latin-1, in which each byte is a character.
-    plain = {piece, utf8.decode("latin-1"), *("+" if piece == " " else "")}
-    return f"(?:(?i:{'|'.join(escaped)})|{'|'.join(map(re.escape, sorted(plain)))})"

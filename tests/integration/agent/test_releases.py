@@ -12,10 +12,12 @@ from typing import Any
 
 import performer_work
 import pytest
+import samples
 from effort import PATIENCE
 from release_samples import hash_of, release, source
 from wheel_samples import locked, write_wheel
 
+from agent.checks import Rejection
 from agent.releases import creator as creator_module
 from agent.releases import installer, policy
 from agent.releases.config import ReleasesConfig
@@ -34,6 +36,7 @@ from hourglass.errors import ChainError, ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.releases.build import build_bundle
 from hourglass.releases.bundle import Bundle
+from hourglass.secrets.known import KNOWN, Secret
 from hourglass.testing.fakes.store import MemoryStore
 from hourglass.workflow.identifiers import Address, ChainTime
 from messages.releases import ReleaseStatus, decode_release_state
@@ -343,6 +346,46 @@ async def test_advertised_failure_names_no_folder_of_the_operator(world: World) 
         detail = await world.reaches(ReleaseStatus.FAILED, bundle)
     assert detail.startswith("index_unreachable")
     assert str(world.directory) not in detail
+
+
+async def test_failures_of_a_release_confirm_no_guess(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(policy, "FIRST_RETRY_S", 30)
+    KNOWN.register("keystore password", [Secret("moonlight")])
+    wheel = write_wheel(world.directory / "elsewhere", "moonlight", {"tiny.py": ""})
+    (world.directory / "wheels").mkdir()
+    world.publish(raises := release("", code="raise ValueError('sunlight moonlight starlight')"))
+    world.publish(lacks_wheel := release("", dependencies=(locked(wheel),)))
+    request = samples.request()
+    async with world.agent():
+        for bundle in (raises, lacks_wheel):
+            assert "moonlight" in await world.reaches(ReleaseStatus.FAILED, bundle)
+            with pytest.raises(HandlerError) as raised:
+                await world.manager.performer(ReleaseId(ALICE, bundle.digest)).perform(
+                    performer_work.phase(definition_hash=hash_of(bundle)), TIMEOUT_S
+                )
+            rejection = Rejection(raised.value.reason, raised.value.detail)
+            assert "moonlight" in rejection.to_refusal(request.slot, request.operator_set, ALICE).detail
+
+
+async def test_no_settings_change_stops_the_other_creators(world: World) -> None:
+    (file := world.directory / "key").write_text("eyJ0" * 200)
+    settings = world.config((ALICE, BOB), egress={"secrets": {"KEY": {"file": file, "hosts": ["api.test"]}}})
+    calls = []
+
+    def changed_settings() -> ReleasesConfig:
+        calls.append(None)
+        if len(calls) == 1:
+            raise RecursionError
+        return settings
+
+    sources = Sources(
+        world, world.head_time, lambda creator: ConfinedRuntime(creator, world.store, {}, (), SharedSlots(8))
+    )
+    async with ReleaseManager.open(world.config(), sources, changed_settings) as manager:
+        CreatorFolder(world.directory / "releases", BOB).installed.parent.write_text("not a folder")
+        await until(lambda: BOB in manager.states())
+        await world.polls()
+        assert set(manager.states()) == {ALICE, BOB}
 
 
 async def test_approval_and_rejection_apply_at_once_without_the_chain(world: World) -> None:

@@ -1,0 +1,93 @@
+"""Remembers the forms in which an author's secrets may have reached a host, and how the host may echo them.
+
+`SecretHistory.admit` is the only source of the texts that the agent puts into a request. It returns them only after the
+scrubber has found each one, so a secret that cannot be scrubbed is never sent.
+"""
+
+import re
+from base64 import b64decode, b64encode
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from urllib.parse import quote
+
+from agent.egress.config import SecretBinding
+from hourglass.secrets.known import KnownSecrets, Secret
+
+MAX_BACKSLASHES = 2
+"""Each backslash can be escaped in several ways, and their combinations multiply the cost of a search."""
+VALUES_KEPT = 4
+"""How many values of a rotated secret are scrubbed. An earlier value may still be valid, or be in flight."""
+SCHEME = re.compile(r"^[A-Za-z-]{1,20} (?=\S{8,}$)")
+"""The start of a value such as `Bearer token`. A server may echo the token alone."""
+
+
+class WireForm(Enum):
+    """A way in which the agent writes a secret into a request."""
+
+    HEADER = auto()
+    BASIC_USER = auto()
+    BASIC_PASSWORD = auto()
+    QUERY = auto()
+    PATH = auto()
+
+
+@dataclass(slots=True, repr=False)
+class SecretHistory:
+    """The recent values of one secret, and every host to which it has been bound."""
+
+    name: str
+    hosts: set[str] = field(default_factory=set)
+    values: dict[str, dict[str, KnownSecrets]] = field(default_factory=dict)
+    """For each value, latest first, its wire forms and the search for their echoes."""
+
+    def admit(self, value: str, binding: SecretBinding, verify: bool = True) -> Mapping[WireForm, str]:
+        """Scrub the value from now on, and return its wire forms. Raises ValueError if one would not be scrubbed."""
+        forms = _wire_forms(value, binding)
+        searches = dict(self.values.get(value, {}))
+        for text in forms.values():
+            # A server may drop the scheme and base64's padding, which are not secret.
+            token = SCHEME.sub("", text) if text == value else text.rstrip("=")
+            if token not in searches:
+                searches[token] = echoes = KnownSecrets()
+                echoes.register(self.name, _echo_variants(token, is_value=text == value))
+                if verify and not any((0, len(token)) in spans for spans in echoes.search(token)):
+                    raise ValueError("the scrubber does not find the value")
+        others = [item for item in self.values.items() if item[0] != value]
+        self.values = dict([(value, searches), *others][:VALUES_KEPT])
+        self.hosts.update(binding.hosts)
+        return forms
+
+    def searches(self) -> list[KnownSecrets]:
+        """Return the searches for all forms of all remembered values."""
+        return [echoes for searches in self.values.values() for echoes in searches.values()]
+
+
+def _wire_forms(value: str, binding: SecretBinding) -> dict[WireForm, str]:
+    forms = {WireForm.HEADER: value, WireForm.BASIC_USER: b64encode(f"{value}:".encode()).decode()}
+    if binding.basic_user is not None:
+        forms[WireForm.BASIC_PASSWORD] = b64encode(f"{binding.basic_user}:{value}".encode()).decode()
+    if binding.query:
+        forms[WireForm.QUERY] = quote(value, safe="")
+    if binding.path_prefix is not None:
+        forms[WireForm.PATH] = quote(value, safe=":")
+    return forms
+
+
+def _echo_variants(token: str, is_value: bool) -> Iterator[Secret]:
+    """Yield the forms of a token that servers produce, beyond the encodings that `KnownSecrets` derives."""
+    yield Secret(token, may_wrap=True)
+    yield from map(Secret, {token.lower(), token.upper()} - {token})
+    if "fj" in token:  # the only letters with a name in HTML5, which PHP uses
+        yield Secret(token.replace("fj", "&fjlig;"))
+    with suppress(ValueError):
+        # A server decodes the credentials of Basic authentication. Some APIs leave the user or password empty.
+        credentials = b64decode(token + "=" * (-len(token) % 4), validate=True).decode() if is_value else ""
+        if ":" in credentials and credentials.isprintable() and credentials.count("\\") <= MAX_BACKSLASHES:
+            yield Secret(credentials.strip(":"))
+    for escape in ("%{:02x}", "%{:02X}", "\\u{:04x}", "\\u{:04X}", "&#{};", "&#x{:x};", "&#x{:X};"):
+        yield Secret("".join(map(escape.format, token.encode())), is_literal=True)
+    for encoding in ("utf-16-le", "utf-32-le"):
+        # Without the last character's padding, the same bytes also occur in big-endian text.
+        yield Secret(token.encode(encoding).rstrip(b"\0"))

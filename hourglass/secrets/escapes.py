@@ -1,0 +1,37 @@
+"""Patterns for the ways in which URLs, JSON, HTML and string literals escape a character."""
+
+import re
+from functools import cache
+from html.entities import html5
+
+ALPHANUMERIC = re.compile(r"[0-9A-Za-z]+")
+BACKSLASHES = r"\\{1,8}"
+"""Matches the backslashes of nested escaping, such as a repr inside JSON inside a JSON log line."""
+SHORT_ESCAPES = {"\n": "n", "\r": "r", "\t": "t", "\b": "b", "\f": "f"}
+MAX_ESCAPE_LENGTH = 64
+
+
+def escape_tolerant_pattern(piece: str) -> str:
+    """Return a pattern for a piece of text, plain or escaped. Libraries differ in which characters they escape."""
+    if ALPHANUMERIC.fullmatch(piece):
+        return piece
+    if piece.startswith("\\"):
+        backslash = r"(?i:\\(?:u005c|x5c)?|%(?:25)?5c|&(?:#0{0,8}92|#x0{0,8}5c|bsol);)"
+        return f"{backslash}{{{len(piece)},{8 * len(piece)}}}"
+    # Results are searched as Latin-1, in which each byte is a character.
+    plain = {piece, piece.encode("utf-8", "replace").decode("latin-1"), *("+" if piece == " " else "")}
+    return f"(?:{escaped_pattern(piece)}|{'|'.join(map(re.escape, sorted(plain)))})"
+
+
+@cache
+def escaped_pattern(character: str) -> str:
+    """Return a pattern for the escapes of a character other than a letter, digit or backslash."""
+    code, utf16 = ord(character), character.encode("utf-16-be", "replace").hex()
+    names = {name[:-1].lower() for name, text in html5.items() if text == character and name.endswith(";")}
+    escapes = [
+        "".join(f"(?:%(?:25)?|{BACKSLASHES}x){byte:02x}" for byte in character.encode("utf-8", "replace")),
+        "".join(f"{BACKSLASHES}u{utf16[offset : offset + 4]}" for offset in range(0, len(utf16), 4)),
+        f"{BACKSLASHES}(?:x{code:02x}|u{code:08x}|{SHORT_ESCAPES.get(character) or re.escape(character)})",
+        f"&(?:{'|'.join([f'#0{{0,8}}{code}', f'#x0{{0,8}}{code:x}', *sorted(names)])});",
+    ]
+    return f"(?i:{'|'.join(escapes)})"
