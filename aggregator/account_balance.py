@@ -68,9 +68,10 @@ class AccountBalance:
             )
 
     async def _read_or_none(self, read: Awaitable[T]) -> T | None:
-        """Await a chain read. Return None if it fails, times out, or the endpoint serves the wrong chain.
+        """Await a chain read and return the result, or None on failure.
 
-        The node's separate readiness check for the chain reports those failures.
+        A timeout or an endpoint for the wrong chain also counts as a failure. A separate readiness check reports these
+        failures.
         """
         with suppress(ChainError, TimeoutError):
             async with asyncio.timeout(0.9 * CHECK_TIMEOUT_S):

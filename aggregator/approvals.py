@@ -25,7 +25,10 @@ DEFINITION_TIMEOUT_S = 2.0
 """Timeout for reading a workflow definition that is not cached yet."""
 MAX_CONTRACT_CHECKS = 20
 CHECK_WINDOW_S = 60.0
-"""Rate-limit window for contract-account approvals. Anyone can post one, and each check costs two RPC requests."""
+"""The time window, in seconds, of the rate limit on checking approvals from contract accounts.
+
+The limit is needed because anyone can post an approval, and each check costs two RPC requests.
+"""
 
 AttemptId = tuple[ExecutionId, PhaseIndex, Attempt]
 

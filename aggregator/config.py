@@ -66,27 +66,28 @@ class AggregatorConfig(StrictModel):
     chains: tuple[OtherChainConfig, ...] = ()
     """Destination chains to which the aggregator relays cross-chain reports."""
     deliver_unpaid: bool = True
-    """If true, deliver results to consumer contracts when the gas is not reimbursed."""
+    """If true, deliver results to consumer contracts even if nobody reimburses the gas."""
     feeds_of: tuple[ChecksummedAddress, ...] = ()
-    """Allowlist of workflow creators whose stream feeds (`deliver_to`) this aggregator updates. The aggregator pays the
-    gas on every chain and is not reimbursed.
+    """The workflow creators for whom this aggregator writes stream values to feed contracts (`deliver_to`). The
+    aggregator pays the gas on every chain and is not reimbursed.
     """
     strangers_ether_per_day: float | None = Field(default=1.0, gt=0)
-    """Limit on the gas cost of unsponsored executions, net of reimbursements, in any 24 hours of this process. An
-    execution is unsponsored if it was started neither by the workflow's creator nor by an account that the creator
-    trusts. Executions that pay no fee can use half of the limit. null means no limit.
+    """The maximum ether that this process spends on gas for unsponsored executions in any 24 hours, after
+    reimbursements. An execution is sponsored if the workflow's creator, or an account that the creator trusts, started
+    it. Executions that pay no fee can use half of the limit. null means no limit.
     """
     stop_grace_s: float = Field(default=7.0, ge=0)
-    """Seconds that the aggregator waits for in-flight transactions at shutdown. Docker kills a container after 10 s,
-    Kubernetes after 30 s.
+    """Seconds that the aggregator waits at shutdown for its pending transactions. By default, Docker allows a container
+    10 s to stop, and Kubernetes allows 30 s.
     """
     evidence: FilePath | None = None
     """Directory for evidence against operators that signed two results for one slot. `GET /evidence` serves the same
     evidence.
     """
     judge: ChecksummedAddress | None = None
-    """Address of the `EquivocationJudge`. If set, the aggregator also collects evidence of equivocation across rounds,
-    against operators that have committed to that contract.
+    """Address of the `EquivocationJudge` contract. If set, the aggregator also collects evidence of operators that sign
+    conflicting results in different rounds. This applies only to operators that have accepted the contract's rule
+    on-chain.
     """
 
     @model_validator(mode="after")

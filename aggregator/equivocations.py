@@ -1,6 +1,6 @@
-"""Stores equivocation (double-signing) evidence in memory, logs it, and optionally writes it to files.
+"""Stores evidence of equivocation (double-signing) in memory, logs it, and optionally writes it to files.
 
-Evidence lost here can be rebuilt for a day, because the bus retains both signed messages that long.
+The bus keeps signed messages for a day. During that day, lost evidence can be rebuilt from the bus.
 """
 
 import time

@@ -22,7 +22,7 @@ from hourglass.workflow.history import RewindError
 from hourglass.workflow.identifiers import BlockNumber
 
 MIN_RESYNC_INTERVAL_S = 600.0
-"""Minimum interval between rereads of the history to recover omitted events."""
+"""Minimum seconds between two rereads of the chain's history. A reread recovers events that an endpoint omitted."""
 
 log = structlog.get_logger(__name__)
 
@@ -45,7 +45,7 @@ class EventSubscriber(Protocol):
         ...
 
     def add_backfilled(self, earlier: BackfillBatch[Any]) -> None:
-        """Apply backfilled events that immediately precede all known ones."""
+        """Apply a batch of older events. The batch ends directly before the oldest known event."""
         ...
 
     def rewind(self, first_removed: BlockNumber) -> None:

@@ -55,9 +55,9 @@ class NodeCore:
     speculation: SpeculativeExecutor
     streams: Streams
     missed_events: Signal[[]]
-    """Emit this signal when an endpoint has omitted events, to make the node reread the chain's history."""
+    """A signal that makes the node reread the chain's history. Emit it when an RPC endpoint has omitted events."""
     stopping: asyncio.Event
-    """Set once the node must not send new transactions."""
+    """An event that is set at shutdown, when the node must stop sending new transactions."""
 
 
 class Job(EventSubscriber, Protocol):
@@ -82,11 +82,14 @@ class Extension(Protocol):
         return ()
 
     def response_handlers(self) -> Mapping[ContractKind, ResponseHandler]:
-        """Return handlers for operators' responses, by the contract kind of their slot."""
+        """Return the extension's handlers for operators' responses, keyed by the `ContractKind` that each one handles."""
         return {}
 
     def transaction_labels(self) -> Mapping[type[Call], str]:
-        """Return the `call` label of the transactions metric for each of the extension's calls."""
+        """Return a metric label for each contract call that the extension makes.
+
+        The transactions metric reports each value in its `call` label.
+        """
         return {}
 
     async def classify_sponsor(self, call: Call) -> TransactionCause | None:
@@ -118,7 +121,10 @@ class Extension(Protocol):
         return ()
 
     def result_states(self, execution_id: ExecutionId) -> Mapping[PhaseIndex, str]:
-        """Return the state that the console's workflow page shows next to each result of an execution."""
+        """Return a state, such as the delivery state, for each result of an execution.
+
+        The console's workflow page shows each state next to the result.
+        """
         return {}
 
 

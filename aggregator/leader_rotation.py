@@ -35,18 +35,18 @@ The leader's transaction can narrowly miss the next block, and a backup cannot a
 mempool. A backup that took over sooner could send a duplicate, which would revert and waste gas.
 """
 QUORUM_LATENCY_WINDOW = 8
-"""Number of recent phases whose time to quorum is used to estimate the operators' load.
+"""Number of recent phases that are used to estimate how busy the operators are.
 
-The estimate uses the fastest of these phases. Lost messages slow down only some phases, whereas overload slows down all
-of them.
+The estimate is the shortest time to quorum among these phases. One slow phase may only mean a lost message. If even the
+fastest phase is slow, the operators are overloaded.
 """
 MAX_REQUEST_RETRIES_PER_S = 10
-"""Maximum rate, across all sessions, of repeating requests that have had no response."""
+"""Maximum number of unanswered requests that the node repeats per second, across all sessions."""
 DAY_S = 86_400.0
 FIRST_DELAY_S = 2.0
 """Initial backoff after a local failure, such as high fees, an exhausted budget or an endpoint error."""
 SPEND_CAP_RETRY_S = 60.0
-"""Retry delay for a transaction that the spending limit for unsponsored executions has blocked.
+"""Seconds before a transaction is retried after it hit the spending limit for unsponsored executions.
 
 The delay is long because thousands of such transactions may be waiting.
 """
@@ -56,10 +56,10 @@ FINAL_ATTEMPT_DELAY_S = 600.0
 The delay lets a lagging RPC endpoint catch up, so that the last attempt is simulated against current state.
 """
 RECHECK_BACKOFF_FACTOR = 4
-"""Backoff factor for rechecking a completed job, which a reorg may have undone."""
+"""Factor by which the interval between rechecks of a completed job grows. Rechecks detect if a reorg undid the job."""
 MAX_RECHECK_INTERVAL_S = 1_800.0
 INITIAL_READ_BACKOFF_S, MAX_READ_BACKOFF_S = 0.1, 5.0
-"""Initial and maximum backoff for `retry_forever`, which retries a chain read that blocks its caller."""
+"""The initial and the maximum delay, in seconds, between two tries in `retry_forever`."""
 
 
 @dataclass(slots=True)
@@ -73,7 +73,7 @@ class OperatorLoad:
 
     @property
     def min_retry_interval_s(self) -> float:
-        """The minimum interval between repeated requests. Repeating sooner would only add load."""
+        """The minimum seconds before a request is repeated, given how busy the operators currently are."""
         quickest_s = min(self.quorum_latencies_s, default=0.0)
         return max(2 * quickest_s, len(self.unanswered) / MAX_REQUEST_RETRIES_PER_S)
 
@@ -90,23 +90,23 @@ class TimingConfig:
     gather_s: float = 0.1
     """Time to wait for further observations after a quorum of them has arrived."""
     gather_any_s: float = 1.0
-    """Time to wait for further observations and signatures when any positive stake suffices (threshold `none`). A
-    longer wait includes more operators; a short one lets the fastest decide.
+    """Time to wait for more observations and signatures in a phase whose threshold is `none`. A longer wait includes
+    more operators. With a short wait, the fastest operator decides the result.
     """
     grace_s: float | None = None
-    """Time to wait for late signatures after quorum, because each non-signer costs gas to prove. Capped at 1/20 of the
-    phase's duration. By default it is derived from the gas price and the deadline.
+    """Time to wait for late signatures after quorum. Each extra signature saves gas. The wait is capped at 1/20 of the
+    phase's duration. By default, the wait is derived from the gas price and the deadline.
     """
     recall_s: float = 5.0
-    """Minimum time to wait for responses before a tick without quorum counts as missed. After an aggregator restart,
-    agents resend them from their journals. Keep it above `solicit_s`.
+    """Minimum time to wait for a tick's signatures before the tick counts as missed. The wait gives agents time to
+    resend their signatures to a restarted aggregator. Set it higher than `solicit_s`.
     """
     resubmit_s: float = 3.0
     """Delay before a failed submission is retried."""
     redeliver_s: float = 15.0
     """Delay before a failed delivery to a consumer contract is retried. It doubles with each failure, up to an hour."""
     block_s: float = 0.0
-    """Seconds per block, measured; 0 until known."""
+    """The measured number of seconds per block, or 0 before the first measurement."""
     load: OperatorLoad = field(default_factory=OperatorLoad)
     """The measured operator load. Requests are repeated less often while operators are busy."""
 
@@ -133,26 +133,30 @@ class RetryPolicy:
     max_local_backoff_s: float = 300.0
     """Maximum backoff after a local failure."""
     event_timeout_s: float = 30.0
-    """Time to wait for a completed job's events, including confirmations, before querying the contract again."""
+    """Seconds to wait for a completed job's events to be confirmed. After this time, the contract is queried again."""
     max_attempts: float = float("inf")
     max_paid_attempts: float = float("inf")
-    """Maximum number of a job's transactions that may revert on-chain after a successful simulation.
+    """Maximum number of transactions per job that may pass simulation and then revert on-chain.
 
-    Each such revert costs gas, and a malicious contract can cause one on purpose.
+    Each such revert costs gas, and a malicious contract can cause reverts on purpose.
     """
 
 
 DELIVERY_RETRY_POLICY = RetryPolicy(
     initial_backoff_s=15.0, max_backoff_s=3_600.0, event_timeout_s=60.0, max_attempts=32, max_paid_attempts=3
 )
-"""Retry policy for deliveries. A failing consumer contract has about a day to recover.
+"""The retry policy for deliveries. Retries continue for about a day, so that a failing consumer contract can recover.
 
 The `redeliver_s` setting overrides `initial_backoff_s`.
 """
 MAX_UNSPONSORED_REVERTS = 2
-"""Maximum failed transactions for unsponsored results to one consumer since its last successful delivery."""
+"""Maximum number of reverted deliveries of unsponsored results per consumer contract.
+
+A successful delivery to the consumer resets the count.
+"""
 FEED_RETRY_POLICY = RetryPolicy(initial_backoff_s=5.0, max_backoff_s=60.0, max_local_backoff_s=60.0)
-"""Retry policy for stream feeds. A feed is never abandoned, because the next value may succeed."""
+"""The retry policy for writing stream values to feed contracts. Retries never stop, because a later value may succeed.
+"""
 SCHEDULE_RETRY_POLICY = RetryPolicy(initial_backoff_s=5.0, max_backoff_s=300.0)
 PAYMENT_RETRY_POLICY = RetryPolicy(initial_backoff_s=30.0, max_backoff_s=30.0)
 TIMEOUT_RETRY_POLICY = RetryPolicy(
@@ -179,9 +183,9 @@ class WorkState(Enum):
     """A contract rejected the job, and it will be retried."""
     GIVEN_UP = "given up"
     DECLINED = "declined"
-    """The job is not needed, or is needed only by unsponsored third parties."""
+    """This node skips the job, because the job is unnecessary or serves only an unsponsored third party."""
     SENT = "sent"
-    """This node or another has completed the job, but its event has not been seen yet."""
+    """An aggregator has completed the job, but this node has not seen the resulting chain event yet."""
 
 
 TERMINAL_STATES = (WorkState.GIVEN_UP, WorkState.DECLINED)
@@ -192,7 +196,7 @@ class RetryState:
     """The retry state of one pending job. Times are event loop time."""
 
     since: float
-    """The time from which the leader rotation's turns are counted."""
+    """The time at which the first aggregator's turn for this job began."""
     policy: RetryPolicy
     state: WorkState = WorkState.DUE
     next_try: float = 0.0
@@ -207,7 +211,7 @@ class RetryState:
     """The error message of the latest failed attempt."""
     is_in_flight: bool = False
     turn: tuple[Sequence[Address], int] | None = None
-    """Cache of this node's rotation position, together with the aggregator list that it was computed from."""
+    """The cached position of this node in the leader rotation, and the aggregator allowlist used to compute it."""
 
     def reset(self, now: float) -> None:
         """Reset the retry state as if the job had just become due."""
@@ -223,7 +227,10 @@ class RetryState:
         self.rechecks = min(self.rechecks + 1, 8)
 
     def record_rejection(self, now: float, error: str, is_paid: bool = False) -> None:
-        """Record a rejection, and back off or abandon the job. `is_paid` is True if a mined transaction reverted."""
+        """Record that a contract rejected the job, then schedule a retry or abandon the job.
+
+        `is_paid` is True if the rejection cost gas, because the transaction was mined and reverted.
+        """
         waits = self.policy
         self.tries += 1
         self.paid_failures += is_paid
@@ -309,11 +316,14 @@ FIRST_PHASE = PhaseIndex(0)
 ALLOWLIST_POLL_INTERVAL_S = 60.0
 """Interval between reads of the contract's aggregator allowlist."""
 MAX_FAILOVER_DELAY_DIVISOR = 4
-"""Limits how long an active leader can postpone failover: at most 1/4 of the time until the phase's deadline."""
-MAX_TRACKED_PHASES = 4_096
-"""Maximum number of tracked phases that other aggregators lead.
+"""Divisor that limits how long a backup aggregator waits for a leader that is slow but still active.
 
-A phase stays tracked after it has ended, because operators' responses can arrive late.
+The leader's activity can extend the wait to at most 1/4 of the time until the phase's deadline.
+"""
+MAX_TRACKED_PHASES = 4_096
+"""Maximum number of phases that this node monitors while another aggregator leads them.
+
+Ended phases count toward the limit, because they stay monitored for late responses.
 """
 
 ATTESTATION_VERB = VERB_OF[Attestation]
@@ -342,7 +352,10 @@ class LeaderRotation:
     def turn_starts_at(
         self, progress: RetryState, rotation_seed: ExecutionId, index: PhaseIndex = FIRST_PHASE
     ) -> float:
-        """Return the time at which this node's turn for a job starts. The rotation restarts after each failure."""
+        """Return the time at which this node's turn for a job starts.
+
+        After a failure, the turns are counted again from the time of the next retry.
+        """
         if not self.allowlist:
             return float("inf")
         if progress.turn is None or progress.turn[0] is not self.allowlist:
@@ -356,7 +369,7 @@ class LeaderRotation:
     async def poll_allowlist(
         self, read: Callable[[], Awaitable[tuple[Address, ...]]], was_read: Callable[[], None]
     ) -> None:
-        """Poll the contract's aggregator allowlist until cancelled, calling `was_read` after each read."""
+        """Read the contract's aggregator allowlist periodically until cancelled. `was_read` is called after each read."""
         while True:
             listed = await retry_forever(read, what="aggregators")
             if listed != self.allowlist:
@@ -394,12 +407,14 @@ class FailoverTracker:
         self._last_active_at[aggregator] = now
 
     def failover_at(self, seen_at: float, delay_s: float, left_s: float, before: Iterable[Address]) -> float:
-        """Return the time at which this node takes over a phase from the aggregators that precede it in the rotation.
+        """Return the time at which this node, as a backup, takes over a phase.
 
-        The node takes over `delay_s` after it first saw the phase. Each sign of activity from a preceding aggregator
-        restarts that delay, so that a slow but working leader is not duplicated. The total wait is limited to `delay_s`
-        or a quarter of `left_s`, whichever is longer. `left_s` is the time that remained until the deadline when the
-        phase was first seen.
+        The node normally waits `delay_s` from `seen_at`, the time at which it first saw the phase. `before` lists the
+        aggregators that precede this node in the rotation. Any activity of these aggregators restarts the delay,
+        because a slow leader may still finish.
+
+        The total wait is at most `delay_s` or a quarter of `left_s`, whichever is longer. `left_s` is the time from
+        `seen_at` to the deadline.
         """
         latest = max(
             (self._last_active_at.get(aggregator, seen_at) for aggregator in before), default=seen_at
@@ -412,7 +427,10 @@ class FailoverTracker:
         self._phases[_subject_key(slot)] = _TrackedPhase(leader)
 
     def take_over(self, slot: ObservationSlot) -> float | None:
-        """Stop tracking a phase that this node takes over, and return the time of its latest signature, if any."""
+        """Stop monitoring a phase, because this node now runs the phase itself.
+
+        Returns the time of the latest operator signature for the phase, or None if there was none.
+        """
         tracked = self._phases.pop(_subject_key(slot), None)
         return None if tracked is None else tracked.signed_at
 

@@ -206,7 +206,10 @@ class AggregatorMetrics:
         self._timed = {step: self._steps.labels(step.replace(" ", "_")) for step in TIMED_STEPS}
 
     def register_calls(self, names: Mapping[type[Call], str]) -> None:
-        """Count these calls under their own labels, starting at 0. Unregistered calls count as "other"."""
+        """Give each of these contract calls its own label in the transactions metric, with a count of 0.
+
+        Calls that are not registered share the label "other".
+        """
         self._call_names |= names
         self._transactions.update({(name, MINED): 0 for name in names.values()})
 
@@ -248,8 +251,8 @@ class AggregatorMetrics:
     def refusal_metric_family(self, refused: Counter[Reason]) -> Family:
         """Return the metric that counts refusals and rejected responses by reason code.
 
-        The metric sums the problems that sessions recorded and `refused`, which counts messages rejected before they
-        reached a session.
+        The metric adds up two sources: the problems that sessions recorded, and `refused`. `refused` counts the
+        messages that were rejected before they reached a session.
         """
         return count_by_reason(REFUSALS, self.session_problems + refused)
 

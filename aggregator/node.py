@@ -64,11 +64,14 @@ from hourglass.workflow.identifiers import Address, BlockNumber
 from messages.subjects import STREAMS
 
 GAS_COST_TTL_S = 10.0
-"""How long gas prices are cached for uses that tolerate slightly stale values."""
+"""Seconds for which gas prices are cached. The cache is used only where a slightly outdated price is acceptable."""
 BALANCE_CHECK_TTL_S = 300.0
-"""Seconds for which alert evaluation reuses a successful balance check. Spending by the account forces a new check."""
+"""Seconds for which alerts reuse a passed check of the account's balance. Any spending causes a new check."""
 ALLOWLIST_CHECK_TTL_S = 3_600.0
-"""Seconds for which alert evaluation reuses a successful allowlist check. A changed allowlist forces a new check."""
+"""Seconds for which alerts reuse a passed check that this node is allowlisted.
+
+Any change to the allowlist causes a new check.
+"""
 
 log = structlog.get_logger(__name__)
 
@@ -79,14 +82,17 @@ class Contracts:
 
     mailbox: TaskMailbox | None = None
     initiators: Initiators | None = None
-    """Reads the accounts that start executions, to determine their sponsors."""
+    """The client that reads who started an execution. The node uses the answer to find the execution's sponsor."""
     committed_at: CommittedAt | None = None
-    """Reads the time at which an operator committed to the `EquivocationJudge` contract.
+    """A function that reads when an operator accepted the rule of the `EquivocationJudge` contract.
 
-    If None, the node collects no evidence of equivocation across rounds.
+    If None, the node collects no evidence of conflicting signatures in different rounds.
     """
     get_execution_number: SequenceNumberReader | None = None
-    """Reads an execution's sequence number. Without it, streams run but the API serves no proofs of their values."""
+    """A function that reads an execution's sequence number.
+
+    Proofs of stream values need this number. If None, streams still run, but the API serves no proofs.
+    """
 
 
 async def run(
@@ -99,10 +105,10 @@ async def run(
     stopping: asyncio.Event | None = None,
     extensions: Sequence[ExtensionFactory] = (),
 ) -> None:
-    """Run an aggregator until cancelled, calling `ready` with the node once it has started.
+    """Run an aggregator until cancelled. After startup, `ready` is called with the node.
 
-    When `stopping` is set, the node accepts no new work and returns after its transactions are mined, with no timeout.
-    Without `extensions`, the node runs phases, tasks, timeouts and streams.
+    When `stopping` is set, the node accepts no new work. The function then returns once all pending transactions are
+    mined, however long that takes. Even without `extensions`, the node runs phases, tasks, timeouts and streams.
     """
     sender = TransactionSender.from_config(chain, account, config.chain, config.strangers_ether_per_day)
     costs = CachedRead(partial(_gas_costs, chain), GAS_COST_TTL_S)
@@ -282,7 +288,7 @@ class AggregatorNode:
     conflicts: RoundConflicts | None
     """The detector of equivocation across rounds, or None if no judge contract is configured."""
     jobs: Sequence[Job]
-    """The jobs of the core, then those of the extensions."""
+    """All background jobs: the built-in jobs, followed by the extensions' jobs."""
     extensions: Sequence[Extension]
     stopping: asyncio.Event
     port: int | None = field(default=None, init=False)
@@ -308,7 +314,9 @@ class AggregatorNode:
     async def run_tasks(
         self, group: asyncio.TaskGroup, port: int | None, ready: Callable[["AggregatorNode"], None] | None
     ) -> None:
-        """Run the node's tasks until `stopping` is set. Work started in `group` continues to drain afterwards."""
+        """Run the node's tasks until `stopping` is set. Work that was started in `group` keeps running until it
+        finishes.
+        """
         self.port = port
         async with asyncio.TaskGroup() as main_group:
             chain = self.feed.events.chain
@@ -344,7 +352,10 @@ class AggregatorNode:
 
 
 async def _first_block(chain: Chain, mailbox: TaskMailbox | None) -> BlockNumber:
-    """Return the earliest block to read. The mailbox may predate the state machine and still have open tasks."""
+    """Return the earliest block whose events the node needs.
+
+    If the node serves tasks, this block can be older than the state machine, because the TaskMailbox may be older.
+    """
     first = await chain.start_block()
     return first if mailbox is None else min(first, await mailbox.start_block())
 

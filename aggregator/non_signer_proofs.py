@@ -1,7 +1,7 @@
 """Estimates the gas cost of non-signer proofs, and removes unnecessary proofs from certificates.
 
-EigenLayer's verifier stores each non-signer once per operator set and table, and needs no further proof for that
-operator afterwards.
+A certificate needs a proof for each operator that did not sign. EigenLayer's verifier stores every operator that has
+been proven. Later certificates for the same operator table can therefore omit that operator's proof.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Set
@@ -39,18 +39,21 @@ class NonSignerProofs:
     """
 
     costs: CachedRead[GasCosts] | None = None
-    """The cached gas price reader, or None to never read gas prices."""
+    """A cached reader of gas prices. If None, gas prices are never read."""
     read_stored: StoredNonSigners | None = None
-    """Queries the verifier for stored non-signers. If None, every certificate includes all proofs."""
+    """A function that asks the certificate verifier which non-signers it has stored.
+
+    If None, every certificate includes a proof for each non-signer.
+    """
     _proven: BoundedCache[Table, frozenset[Address]] = field(default_factory=lambda: BoundedCache(MAX_TABLES))
     _stored: dict[Table, frozenset[int]] = field(default_factory=dict)
-    """The table indices of the proven operators that the verifier has confirmed as stored."""
+    """For each operator table, the indices of the non-signers that the verifier reported as stored."""
     _absent: BoundedCache[ExecutionId, frozenset[Address]] = field(
         default_factory=lambda: BoundedCache(MAX_EXECUTIONS)
     )
 
     def record_non_responders(self, terms: AttemptContext, silent: Set[Address]) -> None:
-        """Remember the members that missed a phase's grace period, so that later phases do not wait for them."""
+        """Record which operators failed to sign a phase in time. Later phases of the execution do not wait for them."""
         execution_id = terms.slot.execution_id
         absent = (self._absent.pop(execution_id, frozenset()) - terms.table.members) | silent
         if absent:
@@ -79,7 +82,10 @@ class NonSignerProofs:
         return ProofCostRead(price_wei, non_signer_gas(slot_gas), self.proven_non_signers(terms))
 
     async def strip_stored_proofs(self, terms: AttemptContext, certificate: AnyCertificate) -> AnyCertificate:
-        """Return the certificate without the proofs of operators that the verifier has already stored, to save gas."""
+        """Return the certificate without its unnecessary non-signer proofs, to save gas.
+
+        A proof is unnecessary if the verifier has already stored that operator.
+        """
         if self.read_stored is None or not isinstance(certificate, Certificate):
             return certificate
         table = _table_key(terms)

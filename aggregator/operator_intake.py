@@ -8,16 +8,16 @@ from statistics import median_low
 
 PERIOD_S = 10.0
 BACKLOG_THRESHOLD = 500
-"""Backlog of responses above which flooding operators are throttled."""
+"""The number of unprocessed responses above which the node starts to ignore operators that send too much."""
 FREE_BYTES = 1024 * 1024
-"""Base allowance per operator and period, in bytes."""
+"""The number of bytes that every operator may send in one measurement period without being throttled."""
 MEDIAN_MULTIPLIER = 10
-"""Each operator may also send this multiple of the median operator's traffic.
+"""Multiplier for the median operator's traffic. An operator may send the product in addition to `FREE_BYTES`.
 
 The margin is needed because some operators serve more operator sets than others.
 """
 MESSAGE_OVERHEAD_BYTES = 4_096
-"""Fixed cost charged per message in addition to its size, for processing overhead."""
+"""Bytes added to each message's size when traffic is counted, to reflect the fixed cost of processing a message."""
 INITIAL_BAN_S = 60.0
 """Seconds for which a flooding operator is ignored the first time.
 
@@ -50,7 +50,10 @@ class OperatorIntake:
     """
 
     traffic: dict[str, OperatorTraffic] = field(default_factory=dict)
-    """Counters by hexadecimal address. `OTHERS` holds invalid addresses and those beyond `MAX_TRACKED_OPERATORS`."""
+    """The traffic counters, by hexadecimal operator address.
+
+    Invalid addresses share the key `OTHERS`. So do new addresses once `MAX_TRACKED_OPERATORS` is reached.
+    """
     _period_bytes: Counter[str] = field(default_factory=Counter)
     """The bytes charged to each operator in the current period."""
     _period_ends_at: float = 0.0

@@ -23,13 +23,17 @@ from hourglass.workflow.identifiers import Address
 MAX_OPERATORS = 4_096
 """Maximum operators reported individually, since each adds a Prometheus time series."""
 IDLE_AFTER_S = 3_600
-"""A set with no phase for this long counts as idle, and its table's staleness is not reported."""
+"""Seconds without a phase after which an operator set counts as idle.
+
+The metrics do not report when an idle set's operator table expires.
+"""
 
 
 def participation_metrics(closed: Iterable[MonitoredAttempt]) -> Iterator[Family | None]:
-    """Yield participation metrics over each operator set's recent phases that had at least one signature.
+    """Yield metrics on how reliably operators signed the recent phases of each operator set.
 
-    A yielded None marks a point where the caller may return control to the event loop.
+    Phases without any signature are ignored. The generator also yields None at times, so that the caller can let other
+    tasks run.
     """
     expected: Counter[Address] = Counter()
     signed: Counter[Address] = Counter()
@@ -82,7 +86,7 @@ def _recent_sessions_by_set(
 
 
 def operator_table_metrics(known: Iterable[MonitoredAttempt]) -> Iterator[Family]:
-    """Yield the reference timestamp and staleness time of each operator set's latest table."""
+    """Yield metrics for the latest table of each operator set: its reference timestamp and its expiry time."""
     newest: dict[str, AnyTable] = {}
     active_sets: set[str] = set()
     for attempt in known:

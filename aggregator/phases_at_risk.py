@@ -1,4 +1,4 @@
-"""Predicts which open phases may miss their threshold, from operators' latency in recent attempts of the same phase."""
+"""Predicts which open phases may fail to reach quorum, based on how fast operators signed in recent attempts."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
@@ -16,14 +16,17 @@ from hourglass.workflow.identifiers import Address, BasisPoints
 HISTORY_WINDOW = 20
 """Number of recent attempts used for the prediction."""
 LATENCY_TOLERANCE_FACTOR = 2.0
-"""An operator is no longer expected to sign after this multiple of its slowest recent response time."""
+"""Multiplier for an operator's slowest recent response time. The product is how long a signature is still expected."""
 
 SigningTimes = Mapping[Address, float]
 """Seconds from a phase's opening to each operator's signature. Operators that never signed are missing."""
 
 
 def slowest_signing_times(past: Sequence[SigningTimes]) -> SigningTimes | None:
-    """Return each operator's slowest signing time in these attempts, or None if there are too few."""
+    """Return each operator's slowest signing time in the `past` attempts.
+
+    The result is None if there are fewer than `MIN_PHASE_SAMPLES` attempts.
+    """
     if len(past) < MIN_PHASE_SAMPLES:
         return None
     longest: dict[Address, float] = {}
@@ -40,9 +43,10 @@ def is_quorum_unlikely(
     open_s: float,
     longest: SigningTimes | None,
 ) -> bool:
-    """Return True if the signers plus the operators still expected to sign are below the threshold.
+    """Return True if the phase will probably not reach its stake threshold.
 
-    `longest` holds each operator's slowest recent signing time for this phase.
+    The prediction counts the operators that have signed, and those that are still expected to sign. `longest` holds
+    each operator's slowest recent signing time for this phase.
     """
     if longest is None:
         return False
@@ -53,7 +57,10 @@ def is_quorum_unlikely(
 def open_phase_metrics(
     running: Iterable[MonitoredAttempt], closed: Sequence[MonitoredAttempt]
 ) -> Iterator[Family | None]:
-    """Yield the open, at-risk and inbox gauges. A yielded None lets the caller return control to the event loop."""
+    """Yield metrics for the open phases, the phases that may miss quorum, and the sessions' unprocessed events.
+
+    The generator also yields None at times, so that the caller can let other tasks run.
+    """
     drivers = list(running)
     # Cache per phase definition, since hundreds of open attempts usually share a few definitions.
     longest = cache(partial(_slowest_times_for_phase, closed))

@@ -49,9 +49,9 @@ class ResponseRouter:
     me: Address
     metrics: AggregatorMetrics
     sessions: dict[ContractKind, PhaseWork]
-    """The jobs that run sessions, by the contract kind of their slots."""
+    """The jobs that collect operators' signatures, keyed by the `ContractKind` that each job serves."""
     handlers: Mapping[ContractKind, ResponseHandler] = field(default_factory=dict)
-    """Extensions' handlers for the other contract kinds."""
+    """The extensions' response handlers, for each `ContractKind` that has no job in `sessions`."""
     intake: OperatorIntake = field(default_factory=OperatorIntake)
     refused: Counter[Reason] = field(default_factory=Counter)
     repeated: LogRateLimiter = field(default_factory=LogRateLimiter)

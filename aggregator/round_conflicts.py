@@ -1,11 +1,10 @@
-"""Detects operators that sign different results in rounds that must have the same result (see
-`is_single_result_round`).
+"""Detects operators that sign different results in two rounds that require the same result.
 
-One session sees only a phase's speculative rounds or only its regular rounds, so this module compares signatures across
-sessions.
+`is_single_result_round` defines these rounds. A phase's speculative rounds and its regular rounds run in separate
+sessions. This module therefore compares signatures across sessions.
 
-An honest operator that runs an earlier release can sign such a conflicting pair. A pair therefore counts as evidence
-only if the operator has committed to the `EquivocationJudge` contract and that commitment applies to the pair.
+An honest operator on an earlier release can also sign such a pair of results. A pair therefore counts as evidence only
+if the operator had already accepted the rule in the `EquivocationJudge` contract.
 """
 
 import asyncio
@@ -32,26 +31,29 @@ from hourglass.workflow.identifiers import Address, ChainTime, InputsHash, Refer
 from messages.types import Attestation
 
 MAX_OPERATORS = 512
-"""Operators whose signatures are remembered; the one that has been silent longest is dropped first."""
+"""Maximum number of operators whose signatures are kept. The operator that has been silent longest is dropped first."""
 MAX_BYTES_PER_OPERATOR = 128 * 1024
 """Memory limit for one operator's attestations, enough for about 250 small results.
 
 The limit is per operator, so an operator that floods the node cannot evict other operators' attestations.
 """
 ATTESTATION_BYTES = 512
-"""The size charged for an attestation, in addition to its result."""
+"""Estimated memory use of one attestation in bytes, excluding its result."""
 MAX_RESULTS = 4
 """Maximum number of different results stored per operator for one phase or tick.
 
 Two results prove a conflict, but more are stored because some may turn out to have invalid signatures.
 """
 MAX_SUSPECTS = 8
-"""Maximum conflicting pairs per operator queued for verification, which costs pairings."""
+"""Maximum number of conflicting signature pairs per operator that wait for verification, which is expensive."""
 
 Subject = tuple[ObservationSlot, InputsHash, ReferenceTimestamp]
-"""The key under which attestations are compared: a phase attempt or tick, its inputs hash and its operator table."""
+"""The key that groups attestations for comparison.
+
+Attestations are compared only if they have the same phase attempt or tick, inputs hash and operator table.
+"""
 CommittedAt = Callable[[Address], Awaitable[ChainTime | None]]
-"""Reads the time of an operator's commitment from the judge. Raises ChainError."""
+"""A function that reads when an operator accepted the rule of the `EquivocationJudge` contract. Raises ChainError."""
 
 log = structlog.get_logger(__name__)
 
@@ -64,9 +66,9 @@ class RecentSignatures:
     size_bytes: int = 0
     suspects: deque[Equivocation] = field(default_factory=partial(deque, maxlen=MAX_SUSPECTS))
     coverage: tuple[ReferenceTimestamp, bool] | None = None
-    """A cached check of the operator's commitment: an operator table's timestamp, and whether the commitment applies.
+    """Caches whether the operator can be slashed for conflicts across rounds under one operator table.
 
-    The result for a given table never changes, even if the operator commits later.
+    The pair holds the table's reference timestamp and the answer. The answer for a given table never changes.
     """
 
     def add(self, attestation: Attestation) -> list[Attestation]:
@@ -97,7 +99,7 @@ class RoundConflicts:
     keep: Callable[[Equivocation], None]
     """Stores verified evidence. May write a file, so it runs in a thread."""
     announce: Callable[[Equivocation], None]
-    """Shows verified evidence in the status of its phase."""
+    """A callback that adds verified evidence to the status of the affected phase."""
     operators: BoundedCache[Address, RecentSignatures] = field(
         default_factory=lambda: BoundedCache(MAX_OPERATORS)
     )
@@ -137,7 +139,7 @@ class RoundConflicts:
             await self.verify_pending_conflicts()
 
     async def verify_pending_conflicts(self) -> None:
-        """Verify all waiting conflicts, taking operators in rotation so that none can starve another."""
+        """Verify all waiting conflicts. Operators take turns, so one operator's conflicts cannot hold up the rest."""
         while waiting := [recent for recent in self.operators.values() if recent.suspects]:
             for recent in waiting:
                 evidence = recent.suspects.popleft()

@@ -13,9 +13,10 @@ MAX_YIELD_S = 10.0
 """Maximum time that a transaction waits for higher-priority transactions. The limit prevents starvation."""
 POLL_S = 0.1
 MAX_UNSPONSORED_IN_FLIGHT = 64
-"""Maximum number of in-flight transactions for unsponsored executions that paid no fee.
+"""Maximum number of pending transactions for unsponsored executions that paid no fee.
 
-An account's transactions are mined in nonce order, so each of these delays all later ones.
+An account's transactions are mined in order. Each of these transactions can therefore delay more important transactions
+that are sent later.
 """
 
 SendFor = Callable[[Call, TransactionCause], Awaitable[Receipt]]
@@ -58,7 +59,9 @@ class SendingOrder:
         return await self._send(call, Priority.CERTIFICATES)
 
     async def send_deferred(self, call: Call) -> Receipt:
-        """Send a delivery or scheduled start, after in-flight certificates. Raises ChainError."""
+        """Send a delivery or a scheduled start. The call first waits for pending certificate submissions. Raises
+        ChainError.
+        """
         return await self._send(call, Priority.DELIVERIES)
 
     async def _send(self, call: Call, priority: Priority) -> Receipt:

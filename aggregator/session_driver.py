@@ -78,17 +78,19 @@ from messages.types import Proposal, SeriesProposal, proposal_signing_digest
 from messages.wire import encode
 
 MAX_INBOX_BYTES_PER_OPERATOR = 1024 * 1024
-"""Inbox quota per operator and session. After a restart, an operator may resend two responses for each of 168 ticks at
-once. A flooding operator fills only its own quota, and dropped responses are requested again.
+"""Maximum bytes of unprocessed responses that one operator may have in a session's inbox.
+
+The quota is large enough for an operator to resend two responses for each of 168 ticks after a restart. Responses
+beyond the quota are dropped and later requested again.
 """
 RESPONSE_OVERHEAD_BYTES = 512
-"""The size charged per response in addition to its value, for the slot, hashes and signature."""
+"""Estimated size of a response in bytes, excluding its value. The estimate covers the slot, hashes and signature."""
 
 ALREADY_CLOSED_REASONS = FINAL_REASONS | {Reason.PHASE_NOT_OPEN}
 """Revert reasons which mean that the contract has already closed the attempt."""
 
 ResponseEvent = ObservationReceived | AttestationReceived | RefusalReceived
-"""The events that originate on the bus, and whose volume is therefore untrusted."""
+"""An event that carries an operator's response. Other parties control how many of these events arrive."""
 UNCANCELLABLE_EFFECTS = (Submit, ReportEquivocation)
 """Effects that run to completion even if the session closes."""
 
@@ -115,7 +117,10 @@ class SessionDependencies:
     repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
     """Suppresses repeated log lines for node-wide problems, across all sessions."""
     clock: Callable[[], float] = float
-    """The local wall clock. The default always returns 0, which makes ticks follow block timestamps."""
+    """A function that returns the local wall-clock time.
+
+    The default function always returns 0. Ticks are then scheduled by block timestamps.
+    """
     tick_clock: TickClock = field(default_factory=TickClock)
     streams: Streams | None = None
     """Receives certified stream values, or None to discard them."""
@@ -123,7 +128,10 @@ class SessionDependencies:
 
 @dataclass(slots=True)
 class SessionDriver:
-    """Runs one session. The node starts `run`, sends events with `put` (`SessionOpened` first), then calls `close`."""
+    """Runs one session.
+
+    The node starts `run`, sends `SessionOpened` and later events with `put`, and finally calls `close`.
+    """
 
     session: PhaseSession
     edges: SessionDependencies
@@ -133,17 +141,17 @@ class SessionDriver:
     dropped: int = 0
     transaction: Receipt | None = None
     opened_by: ChainTime | None = None
-    """The chain time at which this node opened the session, which can be late after an outage."""
+    """The chain time at which this node opened the session. After an outage, this can be long after the attempt began.
+    """
     closed_at: float | None = None
     """The event loop time at which the session closed, or None while it is open."""
     reported_closed_at: float | None = None
-    """The event loop time at which a revert first showed that the contract had already closed the attempt.
+    """The event loop time at which the contract first rejected a transaction because the attempt was already closed.
 
-    A successful transaction resets the value to None.
+    The value is None if that has not happened. A successful transaction resets the value to None.
     """
     resync_count: int = 0
-    """The number of times that this session made the node reread the chain's history to find the attempt's end event.
-    """
+    """How many times the node has reread the chain's history to find the missing event that ended this attempt."""
     diagnostics: SessionDiagnostics = field(default_factory=SessionDiagnostics)
     repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
     _inbox: list[Event] = field(default_factory=list)
@@ -151,7 +159,7 @@ class SessionDriver:
     _wakeup: asyncio.Future[None] | None = None
     """The future that `run` awaits while the inbox is empty."""
     _queued_bytes: dict[Address | None, int] = field(default_factory=dict)
-    """Queued bytes per operator, by the address claimed in each message. Non-members share the key None."""
+    """The bytes in the inbox, by the operator that each message names. All non-members share the key None."""
     _timer: asyncio.TimerHandle | None = None
     _publishing: set[Published] = field(default_factory=set)
     """Messages whose publication the bus has not acknowledged yet."""
@@ -219,7 +227,10 @@ class SessionDriver:
             self._wakeup.set_result(None)
 
     async def run(self) -> None:
-        """Process events until closed. Then finish submissions and evidence checks, and cancel all other effects."""
+        """Process events until the session is closed.
+
+        After the close, running submissions and evidence checks are allowed to finish. All other effects are cancelled.
+        """
         loop = asyncio.get_running_loop()
         async with asyncio.TaskGroup() as group:
             # The effect tasks to cancel when the session closes.
@@ -291,7 +302,11 @@ class SessionDriver:
         return 0.0 if self.session.tick_tracker is None else edges.tick_clock.now(edges.clock(), newest)
 
     def _perform_effect(self, effect: Effect) -> Coroutine[Any, Any, None] | None:
-        """Execute a fast effect and return None, or return a coroutine for a slow effect to run as a task."""
+        """Execute one of the session's effects.
+
+        A fast effect runs immediately, and the result is None. For a slow effect, the result is a coroutine that the
+        caller must run.
+        """
         match effect:
             case WakeAfter(seconds):
                 self._schedule_timer(seconds)
@@ -350,7 +365,7 @@ class SessionDriver:
         self.put(await self.spans.certify_with_span(effect.slot, partial(self._make_certificate, effect)))
 
     async def _make_certificate(self, effect: Certify) -> CertificateVerified | BadSigners:
-        """Verify the aggregate signature, and identify the invalid signers only if that fails."""
+        """Build a certificate and verify its aggregate signature. If verification fails, find the invalid signatures."""
         table, backend = self.session.terms.table, self.edges.backend
         certificate = await self.edges.checks.certify(table, effect.message_hash, effect.signatures, backend)
         if isinstance(certificate, BadSignatures):
@@ -378,7 +393,11 @@ class SessionDriver:
             await self.send(call)
 
     def _provide_proof_cost(self) -> Coroutine[Any, Any, None] | None:
-        """Queue the cached proof cost, or return a coroutine that reads it from the chain."""
+        """Give the session the gas cost of non-signer proofs.
+
+        A cached cost is queued immediately. Otherwise the method returns a coroutine that reads the cost from the
+        chain.
+        """
         costs = self.edges.proofs.costs
         if costs is None:
             return None
@@ -449,10 +468,10 @@ def _response_size(response: ResponseEvent) -> int:
 
 
 def _gas_estimate_key(terms: AttemptContext, certificate: AnyCertificate) -> Hashable:
-    """Return the gas estimate cache key for a submission, or None if its gas cannot be reused.
+    """Return the key under which a submission's gas estimate is cached, or None if the estimate cannot be reused.
 
-    The key includes the non-signers, which each cost gas. ECDSA certificates have no key, because their cost depends on
-    the search for each signer.
+    The key includes the non-signers, because each non-signer costs gas. An ECDSA certificate gets no key, because its
+    gas cost depends on exactly which operators signed.
     """
     if terms.gas_estimate_key is None or not isinstance(certificate, Certificate):
         return None

@@ -1,6 +1,6 @@
-"""Classifies a transaction as sponsored by a workflow's creator, unsponsored with a fee, or unsponsored without one.
+"""Determines whether a workflow's creator sponsors a transaction, and whether its execution paid a fee.
 
-Unsponsored transactions have their own daily spending limit, and those without a fee are sent last
+Unsponsored transactions have their own daily spending limit. Unsponsored transactions without a fee are also sent last
 (`sending_order.py`).
 """
 
@@ -20,7 +20,7 @@ from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 
 READ_TIMEOUT_S = 1.0
-"""Timeout for sponsorship reads. On timeout, the current transaction is treated as unsponsored."""
+"""Timeout for reading who sponsors an execution. After a timeout, the transaction is treated as unsponsored."""
 
 Classifier = Callable[[Call], Awaitable[TransactionCause | None]]
 """A function that returns the sponsor category of an extension's contract call, or None for any other call."""
@@ -32,7 +32,7 @@ class Executions(Protocol):
     chain: Chain
 
     def creator_if_initiator(self, execution_id: ExecutionId) -> Address | None:
-        """Return the workflow's creator if the node already knows that they started the execution."""
+        """Return the workflow's creator if cached data shows that the creator started this execution, otherwise None."""
         ...
 
     async def workflow(self, workflow_id: WorkflowId) -> RegisteredWorkflow:
@@ -59,11 +59,17 @@ class ExecutionSponsorship:
 
 @dataclass(slots=True)
 class SponsorshipResolver:
-    """Determines who sponsors executions and calls. An execution started by its creator needs no RPC request."""
+    """Determines who sponsors an execution or a contract call.
+
+    No RPC request is needed if the workflow's creator started the execution.
+    """
 
     source: Executions
     initiators: Initiators | None = None
-    """Reads initiator contracts and fee payments. If None, no execution counts as having paid a fee."""
+    """The client that reads who started an execution and whether a fee was paid.
+
+    If None, every execution is treated as unpaid.
+    """
     _classifiers: list[Classifier] = field(default_factory=list)
     _executions: ChainCache[ExecutionId, ExecutionSponsorship] = field(init=False)
 

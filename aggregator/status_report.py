@@ -98,10 +98,10 @@ class NodeReport:
         ]
 
     def alert_cause(self, label: str, value: str) -> HourglassError | None:
-        """Return the error that explains an alert about an operator: the latest reason why the operator did not sign.
+        """Return the error to show in an alert about an operator. The error says why the operator last failed to sign.
 
-        Returns None unless `label` is "operator". The operator's free-text detail is omitted, because alerts must not
-        contain untrusted text.
+        Returns None unless `label` is "operator". The error omits the operator's own explanation, because alerts must
+        not contain untrusted text.
         """
         if label != "operator":
             return None
@@ -122,7 +122,7 @@ class NodeReport:
         return None if self.node.tasks is None else list(self.node.tasks.all_drivers())
 
     def result_states(self, execution_id: ExecutionId) -> dict[PhaseIndex, str]:
-        """Return the state that extensions report for each result of an execution, such as its delivery state."""
+        """Return a state, such as the delivery state, for each result of an execution. Extensions supply the states."""
         states: dict[PhaseIndex, str] = {}
         for extension in self.node.extensions:
             states |= extension.result_states(execution_id)
@@ -176,7 +176,7 @@ def _evidence_to_json(evidence: Equivocation) -> dict[str, Any]:
 async def attempt_statuses(
     drivers: Iterable[SessionDriver], share: LoopThrottle
 ) -> AsyncIterator[tuple[SessionDriver, AttemptStatus]]:
-    """Yield each driver with its session's status, returning control to the event loop between drivers."""
+    """Yield each session's driver together with the session's status. Other tasks can run between two items."""
     for driver in tuple(drivers):
         ticks = await share.collect(iter_tick_statuses(driver.session))
         attempt_status = build_attempt_status(driver.session, ticks, is_over=driver.closed_at is not None)

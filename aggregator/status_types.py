@@ -39,7 +39,7 @@ class SignedTickStatus(TypedDict):
     digest: str
     round: int
     result: str
-    """The signed value. Its first byte indicates whether it ends the series."""
+    """The signed value. Its first byte tells whether this tick ends the series."""
     signers: list[str]
 
 
@@ -90,7 +90,7 @@ class TicksStatus(TypedDict):
 
     scheduled: int
     certified: int
-    """The number of ticks that reached quorum. For a stream, this is a lower bound."""
+    """The number of ticks that reached quorum. For a stream, the true number may be higher."""
     interval_s: int
     known: list[TickStatus]
     """The finished ticks. For a stream, only the most recent ones."""
@@ -99,8 +99,8 @@ class TicksStatus(TypedDict):
 class AttemptStatus(TypedDict):
     """The status of a phase attempt or TaskMailbox task.
 
-    In a CONTINUOUS phase, `digests` and `operators` describe the current slot, identified by `tick`: the latest tick,
-    or 0 for the whole series. `ticks` describes all ticks.
+    In a CONTINUOUS phase, `digests` and `operators` describe only the latest tick, whose number is in `tick`. When
+    `tick` is 0, these two fields describe the whole series instead. The field `ticks` describes all ticks.
     """
 
     execution: str
@@ -119,7 +119,7 @@ class AttemptStatus(TypedDict):
     operator_set: str
     """The operator set, as `<AVS address>/<set number>`."""
     reference_timestamp: int
-    """The reference timestamp of the pinned operator table."""
+    """The reference timestamp of the operator table that this attempt uses."""
     deadline: int
     threshold_bps: int
     """The share of stake that must sign one result, in basis points."""
@@ -147,7 +147,8 @@ class AggregatorStatus(TypedDict):
     chain_time: int | None
     """The timestamp of the latest block that the aggregator has read."""
     executions: int
-    """The number of known executions: all running ones and the latest 10,000 ended ones (fewer if results are large).
+    """The number of executions that the aggregator has in memory. It keeps all running executions and up to 10,000
+    ended ones.
     """
     open_phases: list[AttemptStatus]
     open_tasks: list[AttemptStatus]

@@ -26,7 +26,7 @@ from hourglass.workflow.series import decode_continuous_metadata
 from hourglass.workflow.streams import StreamValue
 
 MAX_STREAMS = 4_096
-"""Maximum streams kept in memory, since anyone who pays can start one. The oldest is evicted."""
+"""Maximum number of streams that are kept in memory. When the limit is reached, the oldest stream is dropped."""
 
 SequenceNumberReader = Callable[[ExecutionId], Awaitable[int]]
 StreamKey = tuple[WorkflowId, PhaseIndex, bytes]
@@ -48,9 +48,10 @@ class ProvenStreamValue:
     rule: UpdateRule | None
     """The rule for when to update the stream's feeds, or None if it has no feeds."""
     certificate_gas: int = 0
-    """Extra gas that a feed update may use in addition to the feed's `gas_limit`.
+    """The gas needed to verify this value's certificate. A feed update may use this gas on top of the feed's
+    `gas_limit`.
 
-    The extra gas pays for verifying the certificate's non-signers (BN254) or signers (ECDSA).
+    The amount grows with the number of non-signers for BN254, and with the number of signers for ECDSA.
     """
 
     @property
@@ -89,14 +90,17 @@ class Streams:
 
     chain: Chain
     get_execution_number: SequenceNumberReader | None
-    """Reads an execution's sequence number. If None, no proofs can be built and no values are published."""
+    """A function that reads an execution's sequence number.
+
+    Proofs of stream values need this number. If None, no values are published.
+    """
     latest: BoundedCache[StreamKey, ProvenStreamValue] = field(
         default_factory=lambda: BoundedCache(MAX_STREAMS)
     )
     closed: bool = False
     """True once the node is shutting down and subscribers should exit."""
     certified: Signal[[StreamKey, ProvenStreamValue]] = field(default_factory=Signal)
-    """Emitted for each new value."""
+    """A signal that is emitted for each newly certified stream value."""
     _starts: BoundedCache[ExecutionId, _ExecutionStart] = field(
         default_factory=lambda: BoundedCache(MAX_STREAMS)
     )

@@ -21,8 +21,9 @@ from messages.types import (
 )
 
 MAX_STEPS = 4_096
-"""Maximum spans per attempt, enough for 168 ticks with a few operators. Collectors reject unbounded traces, and
-operators can repeat messages indefinitely.
+"""Maximum number of spans per attempt, which is enough for 168 ticks with a few operators.
+
+Without a limit, repeated messages from operators could make a trace too large for the trace collector.
 """
 
 T = TypeVar("T")
@@ -54,7 +55,7 @@ class AttemptSpans:
     """The attempt's root span, or None if the attempt is not traced."""
     _steps: int = 0
     _publish_spans: dict[tuple[type[Published], Tick, Round], Span] = field(default_factory=dict)
-    """The span of the first publication per message type, tick and round. Retries reuse it."""
+    """The span of each published message, by message type, tick and round. A resent message reuses the span."""
 
     def end(self, is_decided: bool) -> None:
         """End and export the root span when the session closes."""
@@ -111,7 +112,10 @@ class AttemptSpans:
             return receipt
 
     def record_response(self, response: Observation | Attestation | Refusal, traceparent: str | None) -> None:
-        """Record a response's arrival under the agent's span. Responses without a valid `traceparent` are skipped."""
+        """Record the arrival of a response as a child of the sending agent's span.
+
+        Nothing is recorded if the response has no valid `traceparent`.
+        """
         if self.root is None:
             return
         parent = SpanContext.from_traceparent(traceparent, response.slot.execution_id)

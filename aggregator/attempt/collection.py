@@ -68,27 +68,28 @@ from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.types import Attestation, Observation, Proposal, Refusal, SeriesProposal
 
 USED_ROUND_STAKE_DIVISOR = 3
-"""A round counts as already proposed once more than 1/3 of the stake has signed in that round.
+"""Divisor of the total stake that decides when a round counts as having had a proposal.
 
-A smaller share proves nothing, because Byzantine operators can sign without a proposal.
+More than 1/3 of the stake must have signed in the round. A smaller share could come from dishonest operators, which can
+sign without a proposal.
 """
 
 MAX_ACCUSATIONS = 4
-"""Maximum number of equivocation checks per operator and slot.
+"""Maximum number of double-signing checks per operator and slot.
 
-The limit is needed because each check computes pairings, and anyone can send messages in an operator's name.
+Each check is expensive, and anyone can cause a check by sending messages in an operator's name.
 """
 
 MAX_NAMED_RECIPIENTS = 64
 """Maximum number of operators that a request lists as recipients.
 
-A request for more operators is addressed to all of them instead. This leaves room in the message for the largest
-inputs.
+With more recipients, the request omits the list and goes to all operators. A longer list could leave too little room
+for the phase's inputs.
 """
 
 
 SignedContent = tuple[Slot, OperatorSetId, InputsHash, ReferenceTimestamp, bytes]
-"""The content of an attestation: the result, and the context that its digest commits to."""
+"""The data that an operator signs: a result, and the other values that are hashed with the result."""
 
 
 class AgreementMode(Enum):
@@ -115,25 +116,24 @@ class ResponseCollector:
     decision: Decision | None = None
     observations: dict[Address, SignedObservation] = field(default_factory=dict)
     rejections: dict[Address, Reason] = field(default_factory=dict)
-    """The reason why each operator's response is missing or was rejected. `is_more_informative` decides which is
-    kept."""
+    """For each operator, the reason why its response is missing or was rejected."""
     double_signers: set[Address] = field(default_factory=set)
-    """Operators proven to have signed two results across rounds. Their signatures still count."""
+    """Operators that provably signed different results in two rounds. Their signatures still count toward quorum."""
     signed_stale_forecast: set[Address] = field(default_factory=set)
-    """Operators that cannot sign this speculative slot, because they already signed it for a failed forecast.
+    """Operators that already signed this slot speculatively, with inputs or an operator table that proved wrong.
 
-    That forecast had different inputs or a different operator table.
+    These operators cannot sign the slot again.
     """
     in_other_round: set[Address] = field(default_factory=set)
-    """Operators that signed the handler's result in a different speculative round than this session's.
+    """Operators that signed in a different speculative round than the round that this session requested.
 
-    Agents of earlier releases sign only in the first speculative round.
+    This happens with agents of earlier releases, which always sign in the first speculative round.
     """
     _candidates: dict[Digest, Candidate] = field(default_factory=dict)
     _last_signed: tuple[SignedContent, MessageHash, Digest] | None = None
-    """The last valid attestation content and its hashes, cached because most operators sign the same result."""
+    """A cache of the latest valid signed content and its hashes. Most operators sign the same content."""
     _proposal: Proposal | SeriesProposal | None = None
-    """This node's latest proposal. Earlier ones are dropped, since a week-long phase can have thousands of rounds."""
+    """This node's latest proposal. Older proposals are dropped to save memory."""
     _accusation_counts: Counter[Address] = field(default_factory=Counter)
     _certifying: Digest | None = None
     _failed_aggregate: tuple[Digest, int] | None = None
@@ -234,7 +234,7 @@ class ResponseCollector:
     def _is_own_round(self, slot: Slot) -> bool:
         """Return True if this session collects signatures for the slot's round.
 
-        If the result comes from a proposal, a node collects signatures only for the rounds that it leads.
+        In a phase with proposals, each round has a leader, and only that leader collects the round's signatures.
         """
         terms = self.terms
         if self.agreement is AgreementMode.HANDLER or not terms.aggregators:
@@ -255,7 +255,10 @@ class ResponseCollector:
         )
 
     def _rejection_reason(self, message: Attestation, now: float, clock: float) -> Reason | None:
-        """Return the reason for rejecting the attestation's content, regardless of its signer, or None if valid."""
+        """Return the reason for rejecting the attestation's content, or None if the content is valid.
+
+        The signer is not checked here.
+        """
         slot, result = message.slot, message.result
         reason = self._find_context_mismatch(slot.observation_slot, message.operator_set, message.inputs_hash)
         if reason is None and message.reference_timestamp != self.terms.started.reference_timestamp:
@@ -349,7 +352,7 @@ class ResponseCollector:
 
     @property
     def is_quorum_unreachable(self) -> bool:
-        """True if so much stake has refused or been rejected that the remaining operators cannot reach quorum."""
+        """True if quorum is impossible, because too many operators (by stake) have refused or were rejected."""
         refusing = {
             operator for operator, reason in self.rejections.items() if reason is not Reason.STILL_WORKING
         }
@@ -374,8 +377,8 @@ class ResponseCollector:
     def on_certified(self, event: CertificateVerified) -> Effects:
         """Record a verified certificate.
 
-        The first certificate decides the slot's result. A later one replaces it with a cheaper certificate for the same
-        result.
+        The first certificate fixes the slot's result. A later certificate has the same result but costs less gas, and
+        replaces the first.
         """
         self._certifying = None
         if self.decision is not None:
@@ -411,11 +414,13 @@ class ResponseCollector:
         return notes + (self.recertify() if event.operators else ())
 
     def recertify(self) -> Effects:
-        """Request a cheaper certificate for the decision, after the current one proved too expensive.
+        """Request a new certificate for the decided result, because the current certificate could not be submitted.
 
-        On BN254, add the late signatures: each non-signer needs an on-chain proof, and one transaction has gas for
-        about 150. On ECDSA, use as few signers as possible, because the verifier searches all members for each signer.
-        A task's hook may require more signers than the mailbox does, so for tasks any new signers are tried first.
+        With BN254 keys, the new certificate adds the late signatures. Each non-signer needs an on-chain proof, and a
+        transaction has gas for only about 150 proofs.
+
+        With ECDSA keys, the new certificate has as few signers as possible, because each signer costs gas. Tasks are an
+        exception: a task's hook contract may require extra signers, so late signatures are added first.
         """
         decided = self.decision
         if decided is None or self._certifying is not None:
@@ -447,7 +452,7 @@ class ResponseCollector:
         return chosen
 
     def report_non_responders(self) -> Effects:
-        """Report `NO_PRICE` for every operator that had not responded when the collection ended."""
+        """Report the reason `NO_ANSWER` for every operator that has not responded."""
         responders = self.tally.counted_signers | self.rejections.keys()
         missing = [
             member.address for member in self.terms.table.operators if member.address not in responders
@@ -457,9 +462,9 @@ class ResponseCollector:
     # ── Reconciliation ────────────────────────────────────────────────────────────────────────────────────
 
     def reconcile(self, now: float, clock: float, series: ProposedSeries | None = None) -> Effects:
-        """Return the effects that the current state calls for: certify, resend the request, or propose.
+        """Return the actions that are due now: build a certificate, resend the request, or send a proposal.
 
-        `series` is the completed tick series to propose, if this collection is for a series.
+        `series` is the completed series of ticks to propose. It is given only when the slot represents a whole series.
         """
         self.timers.wake_at = float("inf")
         if self.decision is not None:
@@ -486,9 +491,10 @@ class ResponseCollector:
         return (Certify(candidate.slot, digest, candidate.message_hash, signatures),)
 
     def _is_signature_collection_done(self, now: float) -> bool:
-        """Return False while a phase without a stake threshold is still waiting for more signatures.
+        """Return True if the node may stop waiting for more signatures.
 
-        Without this wait, the fastest operator would decide the result. With it, the result with the most stake wins.
+        Only a phase without a stake threshold waits, until all operators have signed or a grace period ends. Otherwise
+        the fastest operator alone would decide the result of such a phase.
         """
         if self.terms.phase.consensus_threshold:
             return True
@@ -580,7 +586,7 @@ class ResponseCollector:
         This happens in two cases:
 
         - Round 0 cannot reach quorum, because operators have already signed a different value speculatively.
-        - The leader of a stream's tick has not sent its proposal in time.
+        - The slot is a tick of a stream, and the leader of round 0 is late with its proposal.
         """
         if not current and Reason.RESULT_SIGNED in self.rejections.values():
             return self.is_quorum_unreachable
@@ -593,16 +599,19 @@ class ResponseCollector:
         )
 
     def _is_observation_collection_done(self, now: float) -> bool:
-        """Return True once a quorum has sent observations and the grace period for the remaining ones is over."""
+        """Return True if the node may stop waiting for observations.
+
+        A quorum must have sent observations, and the grace period for the other operators must be over.
+        """
         if not self._is_quorum(self.observed_weight):
             return False
         everybody = len(self.observations) == len(self.terms.table.operators)
         return everybody or self.timers.has_grace_period_expired(GracePeriod.LAST_OBSERVATIONS, now)
 
     def _is_round_used(self, round: Round) -> bool:
-        """Return True if operators' signatures show that the round has already had a proposal.
+        """Return True if operators' signatures show that a proposal was already sent in this round.
 
-        This node may have sent that proposal itself before a restart.
+        The sender may have been this node, before a restart.
         """
         total, threshold = self.terms.table.total_weights[0], self.terms.phase.consensus_threshold
         # Byzantine stake is assumed to be below both the threshold and its complement.
@@ -620,7 +629,7 @@ class ResponseCollector:
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
 
     def get_candidate(self, digest: Digest) -> Candidate:
-        """Return the slot and result behind a signed digest. Raises KeyError for an unknown digest."""
+        """Return the slot and the result that were hashed to `digest`. Raises KeyError for an unknown digest."""
         return self._candidates[digest]
 
     def operator_problem_reason(self, operator: Address) -> Reason | None:

@@ -93,12 +93,15 @@ class ChainTimeAdvanced:
 
     chain_time: ChainTime
     tick_time: float = 0.0
-    """The current time on the clock that schedules ticks. 0 means that ticks follow the chain time."""
+    """The current time for scheduling ticks. If the value is 0, the chain time is used instead."""
 
 
 @dataclass(frozen=True, slots=True)
 class ResultDelivered:
-    """A result of this execution was delivered to a consumer contract, which may satisfy the phase's condition."""
+    """An event: a consumer contract has received a result of this execution.
+
+    The phase may have a condition that waits for this delivery.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,9 +110,12 @@ class ProofCostRead:
 
     gas_price_wei: int
     operator_gas: int
-    """The gas needed to prove one non-signer that the certificate verifier has not cached yet."""
+    """The gas cost of proving one non-signer to the certificate verifier for the first time."""
     proven: frozenset[Address]
-    """Non-signers that the verifier has already stored for this operator table. They cost almost no gas."""
+    """The non-signers that the verifier has already stored for this operator table.
+
+    Listing these operators in a certificate costs almost no gas.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +139,7 @@ class TimerFired:
     """The timer requested with `WakeAfter` has fired."""
 
     tick_time: float = 0.0
-    """The current time on the clock that schedules ticks. 0 means that the session keeps the previous time."""
+    """The current time for scheduling ticks. If the value is 0, the session keeps its previous time."""
 
 
 Event = (
@@ -215,7 +221,7 @@ class Submit:
 
 @dataclass(frozen=True, slots=True)
 class ReportEquivocation:
-    """Verify the signatures in this equivocation evidence, and store it if they are valid."""
+    """An effect: verify the signatures in this evidence of double-signing, and store valid evidence."""
 
     evidence: Equivocation
 
@@ -229,7 +235,7 @@ class WakeAfter:
 
 @dataclass(frozen=True, slots=True)
 class RecordProblem:
-    """Log and record why an operator's response was rejected, or why a step of this node failed."""
+    """An effect: log and record a problem, such as a rejected response or a failure in this node."""
 
     operator: Address | None
     reason: Reason

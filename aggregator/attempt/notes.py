@@ -9,7 +9,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
 MAX_OPERATORS = 1_024
-"""Cap on the operators tracked. It is needed because non-members can also publish on the bus."""
+"""Maximum number of operators whose problems are recorded. The limit protects against messages from non-members."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,11 @@ class SessionDiagnostics:
             self.operators[operator] = remark
 
     def annotate(self, snapshot: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the session snapshot with details and times added to its operators, and with a `troubles` list."""
+        """Add the recorded problems to a session's status data, and return the extended data.
+
+        Each operator's entry gets the detail and time of its problem. The aggregator's own problems go in the
+        `troubles` list.
+        """
         troubles = [
             {"reason": remark.reason.code, "detail": remark.detail, "at": remark.at}
             for remark in self.node_problems.values()

@@ -1,12 +1,14 @@
 """Grace periods and request backoff for one slot. Performs no I/O.
 
-Each grace period starts the first time it is queried and then expires on its own, so an unresponsive operator delays
-the slot only once.
+Each grace period starts when it is first queried, and never restarts. An unresponsive operator therefore delays the
+slot only once.
 
-After quorum, the aggregator waits for late signatures as long as the gas they could save justifies. That wait is capped
-at 1/20 of the time left until the deadline, and at 1/4 of a leader's turn. It is skipped when the remaining time is
-only enough for every aggregator's turn, or for a transaction to be mined. An operator that missed an earlier phase of
-the execution gets only the allowance for network jitter.
+After quorum, the aggregator waits for late signatures, because each extra signature saves gas. A larger saving allows a
+longer wait. The wait is capped at 1/20 of the time until the deadline, and at 1/4 of a leader's turn.
+
+Close to the deadline, the aggregator does not wait. It needs the remaining time to mine a transaction and to give every
+aggregator a turn. For an operator that missed an earlier phase of the execution, the aggregator waits only
+`MIN_GRACE_S`.
 """
 
 from collections.abc import Set
@@ -23,7 +25,7 @@ WEI_PER_SECOND = 10**14
 GRACE_S = 0.5
 """Grace period for late signatures while the gas price is unknown."""
 MIN_GRACE_S = 0.1
-"""Minimum grace period, so that network jitter does not decide which operators are in the certificate."""
+"""Minimum seconds to wait for late signatures, so that small network delays do not exclude an operator."""
 GRACE_PHASE_DIVISOR = 20
 """The grace period for late signatures lasts at most 1/20 of the phase's time."""
 GRACE_TURN_DIVISOR = 4
@@ -32,15 +34,15 @@ GRACE_TURN_DIVISOR = 4
 A longer wait could make a backup aggregator take over while the leader is still waiting for late signatures.
 """
 PROPOSER_TIMEOUT_DIVISOR = 3
-"""The first leader of a stream's tick has 1/3 of the tick's duration to propose a value.
+"""Divides a tick's duration to give the time that the first leader has to propose a stream's value.
 
-A tick can be shorter than a regular round, so waiting for the round to end could miss the tick.
+Streams need this separate timeout because a tick can end before a regular round would time out.
 """
 
 MIN_CONDITION_POLLS = 300
-"""Target minimum number of times that operators are asked to evaluate a condition before the deadline."""
+"""The minimum number of times that the aggregator aims to poll a phase's condition before the deadline."""
 MAX_CONDITION_POLL_INTERVAL_S = 15.0
-"""Maximum normal polling interval for a condition, however long the phase is."""
+"""Maximum seconds between two polls of a phase's condition, unless operators respond slowly."""
 
 MAX_BACKOFF_MULTIPLIER = 8
 """Maximum backoff between repeated requests for results, as a multiple of the initial interval."""
@@ -67,14 +69,14 @@ class SlotTimers:
     terms: AttemptContext
     pace: TimingConfig
     length_s: int
-    """Duration of the phase attempt or tick that the slot belongs to."""
+    """Duration, in seconds, of this slot's phase attempt or tick."""
     for_results: bool
     """True if the request is for signed results, False if it is for observations or a series."""
     next_request_at: float
     wake_at: float = float("inf")
     """The next time at which the slot needs attention if no event arrives first."""
     proof_cost: ProofCostRead | None = None
-    """The cost of non-signer proofs, requested when the grace period starts. None until the read completes."""
+    """The gas cost of proving non-signers, or None until the cost has been read from the chain."""
     _grace_started_at: dict[GracePeriod, float] = field(default_factory=dict)
     _has_requested_cost: bool = False
     _requested_at: float | None = None
@@ -103,9 +105,9 @@ class SlotTimers:
         return self._has_elapsed(GracePeriod.LAST_SIGNATURES, self._grace_period_s(missing, left_s), now)
 
     def should_read_proof_cost(self) -> bool:
-        """Return True if the caller must read the gas price, which determines the length of the grace period.
+        """Return True if the caller should now read the gas price. Only the first call can return True.
 
-        Only the first call can return True.
+        The gas price determines how long the node waits for late signatures.
         """
         is_needed = self.pace.grace_s is None and not self._has_requested_cost
         self._has_requested_cost = True
@@ -133,8 +135,8 @@ class SlotTimers:
     def request_now(self, now: float) -> None:
         """Make the next request due immediately, and reset the backoff for polling the phase's condition.
 
-        The reset causes quick retries, in case the operators' RPC endpoints see the condition slightly later than this
-        node.
+        The operators may see the condition become true slightly later than this node. The reset ensures that they are
+        soon asked again.
         """
         self.next_request_at, self._condition_backoff = now, 1
 
@@ -160,7 +162,7 @@ class SlotTimers:
         )
 
     def _gas_saving_wait_s(self, missing: Set[Address]) -> float:
-        """Return the seconds worth waiting for the missing signatures, given the gas that they would save."""
+        """Return how many seconds to wait for the missing signatures. The wait grows with the possible gas saving."""
         cost = self.proof_cost
         if cost is None:
             return GRACE_S if missing else MIN_GRACE_S

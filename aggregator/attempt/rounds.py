@@ -17,10 +17,10 @@ class RoundSchedule:
     length_s: int
 
     def round_at(self, waited_s: float, clock: float) -> Round:
-        """Return the current round.
+        """Return the current round, based on the time that has elapsed in the slot.
 
-        `waited_s` is the time since this node opened the slot, and `clock` is the current time on the same clock as
-        `began`. The larger of the two elapsed times is used.
+        The elapsed time is `waited_s` or `clock - began`, whichever is larger. `waited_s` is the time since this node
+        opened the slot. `clock` is the current time, read from the same clock as `began`.
         """
         return round_at(max(waited_s, clock - self.began), self.length_s)
 
@@ -32,16 +32,16 @@ class LeaderRounds:
     terms: AttemptContext
     slot: ObservationSlot
     _next: Round | None = None
-    """The first round not yet considered, or None before the first call to `claim`."""
+    """The first round that `claim_leader_round` has not examined yet, or None before the first call."""
 
     def claim_leader_round(self, current: Round, is_used: Callable[[Round], bool]) -> Round | None:
         """Return the round in which this node should propose, or None if there is none.
 
-        The result is the latest round that this node leads, that began since the last call, and that has had no
-        proposal.
+        The method examines the rounds that began since the last call, and picks the latest one that this node leads. If
+        that round has already had a proposal, the result is None.
 
-        That round may already have ended. Chain time advances one block at a time, so it skips rounds if blocks are
-        longer than rounds. A node that considered only the current round might then never propose.
+        The returned round may already have ended. When blocks are longer than rounds, one new block skips several
+        rounds. If ended rounds were ignored, this node might never get to propose.
         """
         terms, first = self.terms, self._next
         if first is None:

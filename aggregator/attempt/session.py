@@ -79,7 +79,10 @@ RECERTIFY_REASONS = frozenset(
         Reason.TOO_MUCH_GAS,
     }
 )
-"""Submission failures that a different certificate may fix: too expensive, or too few signers for a task's hook."""
+"""The submission errors after which the session tries a different certificate.
+
+These errors mean that the certificate costs too much gas, or that a task's hook contract requires more signers.
+"""
 
 
 @dataclass(slots=True)
@@ -89,18 +92,18 @@ class PhaseSession:
     terms: AttemptContext
     pace: TimingConfig = field(default_factory=TimingConfig)
     collections: dict[Tick, ResponseCollector] = field(default_factory=dict)
-    """The active response collectors by tick. A series keeps only those of its latest ticks."""
+    """The active response collectors, by tick number. The collectors of old ticks are removed."""
     tick_tracker: TickTracker | None = None
     """The tick state of a CONTINUOUS phase, or None for other phase types."""
     _recovered_ticks: set[Tick] = field(default_factory=set)
-    """Ticks that had already ended when this node first requested them.
+    """Ticks that had already ended when this node first requested signatures for them.
 
-    An operator that does not respond to such a late request may still have responded on time.
+    A missing response for one of these ticks does not prove that the operator missed the tick.
     """
     _chain_time: ChainTime = ChainTime(0)
     _tick_time: float = 0.0
     _next_tick_at: float = NEVER
-    """Event loop time at which the next tick is due or the last one ends."""
+    """The event loop time at which the next tick is due. During the final tick, the time at which that tick ends."""
     _submit_at: float | None = None
     _is_closed: bool = False
     """True once the outcome has been reported after the deadline."""
@@ -138,9 +141,9 @@ class PhaseSession:
         return tuple(effects)
 
     def try_update_chain_time(self, chain_time: ChainTime) -> bool:
-        """Record a new chain time without running the state machine, and return True.
+        """Try to record a new chain time without running the state machine. Return True on success.
 
-        Return False instead if the new time may affect a tick, round or deadline. The caller must then send
+        The result is False if the new time may affect a tick, round or deadline. The caller must then send the event
         `ChainTimeAdvanced`.
         """
         terms = self.terms
@@ -175,7 +178,7 @@ class PhaseSession:
     def _reject_unexpected_response(self, message: Observation | Attestation | Refusal) -> Effects:
         """Reject a response for a slot that is not collecting responses.
 
-        The slot is either a tick that has ended or is not due yet, or a phase that is still waiting for its trigger.
+        This happens when a tick has ended or is not due yet. It also happens while a phase waits for its trigger.
         """
         tick = message.slot.tick
         if self.tick_tracker is None:
@@ -191,16 +194,17 @@ class PhaseSession:
         return (RecordProblem(message.operator, reason),)
 
     def _is_nearly_due(self, tick: Tick) -> bool:
-        """Return True if the tick is due within the clock tolerance. Operators' clocks may run slightly ahead."""
+        """Return True if the tick is due or almost due. The margin allows for operators whose clocks run slightly fast."""
         if self.tick_tracker is None or not tick or tick in self.collections:
             return False
         open_soon = self.tick_tracker.open_ticks_at(self._tick_time + TOLERANCE_S)
         return bool(open_soon) and tick == open_soon[-1]
 
     def _reopen_missed_ticks(self, now: float) -> None:
-        """Collect signatures again for the abandoned ticks, after an operator reported that one of them was certified.
+        """Collect signatures again for all ticks that this node had given up on.
 
-        Agents resend their signatures from their journals. The reopened ticks do not delay the series.
+        This is called when an operator reports that one of these ticks was in fact certified. Agents then resend their
+        stored signatures. The series does not wait for the reopened ticks.
         """
         if self.tick_tracker is None:
             return
@@ -309,11 +313,11 @@ class PhaseSession:
         return (PublishRequest(self.terms.build_request(whole.slot, wanted)),) if absent else ()
 
     def _schedule_resubmission(self, now: float, least_s: float = 0.0) -> None:
-        """Schedule another submission of the result, with backoff.
+        """Schedule another submission of the result, with backoff, in case a reorg removes the first transaction.
 
-        The submission takes place only if the session is still open, and the session closes when the node reads the
-        result's event. If a reorg removed the first transaction, the result is therefore sent again. If that
-        transaction is only waiting for confirmations, the second submission fails in simulation and costs no gas.
+        Normally the node sees the result on-chain and closes the session, which cancels the second submission. If the
+        first transaction is still waiting for confirmations, the second submission fails in simulation and costs no
+        gas.
         """
         if self.decision is not None and not self.is_past_deadline:
             after_s = backoff_s(self._reverted + 1, self.pace.resubmit_s, DAY_S)
@@ -322,9 +326,10 @@ class PhaseSession:
     # ── Reconciliation ────────────────────────────────────────────────────────────────────────────────────
 
     def _reconcile(self, now: float, answered: Tick) -> Effects:
-        """Return the effects that the current state calls for.
+        """Return the actions that are due in the session's current state.
 
-        `answered` limits the pass to the tick that received responses. With `WHOLE_PHASE`, every slot is reconciled.
+        If `answered` is a tick number, only that tick is examined. If `answered` is `WHOLE_PHASE`, all slots are
+        examined.
         """
         if self.is_past_deadline:
             return self._close()
@@ -425,8 +430,10 @@ class PhaseSession:
     def _may_have_competing_submission(self, now: float) -> bool:
         """Return True if another aggregator may already have submitted the result.
 
-        The result is False if this node is the only aggregator. It is also False for the first submission of the
-        phase's leader, as long as the leader's turn has not ended.
+        This is ruled out in two cases:
+
+        - This node is the only aggregator.
+        - This node leads the phase, is still within its turn, and is submitting for the first time.
         """
         terms = self.terms
         if terms.aggregators == (terms.me,):
@@ -469,18 +476,21 @@ class PhaseSession:
 
     @property
     def is_submitting(self) -> bool:
-        """True if a result is certified and no submission is waiting for its turn or for a retry."""
+        """True if the result is certified and is being submitted now, rather than waiting for a turn or a retry."""
         return self.decision is not None and self._submit_at is None
 
     @property
     def latest_collector(self) -> ResponseCollector | None:
-        """The response collector of the whole phase, or of the latest tick while ticks are still running."""
+        """The collector that is currently in use: the latest tick's while ticks run, and otherwise the whole phase's."""
         if not self.collections:
             return None
         return self.collections[WHOLE_PHASE if WHOLE_PHASE in self.collections else max(self.collections)]
 
     def tick_responses(self, tick: Tick) -> TickResponses | None:
-        """Return the responses received while a tick was open, or None if this node was not collecting them then."""
+        """Return the responses that arrived while the tick was open.
+
+        The result is None if this node was not collecting responses at that time.
+        """
         if tick in self.collections and tick not in self._recovered_ticks:
             return summarize_responses(self.collections[tick])
         return None if self.tick_tracker is None else self.tick_tracker.responses.get(tick)
@@ -501,7 +511,11 @@ class PhaseSession:
         return set() if whole is None else whole.pending_operators()
 
     def expected_signers(self) -> frozenset[Address]:
-        """Return the members expected to sign, which excludes those that cannot execute the phase speculatively."""
+        """Return the operators that are expected to sign.
+
+        These are normally all members. A speculative attempt excludes the members that cannot run the phase
+        speculatively.
+        """
         latest, members = self.latest_collector, self.terms.table.members
         if latest is None or not self.terms.is_speculative:
             return members
@@ -521,8 +535,9 @@ class PhaseSession:
 
     @property
     def is_speculation_unsupported(self) -> bool:
-        """True if operators refuse speculative execution for a reason that may also apply to the workflow's other
-        executions.
+        """True if too many operators refuse to run this phase speculatively, and may also refuse in other executions.
+
+        The value is False if an operator refused only because it had signed an earlier, wrong forecast.
         """
         return self.is_speculation_blocked and not self.collections[WHOLE_PHASE].signed_stale_forecast
 
@@ -530,7 +545,8 @@ class PhaseSession:
     def next_speculative_round(self) -> Round | None:
         """The round in which to retry speculative execution, or None if there is no retry.
 
-        A retry is needed if operators already signed the current round for a forecast that turned out to be wrong.
+        Operators sign only once per round. If they used the current round on a wrong forecast, the retry needs a new
+        round.
         """
         if not self.is_speculation_blocked or self.is_speculation_unsupported or self.terms.plan.observes:
             return None

@@ -34,24 +34,28 @@ class AttemptContext:
     table: AnyTable
     aggregators: tuple[Address, ...]
     gas_estimate_key: Hashable = None
-    """Gas estimate cache key: attempts with equal keys cost the same gas to complete. None if that is unknown."""
-    delay_s: float = 0.0
-    """The number of seconds that this node, as a backup aggregator, waited before it opened the attempt.
+    """The key under which this attempt's gas estimate is cached, or None if the estimate cannot be reused.
 
-    If operators sent signatures to another aggregator during the wait, the time is counted from the last signature.
+    Attempts with equal keys cost the same gas to complete.
+    """
+    delay_s: float = 0.0
+    """The seconds that this node waited, as a backup aggregator, before it took over the attempt.
+
+    Each signature that operators sent to another aggregator during the wait restarted the count.
     """
     absent_before: frozenset[Address] = frozenset()
-    """Operators that missed the grace period of an earlier phase of the execution, and have not signed since."""
+    """Operators that failed to sign an earlier phase of this execution in time, and have not signed since."""
 
     is_declined: bool = False
-    """True if this node declines the attempt because the phase is a stream in an unsponsored execution.
+    """True if this node refuses to run the attempt.
 
-    Such a stream could keep the operators busy for days.
+    The node refuses streams in executions that the workflow's creator does not sponsor. Such a stream could keep the
+    operators busy for days.
     """
     certified: tuple[PhaseCertificate, ...] | None = None
-    """For a speculative attempt, the certificates that will start this phase once they are mined. Otherwise None."""
+    """The unmined certificates that will start this phase on-chain. None unless the attempt is speculative."""
     speculative_round: Round = FIRST_SPECULATIVE_ROUND
-    """The round in which a handler's result is signed speculatively."""
+    """The round in which operators sign the result if the attempt is speculative and has no proposals."""
 
     @property
     def is_speculative(self) -> bool:
@@ -75,7 +79,10 @@ class AttemptContext:
 
     @property
     def awaits_condition(self) -> bool:
-        """True if the phase has a condition that its dependencies' results do not already satisfy."""
+        """True if the phase must wait for a condition.
+
+        The value is False if the results of the phase's dependencies already satisfy the condition.
+        """
         if not self.phase.trigger_condition:
             return False
         condition = decode(self.phase.trigger_condition, self.phase.dependencies)
@@ -83,7 +90,7 @@ class AttemptContext:
 
     @property
     def awaits_delivery(self) -> bool:
-        """True if the phase's condition may depend on the delivery of one of the execution's results."""
+        """True if the phase's condition may be waiting for a consumer contract to receive a result."""
         if not self.phase.trigger_condition:
             return False
         condition = decode(self.phase.trigger_condition, self.phase.dependencies)
@@ -91,18 +98,25 @@ class AttemptContext:
 
     @property
     def duration_s(self) -> int:
-        """Seconds from the attempt's start to its deadline: the phase timeout, capped by the execution's deadline."""
+        """Seconds from the attempt's start to its deadline.
+
+        This is the phase's timeout, unless the execution's deadline comes first.
+        """
         return self.started.deadline - self.started_at
 
     def leader_turn_s(self, pace: TimingConfig, left_s: float) -> float:
-        """Return the length of one aggregator's submission turn, with `left_s` seconds until the deadline.
+        """Return the seconds that each aggregator has to submit the result before the next aggregator takes over.
 
-        A turn is long enough to mine a transaction, provided that the deadline leaves time for every aggregator's turn.
+        `left_s` is the time until the deadline. A turn is normally long enough to mine a transaction. Close to the
+        deadline, turns are shortened so that every aggregator gets one.
         """
         return pace.turn_length_s(len(self.aggregators), left_s)
 
     def build_request(self, slot: ObservationSlot, wanted: tuple[Address, ...] = ()) -> PhaseRequest:
-        """Build the request for the attempt's slot or one of its ticks, addressed to `wanted`, or to all if empty."""
+        """Build the request that asks operators to respond for `slot`.
+
+        `wanted` lists the operators that should respond. An empty tuple means all operators.
+        """
         return PhaseRequest(
             slot=slot,
             operator_set=self.operator_set,

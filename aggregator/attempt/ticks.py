@@ -24,15 +24,12 @@ class SignedValue:
 
 @dataclass(frozen=True, slots=True)
 class TickResponses:
-    """The summary of a tick's responses that is kept after its collector is released."""
+    """A summary of the operators' responses to one tick, kept after the tick has ended."""
 
     observers: tuple[Address, ...]
     signed: Mapping[Digest, SignedValue]
     rejections: Mapping[Address, Reason]
-    """The reason why each operator's response is missing or was rejected.
-
-    An operator that appears in no field of this summary did not respond.
-    """
+    """For each operator, the reason why its response is missing or was rejected."""
 
 
 def summarize_responses(collection: ResponseCollector) -> TickResponses:
@@ -54,7 +51,7 @@ def summarize_responses(collection: ResponseCollector) -> TickResponses:
 
 @dataclass(slots=True)
 class TickTracker:
-    """The outcome of each tick. After a restart, it is rebuilt from the signatures that agents resend."""
+    """Tracks the outcome of each tick. After a restart, agents resend their signatures to restore the outcomes."""
 
     terms: AttemptContext
     schedule: TickSchedule = field(init=False)
@@ -62,7 +59,10 @@ class TickTracker:
     abandoned: set[Tick] = field(default_factory=set)
     """Ticks that ended without a quorum. The series records them as missed."""
     responses: dict[Tick, TickResponses] = field(default_factory=dict)
-    """The responses to finished ticks, except ticks that ended before this node requested them."""
+    """A summary of the responses to each finished tick.
+
+    A tick has no entry if it ended before this node requested signatures.
+    """
     _values: dict[Tick, CertifiedValue] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -86,9 +86,9 @@ class TickTracker:
     def is_missed(self, tick: Tick, now: float, chain_time: ChainTime) -> bool:
         """Return True if it is too late for the tick to reach quorum.
 
-        Operators keep signing a tick until the chain time passes the tick's signing window, so this normally uses
-        `chain_time`. For a stream, or a series that has already ended, it is enough that the tick clock `now` has
-        passed the window.
+        Normally it is too late once `chain_time` has passed the tick's signing window, because operators then stop
+        signing. For a stream or an ended series, it is also too late once `now` has passed the window. `now` comes from
+        the clock that schedules ticks.
         """
         if self.schedule.keeps_latest:
             return self.is_window_closed(tick, now)
@@ -113,9 +113,7 @@ class TickTracker:
 
     @property
     def count(self) -> int:
-        """The number of certified ticks. For a stream, the number is read from the latest value, which includes a
-        count.
-        """
+        """The number of certified ticks. A stream drops its old ticks, so it uses the count stored in its latest value."""
         latest = self._values[max(self._values)] if self._values else None
         return latest.count if isinstance(latest, StreamValue) else len(self.certified)
 
@@ -132,7 +130,7 @@ class TickTracker:
         return max(1, due - RETAINED_TICKS + 1) if self.schedule.keeps_latest else 1
 
     def completed_series(self, now: float) -> ProposedSeries | None:
-        """Return the complete series once it has ended and every tick is settled, otherwise None."""
+        """Return the complete series, or None until the series has ended and every tick is certified or abandoned."""
         last = final_tick(self.schedule, self._values, now)
         if last is None:
             return None

@@ -29,7 +29,7 @@ from hourglass.workflow.identifiers import Address, Round, Tick
 
 
 class Step(StrEnum):
-    """The steps of a phase attempt, in order. Phases without observations skip the steps that concern observations."""
+    """The steps of a phase attempt, in order. Some steps occur only in phases that collect observations."""
 
     OPENED = "opened"
     ASKED = "asked"
@@ -37,7 +37,7 @@ class Step(StrEnum):
     PROPOSED = "proposed"
     FIRST_ATTESTATION = "first attestation"
     LAST_ATTESTATION = "last attestation"
-    """The latest attestation so far. More can arrive, even after quorum."""
+    """The arrival of the most recent attestation. Unlike other steps, this step can repeat, even after quorum."""
     QUORUM = "quorum"
     CERTIFIED = "certified"
     SUBMITTED = "submitted"
@@ -58,7 +58,10 @@ STEP_STARTED_BY: Mapping[type[Event | Effect], Step] = {
 
 @dataclass(slots=True)
 class StepTimes:
-    """The event loop time at which each step was first reached. LAST_ATTESTATION holds the latest time instead."""
+    """The event loop time at which an attempt first reached each step.
+
+    The step `LAST_ATTESTATION` is an exception: its time is updated with every attestation.
+    """
 
     at: dict[Step, float] = field(default_factory=dict)
 
@@ -89,9 +92,9 @@ class StepTimes:
 MAX_RESPONSES_PER_SESSION = 2_048
 """Maximum responses recorded per session: enough for six operators to observe and sign 168 ticks."""
 MIN_RESPONSES_PER_OPERATOR = 4
-"""Minimum number of responses recorded per operator, even in a very large operator set.
+"""Minimum number of responses that a session records per operator, however large the operator set is.
 
-The number allows for one observation and one signature in each of two rounds.
+This is enough for two rounds, each with one observation and one signature.
 """
 SHORT_HASH_BYTES = 8
 """Length of the hash that distinguishes values for display. It is too short to serve as proof."""
@@ -107,15 +110,15 @@ class ResponseKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ResponseRecord:
-    """The identity of a response, used to tell an operator's new responses from repeats of earlier ones."""
+    """The fields that identify a response. A repeated response has an equal record."""
 
     said: ResponseKind
     tick: Tick
     round: Round
     about: str
-    """The `short_hash` of the value, or the reason code of a refusal."""
+    """What the response contains: the `short_hash` of a value, or the reason code of a refusal."""
     detail: str = field(default="", compare=False)
-    """The free-text detail of the operator's first refusal with this reason."""
+    """The operator's free-text explanation of a refusal. If the refusal is repeated, the first text is kept."""
 
 
 @dataclass(slots=True)

@@ -36,7 +36,7 @@ Their values can hold thousands of responses, which the page shows in summarized
 
 @dataclass(frozen=True, slots=True)
 class TextSegment:
-    """A segment of a value's text, and whether it differs from the leading result."""
+    """A piece of a result's text, with a flag that marks where the text differs from the result with the most stake."""
 
     text: str
     differs: bool
@@ -50,7 +50,7 @@ class ResultView:
     signed: SignedResult
     form: str
     pieces: tuple[TextSegment, ...]
-    """The value's text, with the segments that differ from the leading result marked."""
+    """The value's text, split into segments. Segments that differ from the result with the most stake are marked."""
     distance: str
     share: float
     signers: tuple[str, ...]
@@ -74,7 +74,7 @@ class AttemptView:
     """The attempt's status API data, without the keys in `OMITTED_STATUS_KEYS`."""
     is_decided: bool
     results: tuple[ResultView, ...]
-    """The signed results, with the leading result first."""
+    """The signed results. The result with the most stake comes first."""
     chart: ResponseChart
     ticks: tuple[TickView, ...]
     scheduled: int
@@ -88,7 +88,7 @@ class AttemptView:
 
     @property
     def best(self) -> float:
-        """The share of stake behind the leading result."""
+        """The largest share of stake that has signed any one result."""
         return max((result.share for result in self.results), default=0.0)
 
     @property
@@ -98,7 +98,9 @@ class AttemptView:
 
     @property
     def missing(self) -> tuple[str, ...]:
-        """One sentence per reason for missing stake, in descending order of stake."""
+        """Sentences that explain why operators did not sign, one per reason. The reason with the most stake comes
+        first.
+        """
         grouped: dict[str, list[OperatorRow]] = {}
         for row in self.chart.rows:
             if row.reason or not row.signed:

@@ -74,7 +74,7 @@ class ExecutionPage:
     started: ChainTime | None = None
     ended: ChainTime | None = None
     length: str = ""
-    """The formatted duration from the execution's start to its end, or to now if it is still running."""
+    """How long the execution took, or has been running so far, as formatted text."""
     graph: PhaseGraph | None = None
 
     @property
@@ -162,13 +162,16 @@ def execution_page(
 def phase_states(
     execution: ExecutionState, definition: WorkflowDefinition | None, as_of: ChainTime
 ) -> tuple[DisplayState, ...]:
-    """Return the display state of every phase. Without the definition, stop at the last phase that has started."""
+    """Return the display state of every phase.
+
+    If `definition` is None, the number of phases is unknown, so the result ends with the last started phase.
+    """
     size = len(definition.phases) if definition else max(execution.phases, default=-1) + 1
     return tuple(phase_display_state(execution, PhaseIndex(index), as_of) for index in range(size))
 
 
 def _most_advanced_state(state: DisplayState, known: Snapshot | None) -> DisplayState:
-    """Return the phase's display state, including progress that this aggregator has made but that is not mined yet."""
+    """Return the phase's display state. The state also reflects this aggregator's progress that is not on-chain yet."""
     progress_text = (
         describe_progress(known) if known is not None and state.icon in (Icon.WAITING, Icon.RUNNING) else ""
     )

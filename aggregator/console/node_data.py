@@ -42,7 +42,7 @@ class ConsoleNode(Protocol):
         ...
 
     def result_states(self, execution_id: ExecutionId) -> Mapping[PhaseIndex, str]:
-        """Return the state that extensions report for each result of an execution, such as its delivery state."""
+        """Return a state, such as the delivery state, for each result of an execution. Extensions supply the states."""
         ...
 
     def phase_notes(self, execution_id: ExecutionId) -> Sequence[tuple[PhaseIndex, str]]:

@@ -15,7 +15,7 @@ from hourglass.records.standings import ParticipationOutcome
 from hourglass.workflow.identifiers import Address, Tick
 
 MAX_RESPONSES_EVALUATED = 8_000
-"""Maximum operator responses evaluated in total. With very large operator sets, fewer phases are included."""
+"""Maximum number of operator responses that the statistics cover. Larger operator sets therefore get fewer phases."""
 SECOND_MS = 1_000
 PERCENTILES = {"median": MEDIAN, "p95": P95, "p99": P99}
 
@@ -30,11 +30,12 @@ class OperatorSummary:
     """The number of equivocations recorded against the operator."""
     sets: set[str] = field(default_factory=set)
     standings: list[tuple[ParticipationOutcome, str]] = field(default_factory=list)
-    """The operator's participation outcome in each phase, with the phase's label, oldest first."""
+    """How the operator took part in each recent phase, oldest first. Each entry includes the phase's label."""
     reasons: Counter[Reason] = field(default_factory=Counter)
     """Counts of the reasons why the operator's responses were missing or rejected."""
     latencies_ms: list[int] = field(default_factory=list)
-    """Times from request to signature, excluding phases that waited for a condition."""
+    """The operator's times from request to signature, in milliseconds. Phases that waited for a condition are omitted.
+    """
 
     @property
     def asked(self) -> int:
@@ -117,7 +118,10 @@ def _add_attempt_to_summaries(attempt: MonitoredAttempt, rows: Mapping[Address, 
 
 
 def _participation_outcome(signed: bool, reason: Reason | None) -> ParticipationOutcome:
-    """Classify participation as `hourglass operator score` does, but from the responses that this node received."""
+    """Return how an operator took part in a phase, based on the responses that this node received.
+
+    The categories are the same as in `hourglass operator score`.
+    """
     if signed:
         return ParticipationOutcome.LATE if reason is Reason.LATE else ParticipationOutcome.IN_TIME
     if reason in (Reason.OUTVOTED, Reason.CONFLICTING):

@@ -29,7 +29,7 @@ Times = Mapping[BlockNumber, ChainTime]
 Events = Sequence[tuple[BlockNumber, ExecutionEvent]]
 
 LOCAL_CLOCK_THRESHOLD_S = 10
-"""Executions shorter than this are timed with the aggregator's clock, because block timestamps are too coarse."""
+"""Duration below which an execution's chart uses the aggregator's clock instead of the coarser block timestamps."""
 END_EVENT_ICONS: dict[type[Any], Icon] = {
     PhaseCompleted: Icon.DONE,
     PhaseTimedOut: Icon.FAILED,
@@ -41,7 +41,7 @@ NODE_WIDTH, NODE_HEIGHT = 196, 50
 MARGIN = 6
 """Padding around the graph in pixels, for outlines and arrows."""
 LAYOUT_CACHE_SIZE = 32
-"""Number of graph layouts cached. The largest takes 0.2 MB and 30 ms to compute."""
+"""Maximum number of cached graph layouts. The largest layout uses 0.2 MB of memory and takes 30 ms to compute."""
 
 
 # ── Gantt chart ───────────────────────────────────────────────────────────────────────────────────────────
@@ -134,7 +134,10 @@ def _total_duration(spans: Sequence[_Span]) -> float:
 
 @dataclass(frozen=True, slots=True)
 class PhaseGraph:
-    """The laid-out phase graph: its nodes, and its edges as SVG paths with a flag for fallback edges."""
+    """A workflow's phase graph, ready to draw.
+
+    Each edge is an SVG path, with a flag that tells whether the edge leads to a fallback phase.
+    """
 
     nodes: tuple[tuple[DiagramNode, DisplayState, Box], ...]
     arrows: tuple[tuple[str, bool], ...]

@@ -44,7 +44,7 @@ class ConsolePage:
     load: Callable[[ConsoleData, web.Request], Awaitable[Mapping[str, object] | None]]
     """Returns the template's values, or None for a 404 response."""
     link_title: str | None = None
-    """If set, the navigation links to this page."""
+    """The text of the page's link in the navigation bar, or None for no link."""
     not_found: Path | None = None
     """The template of the 404 response."""
 
@@ -99,12 +99,15 @@ class Pages:
         return await self._render("tasks.html", "tasks", rows=rows)
 
     async def render_extension_page(self, page: ConsolePage, request: web.Request) -> BytesIO | None:
-        """Render an extension's page, or return None if its subject does not exist."""
+        """Render a page that an extension provides. Return None if the requested item does not exist."""
         values = await page.load(self.data, request)
         return None if values is None else await self._render(page.template, page.section, False, **values)
 
     async def render_execution(self, execution_id: ExecutionId, alone: bool = False) -> BytesIO | None:
-        """Render an execution or task, or return None if it is unknown. `alone` makes a self-contained file."""
+        """Render the page of an execution or task. Return None if the ID is unknown.
+
+        If `alone` is True, the page is a self-contained HTML file.
+        """
         status = self.data.node.execution_status(execution_id)
         notes = self.data.node.phase_notes(execution_id)
         status["approvals"] = self.data.approvals.list_execution_approvals(execution_id)

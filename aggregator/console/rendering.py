@@ -27,7 +27,7 @@ ASSET_CONTENT_TYPES = {
 }
 """The content type of every static asset, by file name."""
 FRAGMENTS_PER_CHUNK = 200
-"""Template fragments per rendered chunk. One chunk takes a fraction of a millisecond."""
+"""Number of pieces of template output that are rendered together as one chunk."""
 MAX_TIMESTAMP_S = 253_402_300_799
 """The last Unix time that `datetime` can represent."""
 INVISIBLE = ("Cc", "Cf")
@@ -48,7 +48,7 @@ class Asset:
 
     @property
     def source(self) -> str:
-        """The Content-Security-Policy hash source that allows the asset to be inlined in a page."""
+        """The asset's hash in Content-Security-Policy format. Browsers need the hash to accept an inlined asset."""
         return f"'sha256-{b64encode(sha256(self.content).digest()).decode()}'"
 
 
@@ -65,7 +65,10 @@ def render_page(template: str | Path, **values: Any) -> str:
 
 
 def render_chunks(template: str | Path, standalone: bool = False, **values: Any) -> Iterator[str]:
-    """Render a template lazily in chunks. With `standalone`, assets are inlined and the page can load nothing else."""
+    """Render a template lazily, one chunk at a time.
+
+    If `standalone` is True, the assets are embedded in the page, and the page may not load other resources.
+    """
     inline = {name: Markup(asset.content.decode()) for name, asset in assets().items()} if standalone else {}
     page = _load_template(template)
     stream = page.stream(assets=assets(), inline=inline, standalone=standalone, **values)
@@ -90,7 +93,10 @@ def _load_template(template: str | Path) -> Template:
 
 
 def _replace_invisible(value: Any) -> Any:
-    """Replace invisible characters, since a bidirectional override can make one name look like another."""
+    """Replace invisible characters in the text.
+
+    Some of these characters reverse the direction of text, and could make one name look like another.
+    """
     if type(value) is not str or value.isprintable():
         return value
     return "".join(

@@ -28,9 +28,15 @@ MARGIN = 1.08
 """Ratio of the axis length to the time of the latest response."""
 MIN_AXIS_S = 0.05
 MIN_STEP_WIDTH = 1 / 500
-"""Minimum step width as a fraction of the axis. Closer responses are merged, as 1,000 operators may sign at once."""
+"""Minimum width of one step in a stake curve, as a fraction of the time axis.
+
+Responses that are closer together share a step, because 1,000 operators may sign at once.
+"""
 STEPS = ("quorum", "certified")
-"""The attempt steps drawn as vertical lines. Later steps depend on the chain rather than on operators."""
+"""The steps of an attempt that the chart marks with vertical lines.
+
+Later steps are omitted, because they measure the chain's speed rather than the operators' speed.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +46,7 @@ class ResponseMark:
     x: float
     said: ResponseKind
     result: int | None
-    """Zero-based index of the signed result, or None if the response signs none of the results shown."""
+    """The zero-based index of the result that this response signed. None if the response signed no displayed result."""
     text: str
 
 
@@ -64,7 +70,10 @@ class OperatorRow:
 
 @dataclass(frozen=True, slots=True)
 class StakeStep:
-    """One step of the stake curve: at `x` the stake share rises from `low` to `high`, and holds until `until`."""
+    """One step in the chart of signed stake over time.
+
+    At position `x`, the share of stake rises from `low` to `high`. The step ends at position `until`.
+    """
 
     x: float
     until: float
@@ -91,22 +100,29 @@ class ResponseChart:
     observed: tuple[StakeStep, ...]
     """The stake curve of observations. Empty for phases without observations."""
     rows: tuple[OperatorRow, ...]
-    """The operators with the most stake, plus all with a missing or rejected response. Only `shown` are drawn."""
+    """The rows of the operators with the most stake, and of all operators with a missing or rejected response.
+
+    The property `shown` selects the rows that are drawn.
+    """
     operators: int
     """The total number of operators."""
     is_waiting: bool
-    """True while the attempt is undecided, so that the time axis keeps growing."""
+    """True while the attempt is still waiting for a result. The time axis then extends to the present."""
 
     @property
     def shown(self) -> tuple[OperatorRow, ...]:
-        """The rows to draw: all in table order, or the `MAX_ROWS` with the most stake for a large operator set."""
+        """The rows to draw.
+
+        A small operator set shows all rows in table order. A large set shows the `MAX_ROWS` operators with the most
+        stake.
+        """
         if self.operators <= MAX_ROWS:
             return self.rows
         return tuple(sorted(self.rows, key=lambda row: -row.share)[:MAX_ROWS])
 
 
 def build_chart(phase: Snapshot, counted: WeightedResponses, names: OperatorNames) -> ResponseChart:
-    """Build the chart for the attempt's current slot, whose tallied responses are in `counted`."""
+    """Build the response chart of the attempt's current slot. `counted` holds that slot's responses and their stake."""
     responses = [response for response in phase["answers"] if response["tick"] == phase["tick"]]
     # In a CONTINUOUS phase the recorded steps belong to the first tick, so omit them.
     steps = phase["journey"] if phase["ticks"] is None else {}
@@ -177,7 +193,7 @@ def _describe_response(answer: Mapping[str, Any], number: int | None, began: flo
 
 
 def _stake_curve(counted: WeightedResponses, since: Mapping[Address, float]) -> tuple[StakeStep, ...]:
-    """Build a stake curve. `since` gives the axis position from which each operator's stake counts."""
+    """Build the curve of accumulated stake over time. `since` holds each operator's position on the time axis."""
     ordered = sorted(since, key=lambda operator: since[operator])
     together = [
         list(operators)

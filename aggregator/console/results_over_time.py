@@ -15,7 +15,7 @@ from hourglass.workflow.execution import ExecutionState, PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 
 MAX_EXECUTIONS = 200
-"""Number of recent executions shown. Executions are stored in packed form, and unpacking each one takes time."""
+"""Number of recent executions on a workflow's page. The limit bounds the time spent loading stored executions."""
 MAX_TABLE_ROWS = 20
 PHASE_END_EVENTS = PhaseCompleted | PhaseTimedOut | PhaseFailed
 MISSED = frozenset({PhaseStatus.TIMED_OUT, PhaseStatus.FAILED})
@@ -31,7 +31,9 @@ class Outcome:
     result: DecodedResult | None
     """The phase's result, or None if it timed out or failed."""
     delivery: str
-    """The delivery state, or empty if there is no delivery or it is no longer in memory."""
+    """The state of the result's delivery. Empty if the result has no delivery, or the node no longer remembers the
+    state.
+    """
 
 
 @dataclass(frozen=True, slots=True)

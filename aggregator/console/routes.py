@@ -130,7 +130,9 @@ class Console:
         return answer
 
     def _serialize_requests(self, handler: RequestHandler) -> RequestHandler:
-        """Wrap a handler so that it handles one request at a time, which lets the node do its own work in between."""
+        """Wrap a handler so that it processes one request at a time. The node can then do its own work between
+        requests.
+        """
 
         async def answer(request: web.Request) -> web.StreamResponse:
             async with self._request_lock:
@@ -198,7 +200,10 @@ class Console:
 
 
 def _page_handler(page: Callable[[web.Request], Awaitable[BytesIO | None]], notice: str) -> RequestHandler:
-    """Turn a page renderer into a handler. If it returns None, respond with 404 and the given notice."""
+    """Wrap a function that renders a page as an HTTP handler.
+
+    If the function returns None, the handler responds with status 404 and shows `notice`.
+    """
 
     async def answer(request: web.Request) -> web.StreamResponse:
         body = await page(request)
@@ -238,10 +243,10 @@ async def _serve_asset(request: web.Request) -> web.StreamResponse:
 async def _stream_changes(
     request: web.Request, changes: ChangeSignal, execution_id: ExecutionId | None
 ) -> web.StreamResponse:
-    """Send an event on every change until the client disconnects or the node stops.
+    """Send an event to the browser on every change, until the browser disconnects or the node stops.
 
-    Events carry no data; the page reloads itself. The first event is sent without waiting for a change, because one may
-    have happened since the page loaded.
+    An event carries no data, and only tells the page to reload. The first event is sent at once, in case something has
+    changed since the page loaded.
     """
     if changes.watcher_count >= MAX_STREAMS:
         raise web.HTTPServiceUnavailable(

@@ -26,7 +26,10 @@ class ChainCache(Generic[Key, Value]):
     _in_flight: dict[Key, asyncio.Task[None]] = field(default_factory=dict)
 
     async def look_up(self, keys: Iterable[Key], timeout_s: float) -> Mapping[Key, Value]:
-        """Return the values available within `timeout_s`. Slower reads continue and are cached for the next call."""
+        """Return the values that are cached or can be read within `timeout_s`.
+
+        Slower reads continue in the background, and their values are cached for the next call.
+        """
         wanted = set(keys)
         self.prefetch(wanted)
         waited_for = [self._in_flight[key] for key in wanted if key in self._in_flight]
@@ -50,7 +53,7 @@ class ChainCache(Generic[Key, Value]):
         self._values[key] = value
 
     def invalidate(self, is_gone: Callable[[Key], bool]) -> None:
-        """Invalidate the matching keys after a reorg, including their in-flight reads."""
+        """Remove the matching keys from the cache after a reorg. Reads in progress for these keys are discarded too."""
         for gone in [key for key in self._values if is_gone(key)]:
             del self._values[gone]
         self._in_flight = {key: task for key, task in self._in_flight.items() if not is_gone(key)}

@@ -33,7 +33,7 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.phases import PLANS
 
 MAX_ENDED = 10_000
-"""Maximum ended executions kept for the console, which bounds memory on a long-running network."""
+"""Maximum number of ended executions that are kept in memory for the console."""
 MAX_ENDED_BYTES = 2**25
 """Memory limit for ended executions. Fewer are kept if their results are large."""
 
@@ -53,7 +53,7 @@ class PhaseSource:
         default_factory=lambda: History(max_ended=MAX_ENDED, max_packed_bytes=MAX_ENDED_BYTES)
     )
     times: ChainCache[BlockNumber, ChainTime] = field(init=False)
-    """Cached block timestamps, which the console shows and which save a request when a phase opens."""
+    """A cache of block timestamps. The console displays them, and sessions use them as the start times of phases."""
     definitions: ChainCache[WorkflowId, WorkflowDefinition] = field(init=False)
     """Cached workflow definitions, for the console and approvals."""
     initiators: Initiators | None = None
@@ -80,7 +80,7 @@ class PhaseSource:
         return phase_slot(self.chain.chain_id, self.chain.state_machine, started)
 
     async def reset_from_block(self, first: BlockNumber) -> None:
-        """Reset the history, but keep the attempts that the contract still has open so that their sessions continue."""
+        """Clear the event history. Attempts that are still open on-chain are kept, so that their sessions continue."""
         before = tuple(self.history.open_attempts)
         self.history = History(
             names=self.history.names, max_ended=MAX_ENDED, max_packed_bytes=MAX_ENDED_BYTES
@@ -105,7 +105,7 @@ class PhaseSource:
             self.history.add(logged.block, logged.event)
 
     def add_backfilled(self, earlier: BackfillBatch[Any]) -> None:
-        """Apply backfilled events that precede all known ones."""
+        """Apply a batch of events that are older than all known events."""
         own_events = [
             (logged.block, logged.event) for logged in earlier.events if isinstance(logged, LoggedEvent)
         ]
@@ -124,7 +124,7 @@ class PhaseSource:
         self.times.put(block.number, block.timestamp)
 
     def list_open_work(self, chain_time: ChainTime) -> Iterable[OpenWork]:
-        """Return every open phase attempt. Expired ones are included, because only the contract closes them."""
+        """Return every open phase attempt. An attempt past its deadline stays open until the contract closes it."""
         return (OpenWork(self.slot(started), started) for started in self.history.open_attempts)
 
     def is_pending(self, slot: ObservationSlot) -> bool:
@@ -133,9 +133,9 @@ class PhaseSource:
         return execution is not None and execution.phase(slot.phase_index).status is PhaseStatus.PENDING
 
     def can_defer_to_leader(self, work: OpenWork) -> bool:
-        """Return True if a backup aggregator may wait for the leader before it opens this attempt.
+        """Return True if a backup aggregator may leave this attempt to the leader at first.
 
-        This requires that the workflow's definition is cached and that the phase has no ticks.
+        The result is True only for a phase without ticks whose workflow definition is already cached.
         """
         execution = self.history.executions.get(work.started.execution_id)
         workflow = None if execution is None else self._workflows.get(execution.workflow_id)
@@ -183,9 +183,9 @@ class PhaseSource:
         )
 
     def _gas_estimate_key(self, started: PhaseStarted, workflow: RegisteredWorkflow) -> Hashable:
-        """Return the gas estimate cache key, or None if the workflow has parallel phases.
+        """Return the key under which the phase's gas estimate is cached, or None if the workflow has parallel phases.
 
-        With parallel phases the gas varies, because the last one to finish also starts their dependents.
+        The gas cost of a parallel phase varies. The phase that finishes last also pays for starting the next phases.
         """
         if workflow.workflow_id not in self._sequences:
             return None
@@ -194,10 +194,12 @@ class PhaseSource:
     def _cached_attempt_start(
         self, started: PhaseStarted, phase: PhaseDefinition, workflow: RegisteredWorkflow
     ) -> AttemptStart | None:
-        """Return the attempt's start time and aggregator allowlist from cached data, or None if a chain read is needed.
+        """Return the attempt's start time and the aggregator allowlist from the cache, or None if a chain read is
+        needed.
 
-        A phase with proposals always needs a read, because agents check the proposer against the latest allowlist.
-        Other phases use the allowlist only to decide which aggregator submits first, so a stale copy is harmless.
+        A phase with proposals always needs a chain read, because agents accept proposals only from the current
+        allowlist. In other phases the allowlist only decides which aggregator submits first, so an outdated copy is
+        harmless.
         """
         plan = PLANS[phase.phase_type]
         if (
@@ -239,7 +241,10 @@ class PhaseSource:
         return workflow, (execution.payload, results, trigger_data)
 
     def creator_if_initiator(self, execution_id: ExecutionId) -> Address | None:
-        """Return the workflow's creator if cached data shows that they started the execution, otherwise None."""
+        """Return the workflow's creator if the creator started this execution, and None otherwise.
+
+        The method uses only cached data, so the result is also None if the data is not cached.
+        """
         execution = self.history.executions.get(execution_id)
         workflow = None if execution is None else self._workflows.get(execution.workflow_id)
         if execution is None or workflow is None or execution.initiator != workflow.creator:

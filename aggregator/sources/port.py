@@ -60,9 +60,9 @@ class WorkSource(Protocol):
         ...
 
     def can_defer_to_leader(self, work: OpenWork) -> bool:
-        """Return True if a backup aggregator may wait for the leader before it opens this work.
+        """Return True if a backup aggregator may leave this work to the leader at first.
 
-        A phase with ticks cannot wait, because each tick has its own leader.
+        The result is False for a phase with ticks, because every aggregator may have to lead some of the ticks.
         """
         ...
 

@@ -39,7 +39,7 @@ class TaskSource:
         return "tasks"
 
     async def reset_from_block(self, first: BlockNumber) -> None:
-        """Reset the task history, but keep the tasks that the mailbox still has open so their sessions continue."""
+        """Clear the event history. Tasks that are still open in the mailbox are kept, so that their sessions continue."""
         before, self.book = self.book.tasks_without_result, TaskIndex(has_full_history=False)
         for task in before:
             try:
@@ -50,13 +50,13 @@ class TaskSource:
                 self.book.add_backfilled([(BlockNumber(0), task)])
 
     def add(self, logged: Any) -> None:
-        """Apply an event if it concerns a served AVS. All AVSs share the mailbox."""
+        """Apply a mailbox event. Events for AVSs that this node does not serve are ignored."""
         if self._is_served_avs(logged):
             self.book.rewind_blocks = MAX_REWIND_SPAN.to_blocks(self.turns.pace.block_s)
             self.book.add(logged.block, logged.event)
 
     def add_backfilled(self, earlier: BackfillBatch[Any]) -> None:
-        """Apply backfilled events that precede all known ones."""
+        """Apply a batch of events that are older than all known events."""
         served = [(logged.block, logged.event) for logged in earlier.events if self._is_served_avs(logged)]
         self.book.add_backfilled(served, is_last=earlier.is_old)
 
@@ -68,7 +68,7 @@ class TaskSource:
         self.book.rewind(first_removed)
 
     def list_open_work(self, chain_time: ChainTime) -> Iterable[OpenWork]:
-        """Return the tasks that accept a result. Expiry emits no event, so it is derived from `chain_time`."""
+        """Return the tasks that still accept a result at `chain_time`."""
         mailbox = self.mailbox
         return (
             OpenWork(task_signing_slot(mailbox.chain_id, mailbox.address, task), as_phase_started(task))
@@ -80,7 +80,7 @@ class TaskSource:
         return False
 
     def can_defer_to_leader(self, work: OpenWork) -> bool:
-        """Return True: a task has no ticks, so a backup can always leave it to the leader."""
+        """Return True, because a backup aggregator may always leave a task to the leader at first."""
         return True
 
     async def read_context(self, work: OpenWork) -> AttemptContext:
@@ -125,9 +125,10 @@ class TaskResultSender:
     send_call: SendCall
 
     async def send(self, call: Call) -> Receipt:
-        """Send a call without already stored proofs, and return its receipt. Raises ChainError.
+        """Send a contract call and return its receipt. Raises ChainError.
 
-        If the submission needs too much gas, its non-signers are first stored in a separate transaction.
+        To save gas, proofs are omitted for non-signers that the verifier has already stored. If the call still needs
+        too much gas, a separate transaction first stores the other non-signers.
         """
         if not isinstance(call, SubmitTaskResult) or not isinstance(call.certificate, Certificate):
             return await self.send_call(call)

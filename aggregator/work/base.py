@@ -53,15 +53,15 @@ class Work(ABC, Generic[D]):
     max_concurrency: ClassVar[float] = float("inf")
     """Maximum number of items in flight."""
     reserved_for_sponsored: ClassVar[int] = 0
-    """The part of the concurrency limit that is reserved for sponsored work."""
+    """How many of the `max_concurrency` places only sponsored items may use."""
 
     turns: LeaderRotation
     name: str = "work"
     """The job's name in logs."""
     stopping: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set once the node must not send new transactions."""
+    """An event that is set at shutdown, when the node must stop sending new transactions."""
     wakeup: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set to wake the scheduler when an item may have become due."""
+    """An event that wakes the scheduler. Set it when an item may have become due."""
     repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
     """Suppresses repeated log lines for problems that affect the whole node."""
 
@@ -81,7 +81,7 @@ class Work(ABC, Generic[D]):
         """Process the item and record the outcome in its `progress`. A ChainError schedules a retry."""
 
     def on_scheduled(self, item: D) -> None:
-        """Hook called just before an item starts. Items that start together are passed in scheduling order."""
+        """Do nothing by default. The scheduler calls this hook just before each item starts, in starting order."""
 
     def fairness_group(self, item: D) -> Hashable:
         """Return the item's fairness group. The group with the fewest items in flight is scheduled first."""
@@ -112,7 +112,7 @@ class Work(ABC, Generic[D]):
         """Apply one chain event."""
 
     def add_backfilled(self, earlier: BackfillBatch[Any]) -> None:
-        """Apply backfilled events that precede all known ones."""
+        """Apply a batch of events that are older than all known events."""
 
     def rewind(self, first_removed: BlockNumber) -> None:
         """Undo the events from block `first_removed` onward after a reorg."""
@@ -129,9 +129,10 @@ class Work(ABC, Generic[D]):
         return asyncio.get_running_loop().time()
 
     async def run(self, group: asyncio.TaskGroup) -> None:
-        """Process pending items until cancelled. Items run in `group`, so their transactions can drain at shutdown.
+        """Process pending items until cancelled.
 
-        After an unexpected exception the loop restarts, without affecting other job types.
+        Each item runs as a task in `group`, so that its transaction can finish during shutdown. After an unexpected
+        exception, the loop restarts. Other job types are not affected.
         """
         while True:
             try:
@@ -169,7 +170,11 @@ class Work(ABC, Generic[D]):
         return self._allocate_concurrency(ready, in_flight), next_at
 
     def _allocate_concurrency(self, ready: dict[Any, deque[D]], in_flight: Counter[Hashable]) -> list[D]:
-        """Pick items round-robin across groups, sponsored first. No group takes more than half the free capacity."""
+        """Choose which ready items to start now.
+
+        Sponsored items come first, and the fairness groups take turns. No group gets more than half of the free
+        capacity.
+        """
         free, chosen = self.max_concurrency - in_flight.total(), list[D]()
         order = [
             (queue_key[0], in_flight[queue_key[1]], number, queue_key)
@@ -206,7 +211,10 @@ class Work(ABC, Generic[D]):
             self.wakeup.set()
 
     def schedule_retry(self, item: D, error: ChainError) -> None:
-        """Schedule a retry after a chain error. Reverts count as rejections, because each attempt may cost gas."""
+        """Schedule a retry after a chain error.
+
+        A revert counts toward the item's limit on attempts, because repeating a reverted call may cost gas.
+        """
         before, detail = item.progress.error, f"{error.reason.summary} {error.detail}".rstrip()
         if isinstance(error, RevertedError):
             item.progress.record_rejection(self.now, detail, is_paid=error.was_mined)

@@ -36,16 +36,19 @@ from messages.types import Attestation
 MAX_CLOSED_SESSIONS = 256
 """Maximum closed sessions kept for the status API and for late responses."""
 CLOSED_SESSION_TTL_S = 7 * 86_400
-"""Maximum age of a closed session. An operator with no requests for a week drops out of the statistics."""
+"""Seconds for which a closed session is kept. Operator statistics come from these sessions, so they cover a week."""
 MISSING_EVENT_TIMEOUT_S = 60.0
 """Seconds to wait for an attempt's end event after the contract has reported the attempt as closed.
 
 After that time, the node assumes that the RPC endpoint omitted the event.
 """
 RESYNC_BACKOFF_S = 600.0
-"""Base delay before the history is reread again for the same attempt. It doubles each time."""
+"""Initial delay between two rereads of the chain's history for one attempt. The delay doubles after each reread."""
 MAX_STEP_BACK_S = 60
-"""Tolerated backward step in chain time, as caused by a reorg or by failover to a lagging endpoint."""
+"""Maximum seconds by which the chain time may move backward without being treated as a fault.
+
+A reorg, or a switch to a lagging RPC endpoint, can move the chain time backward.
+"""
 
 log = structlog.get_logger(__name__)
 
@@ -65,18 +68,18 @@ class OpenAttempt:
     reading: asyncio.Task[Any] | None = None
     """The task that reads the attempt's parameters from the chain before the session starts."""
     terms: AttemptContext | None = None
-    """The forecast parameters of a speculative attempt (see `speculation.py`), or None for a regular attempt."""
+    """The predicted parameters of a speculative attempt, or None for a regular attempt. See `speculation.py`."""
     needs_restart: bool = False
-    """True if the session must be restarted because the state that it started from is obsolete."""
+    """True if the session must be restarted, because it was opened with data that is now outdated."""
     is_discarded: bool = False
-    """True if this attempt is speculative and was discarded because a forecast that it depends on was wrong."""
+    """True if this speculative attempt was discarded, because the prediction behind it proved wrong."""
 
     def matches(self, work: OpenWork | None) -> bool:
-        """Return True if the on-chain attempt `work` is the attempt that this object represents.
+        """Return True if the on-chain attempt `work` is the same attempt as this one.
 
-        A speculative attempt matches only while its certificate is being submitted. Otherwise the phase is opened again
-        under the normal leader rotation. The deadline of a speculative attempt is only a forecast, so it is not
-        compared.
+        A speculative attempt can match only while its certificate is being submitted. The comparison then ignores the
+        deadline, which was only predicted. If a speculative attempt does not match, the phase is opened again as a
+        regular attempt.
         """
         if work is None or self.terms is None:
             return work is not None and work.started == self.work.started
@@ -104,7 +107,7 @@ class PhaseWork(Work[OpenAttempt]):
     request_resync: Callable[[], None] = lambda: None
     """Callback that rereads the chain's history when events appear to be missing."""
     compare_rounds: Callable[[Attestation, AttemptContext], None] | None = None
-    """Receives every attestation of a known attempt, to detect conflicts across rounds."""
+    """A callback that checks each attestation for conflicts with the operator's attestations in other rounds."""
     attempts: dict[ObservationSlot, OpenAttempt] = field(default_factory=dict)
     """All open attempts, keyed by the slot of the whole phase."""
     drivers: dict[ObservationSlot, SessionDriver] = field(default_factory=dict)
@@ -122,7 +125,7 @@ class PhaseWork(Work[OpenAttempt]):
         await self.source.reset_from_block(first)
 
     def add(self, logged: Any) -> None:
-        """Apply a chain event, and record a completed phase as activity of its submitter."""
+        """Apply a chain event. If the event completes a phase, also record that the submitting aggregator is active."""
         self.source.add(logged)
         if isinstance(logged.event, PhaseCompleted):
             self.failover.record_submission(logged.event.submitter, self.now)
@@ -134,10 +137,10 @@ class PhaseWork(Work[OpenAttempt]):
             self._reconcile(self.chain_time)
 
     def rewind(self, first_removed: BlockNumber) -> None:
-        """Undo the events that a reorg removed, and restart the sessions whose start event was among them.
+        """Undo the events that a reorg removed. Restart each session whose start event was removed.
 
-        Regular reconciliation can miss such a change. On the new fork the attempt may start at a different time but
-        with the same deadline, and the two start events then look identical.
+        The regular check after each block cannot replace this restart. On the new fork, an attempt may have a different
+        start time but an identical start event.
         """
         self.source.rewind(first_removed)
         if self.chain_time is not None:
@@ -168,7 +171,7 @@ class PhaseWork(Work[OpenAttempt]):
             self.request_resync()
 
     def on_allowlist_read(self) -> None:
-        """Restart the sessions that were opened with a different aggregator allowlist than the current one."""
+        """Restart each session whose copy of the aggregator allowlist is outdated."""
         listed = self.turns.allowlist
         self._restart_sessions(
             attempt
@@ -179,7 +182,10 @@ class PhaseWork(Work[OpenAttempt]):
         )
 
     def close_all(self) -> None:
-        """Close all sessions at shutdown. In-flight transactions drain, and other aggregators take over the rest."""
+        """Close all sessions at shutdown.
+
+        Transactions that were already sent are allowed to finish. Other aggregators take over the unfinished attempts.
+        """
         for attempt in self.attempts.values():
             attempt.end()
         self.attempts.clear()
@@ -204,13 +210,14 @@ class PhaseWork(Work[OpenAttempt]):
         self.wakeup.set()
 
     def _is_speculative_and_pending(self, attempt: OpenAttempt) -> bool:
-        """Return True if the attempt is speculative and its phase is still pending on-chain."""
+        """Return True if the attempt is speculative and its phase has not started on-chain yet."""
         return attempt.terms is not None and self.source.is_pending(attempt.work.slot)
 
     def _discard_speculation(self, failed: OpenAttempt) -> None:
-        """Discard a failed forecast and the speculative phases that depend on it, so that they can be opened again.
+        """Discard a wrongly predicted phase and the speculative phases that depend on it. They can then be opened
+        again.
 
-        Signatures that are still valid are not lost: operators repeat them from their journals.
+        No valid signature is lost, because operators store their signatures and resend them on request.
         """
         assert self.speculation is not None
         execution_id, stale = failed.work.slot.execution_id, [failed.work.slot.phase_index]
@@ -231,7 +238,9 @@ class PhaseWork(Work[OpenAttempt]):
         log.info("discarded speculative phases", execution=execution_id.hex(), phases=stale)
 
     def open_speculative_attempt(self, terms: AttemptContext) -> None:
-        """Open a speculative attempt for a phase that pending certificates will start."""
+        """Open an attempt for a phase that has not started on-chain yet, but will start once pending certificates are
+        mined.
+        """
         if terms.slot in self.attempts:
             return
         work = OpenWork(terms.slot, terms.started)
@@ -255,10 +264,11 @@ class PhaseWork(Work[OpenAttempt]):
                 attempt.driver.close()
 
     def _has_missed_events(self, behind_s: float) -> bool:
-        """Return True if the contract closed an attempt long ago but no event has confirmed that.
+        """Return True if the RPC endpoint seems to have omitted the event that ended an attempt.
 
-        Some endpoints occasionally omit events, which would stall the following phases forever. `behind_s` is the age
-        of the latest block whose events were read.
+        This is assumed when the contract reported the attempt as closed long ago, and the event has still not arrived.
+        Without the event, the following phases would stall forever. `behind_s` is the age of the latest block that the
+        node has read.
         """
         timeout_s = MISSING_EVENT_TIMEOUT_S + 2 * behind_s
         overruled = [
@@ -281,7 +291,9 @@ class PhaseWork(Work[OpenAttempt]):
         return self.attempts.values()
 
     def earliest_start_time(self, attempt: OpenAttempt) -> float:
-        """Return when this node starts the attempt: at once as leader, or after the failover delay as a backup."""
+        """Return the time at which this node starts the attempt. The leader starts at once, and a backup waits for its
+        turn.
+        """
         if not attempt.predecessors:
             return attempt.progress.since
         delay_s = len(attempt.predecessors) * self.turns.pace.turn_length_s(
@@ -360,8 +372,8 @@ class PhaseWork(Work[OpenAttempt]):
     def _retain_closed_session(self, slot: ObservationSlot, driver: SessionDriver) -> None:
         """Add a closed session to the history, and evict expired sessions.
 
-        If the history is full, the oldest session of the operator set with the most sessions is evicted too. This keeps
-        rarely used operator sets in the statistics.
+        If the history is full, one more session is evicted: the oldest session of the busiest operator set. Rarely used
+        operator sets therefore stay in the statistics.
         """
         self._evict_closed_session(slot)
         self.closed_sessions[slot] = driver
@@ -395,7 +407,10 @@ class PhaseWork(Work[OpenAttempt]):
     def route(
         self, response: ResponseEvent, slot: ObservationSlot, traceparent: str | None = None
     ) -> Reason | None:
-        """Pass a response to the session for the whole-phase `slot`. Return a rejection reason if it is unknown."""
+        """Pass an operator's response to the session of its phase attempt, which `slot` identifies.
+
+        Returns None normally. If this node does not know the attempt, returns the reason for rejecting the response.
+        """
         driver, closed_driver = self.drivers.get(slot), None
         if driver is None:
             closed_driver = self.closed_sessions.get(slot)
@@ -436,7 +451,7 @@ class PhaseWork(Work[OpenAttempt]):
             self.edges.changes.notify(slot.execution_id)
 
     def on_result_delivered(self, execution_id: ExecutionId) -> None:
-        """Make phases that wait for a delivery resend their requests immediately, instead of at the next poll."""
+        """Handle the delivery of a result. Phases that wait for a delivery resend their requests immediately."""
         for slot, driver in self.drivers.items():
             if slot.execution_id == execution_id and driver.session.terms.awaits_delivery:
                 driver.put(ResultDelivered())

@@ -40,16 +40,16 @@ from messages.fields import MAX_SPECULATIVE_CERTIFICATES
 MIN_BLOCK_TIME_S = 2.0
 """Minimum block time for speculation. With faster blocks it saves no time."""
 BATCH_WINDOW_FRACTION = 0.5
-"""The fraction of the block time during which certificates are held back to be submitted together.
+"""The fraction of each block interval in which certificates are collected for one shared transaction.
 
-A certificate that is ready after this window is sent immediately.
+A certificate that is ready later in the interval is sent immediately.
 """
 MAX_CERTIFICATE_BYTES = 262_144
 """Maximum total size of the certificates attached to a speculative request."""
 FIRST_BACKOFF_S, LONGEST_BACKOFF_S = 5.0, 600.0
-"""Initial and maximum pause in speculative execution after the RPC endpoint or the operators have rejected it.
+"""The initial and the maximum seconds for which speculative execution pauses after a rejection.
 
-The pause doubles with each consecutive rejection.
+The rejection can come from the RPC endpoint or from the operators. The pause doubles with each consecutive rejection.
 """
 CANNOT_SIMULATE = "The endpoint rejects eth_simulateV1, or the state machine's version is below 0.5.0."
 
@@ -61,7 +61,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(slots=True)
 class Backoff:
-    """Consecutive rejections of speculation, and the loop time at which it is retried."""
+    """Counts consecutive rejections of speculative execution, and holds the event loop time of the next try."""
 
     failures: int = 0
     retry_at: float = 0.0
@@ -82,7 +82,8 @@ class SubmissionBatch:
     """A batch of certificates that are submitted in one transaction."""
 
     is_contested: bool
-    """True if another aggregator may have submitted one of the certificates or their dependencies."""
+    """True if another aggregator may already have submitted a result in this batch, or a result that the batch needs.
+    """
     released: asyncio.Event = field(default_factory=asyncio.Event)
 
 
@@ -98,7 +99,7 @@ class SpeculativeExecution:
 
     @property
     def certificates(self) -> tuple[PhaseCertificate, ...]:
-        """The unmined results as certificates to attach to speculative requests."""
+        """The certificates of the unmined results, in the form that speculative requests carry."""
         return tuple(
             PhaseCertificate(call.phase_index, call.round, call.result, call.certificate.encode())
             for call in self.certified.values()
@@ -119,15 +120,21 @@ class SpeculativeExecutor:
     """The event loop time at which the head block was seen."""
     _endpoint_backoff: Backoff = field(default_factory=Backoff)
     _rejected: dict[tuple[WorkflowId, PhaseIndex], Backoff] = field(default_factory=dict)
-    """Phases that their operators cannot execute speculatively."""
+    """The backoff state of each phase that operators have refused to run speculatively."""
     _blocks_are_fast: bool = False
 
     def add_submission_hook(self, companion: Companion) -> None:
-        """Run `companion` alongside each speculative submission. It is cancelled if the submission fails."""
+        """Register `companion` to run at the same time as each speculative submission.
+
+        If a submission fails, the running `companion` is cancelled.
+        """
         self._companions.append(companion)
 
     async def submit(self, call: Call) -> Receipt:
-        """Send a call, batching a phase result with the results of the phases that it starts. Raises ChainError."""
+        """Send a contract call. Raises ChainError.
+
+        A phase's result may be held back briefly, so that it shares a transaction with the results of the next phases.
+        """
         if not isinstance(call, SubmitPhaseResult) or not self._is_speculation_worthwhile():
             return await self.send(call)
         speculative = self.executions.setdefault(call.execution_id, SpeculativeExecution())
@@ -300,10 +307,10 @@ class SpeculativeExecutor:
         )
 
     def on_session_failed(self, terms: AttemptContext, is_unsuited: bool) -> None:
-        """Clean up after a speculative session ended without a certificate.
+        """Clean up after a speculative session has ended without a certificate.
 
-        If `is_speculation_unsupported` is True, the operators cannot run this phase speculatively, and speculation
-        for it backs off.
+        `is_unsuited` is True if the operators cannot run this phase speculatively. Speculation for the phase then
+        pauses.
         """
         execution_id, index = terms.slot.execution_id, terms.slot.phase_index
         execution = self.source.history.executions.get(execution_id)
@@ -327,7 +334,9 @@ class SpeculativeExecutor:
         self.discard(execution_id, index)
 
     def discard(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
-        """Forget a speculative phase and its certificate, so that nothing waits for it or builds on it."""
+        """Discard a speculative phase and its certificate. Other phases then no longer wait for the phase or use its
+        result.
+        """
         speculative = self.executions.get(execution_id)
         if speculative is not None:
             speculative.certified.pop(index, None)

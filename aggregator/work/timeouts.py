@@ -1,4 +1,7 @@
-"""Calls `checkPhaseTimeout` for expired attempts. The contract retries, falls back or fails only after that call."""
+"""Calls `checkPhaseTimeout` for attempts that have passed their deadline.
+
+The contract needs this call before it can retry the phase, start a fallback phase, or fail the execution.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -51,13 +54,18 @@ class TimeoutWork(Work[MissedDeadline]):
         return self.missed.values()
 
     def earliest_start_time(self, expired: MissedDeadline) -> float:
-        """Return the start of this node's turn, using the same leader rotation as the phase itself."""
+        """Return the time at which this node's turn starts. Aggregators take turns in the same order as for the phase
+        itself.
+        """
         return self.turns.turn_starts_at(
             expired.progress, expired.started.execution_id, expired.started.phase_index
         )
 
     async def process_item(self, expired: MissedDeadline) -> None:
-        """Send `checkPhaseTimeout`, through the phase's session if there is one so that it records the outcome."""
+        """Send a `checkPhaseTimeout` transaction.
+
+        If the phase has a session, the session sends the transaction and records the outcome.
+        """
         call = CheckPhaseTimeout(expired.started.execution_id, expired.started.phase_index)
         session = expired.attempt.driver
         await (self.send(call) if session is None else session.send(call))
