@@ -34,22 +34,25 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.series import MAX_STREAM_TICKS
 
 MAX_OPERATORS = 1_024
-"""The largest operator set that certificates are built for."""
+"""The maximum number of operators in an operator set that certificates support."""
 MAX_DETAIL_CHARACTERS = 256
 """The maximum length of a refusal's detail. Longer explanations belong in the operator's own log."""
 MAX_CODE_CHARACTERS = 64
 MAX_SPECULATIVE_CERTIFICATES = 16
-"""The maximum number of unmined certificates in a speculative request, which is what one transaction can submit."""
+"""The maximum number of unmined certificates in a speculative request. One transaction can submit this many."""
 MAX_CERTIFICATE_BYTES = 131_072
 """The maximum certificate size, which is the size limit of a transaction."""
 UINT32 = 2**32 - 1
 MSGPACK_UINT = 2**64 - 1
-"""The widest integer that msgpack carries; real chain ids are far below it."""
+"""The codec for the largest integers that msgpack supports. Real chain IDs fit easily."""
 ECDSA_SIGNATURE_BYTES = 65
 BLS_SIGNATURE_BYTES = 64
 TASK_SLOT_FIELDS, REPORT_SLOT_FIELDS = 3, 4
 DECODE_CACHE_SIZE = 4_096
-"""Size of each decode cache for slots, operator sets and addresses. It exceeds a busy node's working set."""
+"""The number of entries in each cache of decoded slots, operator sets and addresses.
+
+The number is larger than a busy node needs at any one time.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,9 +62,15 @@ class FieldCodec:
     pack: Callable[[Any], object]
     unpack: Callable[[object], Any]
     schema: Mapping[str, Any]
-    """The field's JSON Schema (draft 7), for documentation. Bytes appear as strings, and subschemas may be Shapes."""
+    """The field's JSON Schema (draft 7), used to generate documentation.
+
+    The schema describes bytes as strings. A nested schema may be given as another `FieldCodec`.
+    """
     optional: bool = False
-    """True if a None value is omitted from the message. Fields that earlier releases do not send decode as None."""
+    """True if the field is omitted from the message when its value is None.
+
+    A missing optional field decodes as None, so messages from earlier releases stay valid.
+    """
 
 
 def malformed_error(detail: str) -> DecodeError:
@@ -179,9 +188,9 @@ def record_codec(
 
 
 def with_decode_cache(shape: FieldCodec) -> FieldCodec:
-    """Add a decode cache to a record codec, for values that recur in many messages, such as a phase's slot.
+    """Return a copy of a record codec that caches decoded values. Use it for values that many messages repeat.
 
-    The cache is typed, because 1 compares equal to True and 1.0, which must be rejected.
+    Python treats 1, 1.0 and True as equal, but only 1 is a valid integer field. The cache therefore compares types too.
     """
     read = lru_cache(DECODE_CACHE_SIZE, typed=True)(lambda *parts: shape.unpack([*parts]))
 
@@ -195,7 +204,7 @@ def with_decode_cache(shape: FieldCodec) -> FieldCodec:
 
 
 def with_pair_decode_cache(shape: FieldCodec) -> FieldCodec:
-    """Add a decode cache, like `with_decode_cache`, to a record that consists of a list and one scalar."""
+    """Return a copy of a record codec that caches decoded values, for a record with two fields: a list and a scalar."""
     read = lru_cache(DECODE_CACHE_SIZE, typed=True)(lambda last, *first: shape.unpack([[*first], last]))
 
     def unpack(value: Any) -> Any:
@@ -224,16 +233,21 @@ _ADDRESS = fixed_bytes(ADDRESS_BYTES)
 _address = lru_cache(DECODE_CACHE_SIZE)(Address)
 ADDRESS = FieldCodec(bytes, lambda value: _address(_ADDRESS.unpack(value)), _ADDRESS.schema)
 PAYLOAD = bounded_bytes(ContractKind.TASK.max_payload_bytes)
-"""The codec for payloads. It applies the size limit of tasks, which is larger than that of phases. Agents verify a
-phase's payload against the on-chain inputs hash.
+"""The codec for the payload of a phase or task.
+
+The codec applies the size limit for tasks, which is the larger limit. A phase's payload needs no stricter limit here,
+because agents verify it against the on-chain hash.
 """
 RESULT = bounded_bytes(MAX_RESULT_BYTES)
 ATTESTED = bounded_bytes(ContractKind.TASK.max_result_bytes)
 OBSERVED = bounded_bytes(MAX_LARGE_OBSERVATION_BYTES)
-"""The largest limit of any phase. Agents and aggregators enforce each attempt's `observation_limit`."""
+"""The codec for an observed value. It allows the largest size that any phase can have.
+
+Agents and aggregators separately enforce each attempt's own `observation_limit`.
+"""
 ECDSA_SIGNATURE = fixed_bytes(ECDSA_SIGNATURE_BYTES)
 SIGNATURE = bytes_codec_for_lengths(BLS_SIGNATURE_BYTES, ECDSA_SIGNATURE_BYTES)
-"""A BLS or ECDSA signature by an operator set key. The operator table determines the curve."""
+"""The codec for an operator's BLS or ECDSA signature. The operator table determines which type is expected."""
 OPERATOR_SET = with_decode_cache(record_codec(OperatorSetId, tuple, avs=ADDRESS, number=UINT32_FIELD))
 PHASE_SLOT = with_decode_cache(
     record_codec(
@@ -281,7 +295,10 @@ OBSERVATION_SLOT = FieldCodec(
     ),
     {"oneOf": [PHASE_SLOT, TASK_SLOT, REPORT_SLOT]},
 )
-"""A slot has six fields on the wire for a phase, three for a task and four for a report. Omitted fields are 0."""
+"""The codec for an observation slot.
+
+It encodes six fields for a phase, three for a task and four for a report. Omitted fields decode as 0.
+"""
 SLOT = with_pair_decode_cache(
     record_codec(
         lambda observed, round: observed.in_round(Round(round)),

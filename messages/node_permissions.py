@@ -22,7 +22,11 @@ STREAM_NAMES = tuple(stream.name for stream in STREAMS)
 
 
 def agent_access(operator: Address, operator_sets: tuple[OperatorSetId, ...]) -> Access:
-    """Return an agent's access. It can read other sets' requests, which hold only on-chain or quorum-agreed data."""
+    """Return the bus permissions of an agent.
+
+    An agent may also read requests for other operator sets. This is safe, because requests hold only data that is
+    on-chain or agreed by a quorum.
+    """
     return Access(
         publishes=tuple(
             f"{verb}.{set_token(operator_set)}.*.*.{operator.hex()}"
@@ -35,7 +39,10 @@ def agent_access(operator: Address, operator_sets: tuple[OperatorSetId, ...]) ->
 
 
 def aggregator_access(aggregator: Address, operator_sets: tuple[OperatorSetId, ...]) -> Access:
-    """Return an aggregator's access: send requests to these sets, receive all responses and recreate lost streams."""
+    """Return the bus permissions of an aggregator.
+
+    An aggregator may send requests to the given operator sets, receive all responses, and recreate lost streams.
+    """
     return Access(
         publishes=requests_filter(operator_sets),
         consumers=((RESPONSES.name, aggregator_consumer_name(aggregator)),),
@@ -46,12 +53,15 @@ def aggregator_access(aggregator: Address, operator_sets: tuple[OperatorSetId, .
 
 
 def author_name(creator: Address) -> str:
-    """Return an author's name among the members of a secured bus."""
+    """Return the name under which a workflow's creator is listed as a user of a secured bus."""
     return f"author-{creator.hex()}"
 
 
 def author_access(creator: Address, bucket_bytes: int = DEFAULT_BUCKET_BYTES) -> Access:
-    """Return an author's access: upload bundles to the creator's bucket, and read which releases agents have ready."""
+    """Return the bus permissions of a workflow author.
+
+    An author may upload code bundles to the bucket of `creator`, and read which releases are ready on each agent.
+    """
     return Access(lists=(PHASES.name,), inspects=(PHASES.name,), bucket=Bucket(creator, bucket_bytes))
 
 
@@ -66,7 +76,7 @@ def bucket_admin_access(creator: Address, bucket_bytes: int = DEFAULT_BUCKET_BYT
 
 
 def observer_access(creator: Address | None = None) -> Access:
-    """Return read-only access to all stored and new messages, as used by the console.
+    """Return bus permissions to read all messages, as the console needs.
 
     With `creator`, the same key may also create and write that creator's bucket. This suits only a development
     network's user, who is also its administrator.

@@ -1,7 +1,10 @@
-"""The states of releases, as agents advertise them in the metadata of their bus consumers.
+"""Encodes and decodes the state of each release on an agent.
 
-Authors use them to decide when to register a release. They are unsigned hints, and nothing that an agent signs depends
-on them. There is one entry per accepted creator, with a JSON object of states by digest.
+An agent publishes these states in the metadata of its bus consumer. Authors read the states to decide when to register
+a release. The states are unsigned hints, and never affect what an agent signs.
+
+The metadata has one entry for each creator that the agent accepts. An entry is a JSON object that maps release digests
+to states.
 """
 
 import json
@@ -15,18 +18,24 @@ from hourglass.workflow.identifiers import Address
 KEY_PREFIX = "hourglass.releases."
 MAX_DETAIL_LENGTH = 200
 MAX_METADATA_BYTES = 64 * 1024
-"""The size of all entries together. NATS allows 128 KiB of metadata per consumer."""
+"""The maximum total size of the release states in an agent's bus metadata. NATS allows 128 KiB of metadata."""
 
 
 class ReleaseStatus(Enum):
     """The stage that a release has reached on one agent."""
 
     NOT_ACCEPTED = "not_accepted"
-    """The agent does not accept this creator's releases. Only `decode_release_state` returns this."""
+    """The agent does not accept this creator's releases.
+
+    Agents never publish this status. `decode_release_state` infers it.
+    """
     UNKNOWN = "unknown"
-    """The agent accepts the creator, but does not list the release. Only `decode_release_state` returns this."""
+    """The agent accepts this creator's releases, but has published no state for this release.
+
+    Agents never publish this status. `decode_release_state` infers it.
+    """
     ANNOUNCED = "announced"
-    """The agent knows the announcement, and installs the release after the creator's other pending releases."""
+    """The agent knows about the release, and has queued it behind the creator's other pending releases."""
     WAITING_FOR_DELAY = "waiting_for_delay"
     WAITING_FOR_APPROVAL = "waiting_for_approval"
     REJECTED = "rejected"
@@ -43,9 +52,12 @@ class ReleaseState:
 
     status: ReleaseStatus
     detail: str = ""
-    """The missing secrets' names, or a failure's reason code and cause. Decoded text is printable ASCII."""
+    """Details of the status: the names of missing secrets, or the reason code and cause of a failure.
+
+    After decoding, the text contains only printable ASCII.
+    """
     until: int | None = None
-    """The Unix time at which the delay ends, for WAITING_FOR_DELAY."""
+    """The Unix time at which the agent stops waiting. It is set only if the status is `WAITING_FOR_DELAY`."""
 
     @property
     def is_ready(self) -> bool:
@@ -54,10 +66,13 @@ class ReleaseState:
 
 
 def encode_release_states(states: Mapping[Address, Mapping[bytes, ReleaseState]]) -> dict[str, str]:
-    """Return the consumer metadata for each accepted creator's states by digest.
+    """Encode the states of releases as metadata for an agent's bus consumer.
 
-    Each creator gets an equal share, plus a part of what the others leave unused.
-    List the most important releases first: as a creator's share runs out, details and then entries are omitted.
+    `states` maps each accepted creator to the states of that creator's releases, by digest. The available space is
+    shared equally among creators, and unused space goes to the others.
+
+    List the most important releases first. When a creator's space runs low, later releases lose their details, and the
+    last ones are omitted.
     """
     metadata: dict[str, str] = {}
     unused = MAX_METADATA_BYTES

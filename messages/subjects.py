@@ -136,15 +136,18 @@ def set_token(operator_set: OperatorSetId) -> str:
 
 
 MAX_AGE_S = 24 * 3_600
-"""Stream retention. A day is enough, because the bus is not a source of truth and older data is requested again."""
+"""Seconds for which the bus keeps a message. One day is enough, because nodes can request older data again."""
 MAX_STREAM_BYTES = 1024 * 1024 * 1024
 MAX_RESPONSES = 100_000
-"""The maximum number of responses that the stream stores. Each stored response uses up to 1.3 kB of overhead, and slows
-a new subscription by a few microseconds.
+"""The maximum number of responses that the bus stores.
+
+Each stored response adds up to 1.3 kB of overhead. It also slows down every new subscription by a few microseconds.
 """
 MAX_RESPONSES_PER_SUBJECT = 1_024
-"""The maximum number of stored responses per subject: six for each of 168 ticks. Beyond this limit, the operator's
-oldest responses are dropped, so one operator's flood cannot delay the others for long.
+"""The maximum number of responses that the bus stores per subject, which means per operator and phase.
+
+The limit allows six responses for each of 168 ticks. Above the limit, the bus drops the operator's oldest responses.
+One flooding operator therefore cannot delay the others for long.
 """
 
 PHASES = StreamSpec(
@@ -164,8 +167,10 @@ RESPONSES = StreamSpec(
     MAX_RESPONSES_PER_SUBJECT,
     in_memory=True,
 )
-"""The stream of agents' responses. Nodes of earlier releases share it, and refuse to start if its subjects, maximum age
-or size limits differ from theirs.
+"""The bus stream that stores agents' responses.
+
+Do not change the subjects, maximum age or size limits. Nodes of earlier releases use the same stream, and refuse to
+start if these settings differ.
 """
 STREAMS = (PHASES, RESPONSES)
 
@@ -180,7 +185,7 @@ def requests_filter(operator_sets: tuple[OperatorSetId, ...]) -> tuple[str, ...]
 def responses_filter() -> tuple[str, ...]:
     """Return the subject filter with which an aggregator receives all responses.
 
-    The server counts pending messages for this filter in constant time. Any other filter requires a scan.
+    With exactly this filter, the NATS server can count pending messages without scanning the stream.
     """
     return (">",)
 
@@ -191,12 +196,12 @@ def operator_response_filters(operators: Iterable[str]) -> tuple[str, ...]:
 
 
 def agent_consumer_name(operator: Address) -> str:
-    """The durable consumer that keeps an agent's position in PHASES."""
+    """Return the name of the durable bus consumer that remembers which requests an agent has read."""
     return f"agent-{operator.hex()}"
 
 
 def aggregator_consumer_name(aggregator: Address) -> str:
-    """The durable consumer that keeps an aggregator's position in RESPONSES."""
+    """Return the name of the durable bus consumer that remembers which responses an aggregator has read."""
     return f"aggregator-{aggregator.hex()}"
 
 
@@ -207,13 +212,19 @@ It is used only to warn authors before they execute a workflow that no operator 
 not set it.
 """
 ANY_DEFINITION = "*"
-"""The wildcard definition, used by agents with a gRPC performer, which accepts every workflow."""
+"""The metadata value that means that an agent accepts every workflow. Agents with a gRPC performer publish it."""
 NO_DEFINITION = "none"
-"""The list of an agent that runs only releases, whose states `messages.releases` encodes."""
+"""The metadata value that means that an agent has no workflow definitions of its own, and runs only releases.
+
+`messages.releases` encodes the states of these releases separately.
+"""
 
 
 def serving_metadata(definitions: Iterable[bytes], takes_anything: bool = False) -> dict[str, str]:
-    """Return the consumer metadata that advertises an agent's definition hashes. It is empty if there are none."""
+    """Return the bus metadata in which an agent lists the hashes of the workflow definitions that it can run.
+
+    The result is empty if the agent has nothing to list.
+    """
     entries = [
         *sorted(definition.hex() for definition in definitions),
         *([ANY_DEFINITION] if takes_anything else []),
@@ -222,7 +233,10 @@ def serving_metadata(definitions: Iterable[bytes], takes_anything: bool = False)
 
 
 def serves_definition(notes: Mapping[str, str], definition: bytes) -> bool | None:
-    """Return whether the agent with this metadata serves the definition, or None if it advertises nothing."""
+    """Return whether an agent can run the workflow definition, according to the agent's bus metadata.
+
+    The result is None if the metadata has no list of definitions.
+    """
     if SERVES_METADATA_KEY not in notes:
         return None
     return bool({definition.hex(), ANY_DEFINITION} & set(notes[SERVES_METADATA_KEY].split(",")))

@@ -21,15 +21,15 @@ from hourglass.workflow.identifiers import (
 
 @dataclass(frozen=True, slots=True)
 class PhaseRequest:
-    """Requests agents to execute a phase attempt and respond, or to resend their response. It carries the inputs, which
-    agents verify against the on-chain hash.
+    """Asks agents to execute a phase attempt and respond. An agent that has already responded resends its response. The
+    request carries the phase's inputs, which agents verify against the on-chain hash.
     """
 
     slot: ObservationSlot
     operator_set: OperatorSetId
     reference_timestamp: ReferenceTimestamp
     inputs_hash: InputsHash
-    """The hash of the inputs. For a task, it is computed as for a phase with the same payload and no dependencies."""
+    """The hash of the phase's inputs. A task's inputs are hashed as if the task were a phase without dependencies."""
     payload: bytes
     """The input of the execution (at most 8,192 bytes) or of the task (at most 131,072 bytes)."""
     dependency_results: tuple[tuple[PhaseIndex, bytes | None], ...]
@@ -43,12 +43,12 @@ class PhaseRequest:
     aggregator: Address
     """The sending aggregator's address, used only for logs."""
     certified: tuple[PhaseCertificate, ...] | None = None
-    """For speculative execution: the unmined certificates that will start this phase, in submission order. Absent if
-    the phase has already started on-chain.
+    """The unmined certificates that will start this phase, in submission order. The field is present only in
+    speculative requests, which are sent before the phase has started on-chain.
     """
     round: Round | None = None
-    """For speculative execution: the round in which to sign a handler's result, if failed speculation has used up the
-    earlier rounds. Absent means the first speculative round.
+    """The round in which agents should sign the result of a speculative request. The field is present only after wrong
+    predictions have used up earlier rounds. The default is the first speculative round.
     """
 
 
@@ -59,7 +59,8 @@ class ReportRequest:
     """
 
     slot: ObservationSlot
-    """The report's slot, which includes the reference timestamp of the operator table that the destination chain uses.
+    """The slot in which the report is signed. The slot also identifies the operator table that the destination chain
+    uses.
     """
     operator_set: OperatorSetId
     chain_id: ChainId
@@ -89,12 +90,15 @@ class Proposal:
     signature: bytes
     """The aggregator's signature over the proposal's digest."""
     certified: tuple[PhaseCertificate, ...] | None = None
-    """For speculative execution: the unmined certificates that will start the phase, as in a phase request."""
+    """The unmined certificates that will start this phase. The field is present only if the phase runs speculatively.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class TickCertificate:
-    """Announces that a tick of a CONTINUOUS phase reached quorum. Agents store it so that no series omits the tick."""
+    """Announces that a tick of a CONTINUOUS phase reached quorum. Agents store the announcement, and then refuse any
+    series that omits the tick.
+    """
 
     slot: ObservationSlot
     """The slot of the whole series (tick 0)."""
@@ -154,7 +158,8 @@ class Attestation:
     inputs_hash: InputsHash
     reference_timestamp: ReferenceTimestamp
     result: bytes
-    """The signed result: at most 16,384 bytes for a phase. For a tick, it is the tick's value in the series encoding.
+    """The signed result. A phase's result has at most 16,384 bytes. A tick's result is its value, encoded as in the
+    series.
     """
     signature: bytes
     """The unverified signature: a 64-byte G1 point for BN254, or 65 bytes for ECDSA."""

@@ -57,13 +57,19 @@ from messages.types import (
 
 VERSION = 1
 MAX_MESSAGE_BYTES = 1_048_576
-"""The default NATS payload limit. Most messages are under 1 kB; a proposal of 1,024 small observations is 130 kB."""
+"""The maximum size of an encoded message, which equals the default limit of NATS.
+
+Most messages are under 1 kB. A proposal with 1,024 small observations has 130 kB.
+"""
 MAX_RESPONSE_BYTES = MAX_TASK_BYTES + 4_096
-"""The size of an agent's largest response: a task's result plus the other fields."""
+"""The maximum size of an agent's response. The limit fits the largest result of a task, plus the other fields."""
 MAX_NESTED_LENGTH = 2_048
 """The maximum length of any list or map in a message."""
 MAX_VALUES = 16_384
-"""The maximum number of values in all lists and maps of a message. A proposal of 1,024 observations uses a third."""
+"""The maximum total number of values in a message's lists and maps.
+
+A proposal with 1,024 observations uses a third of this limit.
+"""
 
 Message = (
     PhaseRequest
@@ -246,9 +252,10 @@ def _unpack(data: bytes) -> dict[str, Any]:
 
 
 def unpack(data: bytes, most_values: int, **limits: int) -> Any:
-    """Decode untrusted msgpack data. Raises ValueError if it is invalid or exceeds a limit.
+    """Decode untrusted msgpack data. Raises ValueError if the data is invalid or exceeds a limit.
 
-    A few bytes can expand to many objects, whose creation would block the event loop.
+    The limits are needed because a small message can describe a huge number of objects. Creating these objects would
+    block the event loop.
 
     Args:
         data: The msgpack bytes.

@@ -29,7 +29,10 @@ CERTIFICATE_ABI = (
 
 @dataclass(frozen=True, slots=True)
 class NonSignerWitness:
-    """`BN254OperatorInfoWitness`: proof that a non-signer is in the table, with its key and weights."""
+    """A Merkle proof that a non-signer is in the operator table, with the non-signer's key and stake weights.
+
+    This is EigenLayer's `BN254OperatorInfoWitness`.
+    """
 
     operator_index: int
     operator_info_proof: bytes
@@ -37,7 +40,7 @@ class NonSignerWitness:
 
 
 CACHED_OPERATOR_INFO = OperatorInfo(G1Point(0, 0), ())
-"""Placeholder info for a non-signer that the verifier has cached."""
+"""Placeholder operator data for a non-signer that the on-chain verifier has already stored."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +64,9 @@ class Certificate:
         return frozenset(witness.operator_index for witness in self.non_signer_witnesses)
 
     def without_stored_proofs(self, stored: Container[int]) -> "Certificate":
-        """Return a shorter copy without the Merkle proofs of the non-signers that the verifier has cached."""
+        """Return a smaller copy of the certificate. The copy omits the proofs of non-signers that the verifier has
+        stored.
+        """
         witnesses = tuple(
             NonSignerWitness(witness.operator_index, b"", CACHED_OPERATOR_INFO)
             if witness.operator_index in stored
@@ -140,11 +145,10 @@ def certify(
 def verify_certificate(
     certificate: Certificate, table: OperatorTable, backend: Backend, stored: Container[int] = ()
 ) -> tuple[StakeWeight, ...]:
-    """Verify an untrusted certificate with the on-chain verifier's checks, in the same order. Return the signed
-    weights.
+    """Verify an untrusted certificate, and return the stake weights that signed it.
 
-    `stored` holds the indices of the non-signers that the verifier has cached. Raises
-    RefusedError(CERTIFICATE_REJECTED) with the verifier's error name as the detail.
+    The checks and their order match the on-chain verifier. `stored` holds the indices of the non-signers that the
+    verifier has cached. Raises RefusedError(CERTIFICATE_REJECTED) with the verifier's error name as the detail.
     """
     _check_witnesses(certificate, table, stored)
     _check_points(certificate, backend)

@@ -41,7 +41,7 @@ Entropy = Callable[[int], bytes]
 class BadSignatures:
     """The operators whose invalid signatures prevent a certificate.
 
-    No operator is listed if certification failed because the signers' public keys sum to zero.
+    Certification also fails if the signers' public keys sum to zero. In that case, the list of operators is empty.
     """
 
     operators: tuple[Address, ...]
@@ -61,9 +61,9 @@ def read_signature(table: AnyTable, data: bytes) -> Signature:
 
 
 def registered_key(table: AnyTable, member: Address) -> bytes:
-    """Return a member's registered public key: a 64-byte G1 point, or the address of a secp256k1 key.
+    """Return an operator's registered public key. Raises KeyError for an operator that is not in the table.
 
-    Raises KeyError for an operator that is not in the table.
+    For BN254, the result is a 64-byte G1 point. For ECDSA, the result is the key's address.
     """
     match table:
         case OperatorTable():
@@ -175,9 +175,10 @@ def find_invalid_signatures(
 def verify_certificate_for_curve(
     certificate: AnyCertificate, table: AnyTable, backend: Backend, stored: Container[int] = ()
 ) -> tuple[StakeWeight, ...]:
-    """Verify a certificate of either curve and return the signed weights. For `stored`, see `verify_certificate`.
+    """Verify a BN254 or ECDSA certificate, and return the stake weights that signed it.
 
-    Raises RefusedError(CERTIFICATE_REJECTED) with the verifier's error name as the detail.
+    `stored` holds the indices of the non-signers that the on-chain verifier has cached. Raises
+    RefusedError(CERTIFICATE_REJECTED) with the verifier's error name as the detail.
     """
     match table, certificate:
         case OperatorTable(), Certificate():

@@ -1,8 +1,9 @@
 """The type hashes and digests of everything that operators and aggregators sign.
 
-A signature can be replayed in any context that its digest does not bind. EigenLayer's BN254 digest binds neither the
-chain nor the operator set, so the message hash inside it must. Each field is encoded as one 32-byte word or a hash,
-matching `abi.encode` of static types.
+A digest must cover its whole context, or else the signature could be replayed in another context. EigenLayer's BN254
+digest covers neither the chain nor the operator set. The message hash inside that digest must therefore cover both.
+
+Each field is encoded as one 32-byte word or a hash, matching `abi.encode` of static types.
 """
 
 from collections.abc import Iterable, Sequence
@@ -70,7 +71,7 @@ EIGENLAYER_DOMAIN_VERSION = b"1"
 PHASE_DEFINITION_ABI = "(string,uint8,uint32,uint32[],bytes,uint32,bytes,uint256,uint16)"
 PHASE_OPTIONS_ABI = "(address,uint8,uint8,uint32,uint8,bool)"
 NO_RESULT = bytes(WORD_BYTES)
-"""Replaces the result hash of a dependency that ended without a result."""
+"""The placeholder that is used as the result hash of a dependency that ended without a result."""
 MAX_DOMAINS = 64
 """Size of the domain separator cache. A node serves only one or two contracts."""
 
@@ -78,9 +79,9 @@ Word = int | bytes
 
 
 class HashedDigest(bytes):
-    """A 32-byte digest that also stores its preimage.
+    """A 32-byte digest that also stores its preimage, the bytes that were hashed.
 
-    Remote signers that do their own hashing receive `preimage`, which lets them inspect what they sign.
+    Some remote signers take the preimage and compute the hash themselves. They can then inspect what they sign.
     """
 
     preimage: bytes
@@ -176,9 +177,10 @@ def task_message_hash(task_hash: bytes, result: bytes) -> MessageHash:
 
 
 def report_id(operator_set: OperatorSetId, report: Sequence[Any]) -> bytes:
-    """Compute `ReportDigests.reportId`, which binds the operator set, destination chain, consumer and phase.
+    """Compute the ID of a cross-chain report, as `ReportDigests.reportId` does.
 
-    `report` is the decoded return value of `Reports.reportOf`.
+    The ID covers the operator set, destination chain, consumer and phase. `report` is the decoded return value of
+    `Reports.reportOf`.
     """
     destination, consumer, is_own_start, certified = report
     execution, *_, phase_index, _started_at, _payload, _result = certified
@@ -207,8 +209,8 @@ def certificate_digest(reference_timestamp: ReferenceTimestamp, message_hash: Me
 def message_hash(slot: Slot, operator_set: OperatorSetId, inputs: InputsHash, result: bytes) -> MessageHash:
     """Return the message hash that a certificate signs for a phase, task or report.
 
-    A phase's hash covers all of its inputs. A task's hash covers the task hash, which binds chain, mailbox and payload.
-    A report's hash covers the report ID, which binds operator set, chain and phase.
+    For a phase, the hash covers all inputs. For a task, it covers the task hash, and thus the chain, mailbox and
+    payload. For a report, it covers the report ID, and thus the operator set, chain and phase.
     """
     match slot.kind:
         case ContractKind.PHASE:
@@ -220,8 +222,10 @@ def message_hash(slot: Slot, operator_set: OperatorSetId, inputs: InputsHash, re
 
 
 def ecdsa_domain_separator(verifier: Address, version: bytes = EIGENLAYER_DOMAIN_VERSION) -> bytes:
-    """Compute `ECDSACertificateVerifier.domainSeparator`. WARNING: it omits the chain ID, so the message hash must bind
-    the chain.
+    """Compute `ECDSACertificateVerifier.domainSeparator`.
+
+    WARNING: the separator omits the chain ID. To prevent replays on other chains, the message hash must include the
+    chain ID.
     """
     return _hash_words(ECDSA_DOMAIN, keccak(EIGENLAYER_DOMAIN_NAME), keccak(version), verifier)
 
@@ -238,7 +242,7 @@ def ecdsa_certificate_digest(
 def key_registration_digest(
     registrar: Address, chain_id: ChainId, operator: Address, operator_set: OperatorSetId, key_data: bytes
 ) -> Digest:
-    """`KeyRegistrar`'s EIP-712 digest, which a BLS key signs as a proof of possession."""
+    """Return the EIP-712 digest that a BLS key signs to prove to `KeyRegistrar` that the operator holds the key."""
     domain = _domain_separator(EIGENLAYER_DOMAIN_NAME, EIGENLAYER_DOMAIN_VERSION, chain_id, registrar)
     struct = _hash_words(
         BN254_KEY_REGISTRATION, operator, operator_set.avs, operator_set.number, keccak(key_data)
@@ -249,7 +253,7 @@ def key_registration_digest(
 def ecdsa_key_registration_digest(
     registrar: Address, chain_id: ChainId, operator: Address, operator_set: OperatorSetId, key: Address
 ) -> Digest:
-    """`KeyRegistrar`'s EIP-712 digest, which a secp256k1 key signs as a proof of possession."""
+    """Return the EIP-712 digest that a secp256k1 key signs to prove to `KeyRegistrar` that the operator holds the key."""
     domain = _domain_separator(EIGENLAYER_DOMAIN_NAME, EIGENLAYER_DOMAIN_VERSION, chain_id, registrar)
     return _typed_data_digest(
         domain, _hash_words(ECDSA_KEY_REGISTRATION, operator, operator_set.avs, operator_set.number, key)
@@ -391,8 +395,8 @@ def execution_id(
 ) -> ExecutionId:
     """Compute the ID of the contract's n-th execution, counting from 1 (`PhaseDigests.executionId`).
 
-    The ID covers the initiator and the payload. If a reorg assigns the number to a different execution, that execution
-    gets a different ID, so earlier signatures do not conflict with it.
+    A reorg can give the same number to a different execution. The ID therefore also covers the initiator and the
+    payload. Signatures for the two executions then have different IDs, and do not count as double-signing.
     """
     return ExecutionId(_hash_words(chain_id, state_machine, workflow, number, initiator, keccak(payload)))
 

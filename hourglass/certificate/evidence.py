@@ -1,13 +1,15 @@
 """Self-contained slashing evidence that an operator double-signed.
 
-An honest operator's journal allows only one digest per slot, regardless of inputs, operator table or result. Two
-digests in one slot therefore prove misbehaviour, whoever reports them. Two results in rounds that share one result
-(`is_single_result_round`) prove misbehaviour only if the operator had committed to the `EquivocationJudge` contract,
-because signers of earlier releases can sign such a pair.
+An honest operator signs only one digest per slot, whatever the inputs, operator table or result. Two digests in one
+slot therefore prove misbehaviour, whoever reports them.
+
+Some rounds also require the same result as each other (`is_single_result_round`). Signers of earlier releases do not
+follow this rule. Different results in such rounds therefore prove misbehaviour only if the operator had accepted the
+rule in the `EquivocationJudge` contract.
 
 The signatures alone do not show that the key belongs to the operator. BN254 evidence therefore includes the key's row
-in the operator table, with a Merkle proof to the root stored in the on-chain verifier. For ECDSA, the key is looked up
-in the verifier.
+in the operator table, with a Merkle proof. The on-chain verifier stores the root for that proof. For ECDSA, the key is
+looked up in the verifier.
 """
 
 from dataclasses import dataclass
@@ -44,7 +46,7 @@ class KeyMembership:
     weights: tuple[StakeWeight, ...]
     proof: bytes
     root: bytes
-    """`operatorInfoTreeRoot` of the table, as the verifier holds it for the statement's reference timestamp."""
+    """The Merkle root of the operator table, which the on-chain verifier stores as `operatorInfoTreeRoot`."""
 
     def verify_proof(self, key: G1Point) -> bool:
         """Return True if the Merkle proof leads from this key's leaf to the root."""
@@ -53,7 +55,7 @@ class KeyMembership:
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """A signature with all fields of its digest except the slot."""
+    """One of the two signatures in a piece of evidence, with the signed data. The slot is stored separately."""
 
     inputs_hash: InputsHash
     reference_timestamp: ReferenceTimestamp
@@ -86,7 +88,10 @@ Key = Bn254Key | EcdsaKey
 
 @dataclass(frozen=True, slots=True)
 class Equivocation:
-    """Two conflicting statements signed with one operator's key, in one slot or in two rounds that share a result."""
+    """Evidence of double-signing: two conflicting statements that were signed with one operator's key.
+
+    The statements are either for the same slot, or for two rounds that require the same result.
+    """
 
     operator: Address
     slot: Slot
@@ -95,11 +100,11 @@ class Equivocation:
     first: Statement
     second: Statement
     second_round: Round | None = None
-    """The round of `second` for cross-round evidence, or None if both statements are for `slot`."""
+    """The round in which the second statement was signed, or None if both statements were signed in the same round."""
 
     @property
     def second_slot(self) -> Slot:
-        """The slot of `second`."""
+        """The slot in which the second statement was signed."""
         return self.slot if self.second_round is None else self.slot._replace(round=self.second_round)
 
     @property
@@ -113,10 +118,13 @@ class Equivocation:
         return self._digest(self.slot, self.first), self._digest(self.second_slot, self.second)
 
     def check(self, backend: Backend) -> None:
-        """Raise RefusedError(EVIDENCE_VOID) unless both signatures are valid and conflict.
+        """Raise RefusedError(EVIDENCE_VOID) unless both signatures are valid and conflict with each other.
 
-        This is an offline check. It does not confirm that the Merkle roots match the verifier's, that an ECDSA key
-        belongs to the operator, or that the operator had committed to the judge contract.
+        The check does not read the chain, so it cannot confirm three things:
+
+        - The Merkle roots match the roots in the on-chain verifier.
+        - An ECDSA key belongs to the operator.
+        - The operator had accepted the rule of the `EquivocationJudge` contract.
         """
         if self.second_round is not None:
             self._check_rounds_conflict()
@@ -177,7 +185,7 @@ class Equivocation:
 
 
 def is_covered_by_commitment(reference_timestamp: ReferenceTimestamp, committed_at: ChainTime | None) -> bool:
-    """Return True if an operator's commitment to `EquivocationJudge` applies to signatures under this table."""
+    """Return True if the operator accepted the `EquivocationJudge` rule early enough for it to apply to this table."""
     return committed_at is not None and reference_timestamp > committed_at
 
 

@@ -33,7 +33,7 @@ from hourglass.workflow.identifiers import (
 )
 
 MAX_FILE_BYTES = 1024 * 1024
-"""The maximum file size, which fits two maximum-size results in hexadecimal and their proofs."""
+"""The maximum size of an evidence file. This is enough for two of the largest results and their proofs."""
 MAX_PROOF_BYTES = 32 * WORD_BYTES
 UINT32 = Field(ge=0, lt=2**32)
 
@@ -75,7 +75,7 @@ class StatementPart(StrictModel):
 
 
 class SlotPart(StrictModel):
-    """The slot of the first signature, and of the second unless `second_round` is set."""
+    """The slot in which the signatures were made. If the file sets `second_round`, the second signature has that round."""
 
     kind: ContractKind
     chain_id: BigInteger
@@ -95,7 +95,11 @@ class OperatorSetPart(StrictModel):
 
 
 class KeyPart(StrictModel):
-    """The signing key: G1 and G2 points for BN254, or an address and the verifier's domain separator for ECDSA."""
+    """The operator's signing key.
+
+    A BN254 key consists of a G1 and a G2 point. An ECDSA key consists of an address and the verifier's domain
+    separator.
+    """
 
     curve: Literal["BN254", "ECDSA"]
     g1: Bytes | None = None

@@ -18,7 +18,10 @@ class KeyRegistration:
     operator: Address
     operator_set: OperatorSetId
     digest: Digest
-    """The digest that the proof of possession signs. It binds operator, operator set, key, chain and registrar."""
+    """The digest that the key signs to prove that the operator holds the key.
+
+    The digest covers the operator, operator set, key, chain and registrar contract.
+    """
     key_data: bytes
     """The public key: 192 bytes (G1, then G2) for BN254, or the 20-byte address for secp256k1."""
     proof: bytes

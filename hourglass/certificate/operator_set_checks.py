@@ -1,7 +1,7 @@
 """Checks a workflow definition against the current on-chain state of its operator sets.
 
-These checks complement the offline `validate` and `review`. Error findings are named after the custom error with which
-the contract would reject the registration or execution.
+The functions `validate` and `review` make the checks that need no chain. Each error found here has the name of the
+Solidity error that the contract would raise.
 """
 
 from collections.abc import Iterator, Sequence
@@ -38,9 +38,12 @@ MAX_NON_SIGNERS = 150
 Each non-signer costs about 105,000 gas, and a transaction can use at most 2²⁴ gas.
 """
 MAX_ECDSA_SIGNERS = 130
-"""The maximum size of an ECDSA set. The verifier scans all members per signer, so larger sets exceed the gas limit."""
+"""The maximum number of operators in an ECDSA set. Verifying a certificate of a larger set exceeds the gas limit."""
 MAX_TIMESTAMP = 2**32 - 1
-"""The largest uint32 timestamp. EigenLayer's verifiers reject every certificate for a table that expires later."""
+"""The largest timestamp that fits in a uint32.
+
+If an operator table expires after this time, EigenLayer's verifiers reject all certificates for the table.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +58,7 @@ class OperatorSetState:
     total_weights: tuple[StakeWeight, ...]
     """The total stake in the latest table, per stake weight type."""
     table: AnyTable | None
-    """The latest table, or None if there is none or the verifier does not expose its rows."""
+    """The latest operator table. None if the set has no table, or if the verifier cannot list the table's operators."""
     keys_end: ChainTime | None = None
     """The last timestamp at which the state machine accepts this set's key type, or None if there is no cutoff."""
     is_disabled: bool = False
@@ -67,7 +70,10 @@ class OperatorSetState:
 
     @property
     def lifetime_s(self) -> int:
-        """How long tables stay valid under both the verifier's and the state machine's limit. 0 means no limit."""
+        """Seconds for which an operator table stays valid, or 0 for no limit.
+
+        The verifier and the state machine each set a limit, and the shorter limit applies.
+        """
         return table_lifetime(self.max_staleness_s, self.max_table_age_s)
 
     @property
@@ -79,15 +85,18 @@ class OperatorSetState:
 
 
 def table_lifetime(staleness_s: int, max_table_age_s: int) -> int:
-    """Return the shorter of the verifier's and the state machine's limit, in seconds. 0 means no limit."""
+    """Return the seconds for which an operator table stays valid, or 0 for no limit.
+
+    The verifier and the state machine each set a limit, and the shorter limit applies.
+    """
     return min((limit for limit in (staleness_s, max_table_age_s) if limit), default=0)
 
 
 def min_quorum_size(weights: Sequence[Sequence[int]], threshold: BasisPoints) -> int:
     """Return the minimum number of operators whose stake meets the threshold.
 
-    The result is exact for a single stake weight type. For several types it is a lower bound: the count for the most
-    demanding type.
+    With several stake weight types, the function counts operators for each type and returns the largest count. A real
+    quorum may then need more operators.
     """
     columns = list(zip(*weights, strict=True))
     return max(1, *(_min_signers(column, threshold) for column in columns))
@@ -221,7 +230,11 @@ def _check_freshness(
 
 
 def _check_table_renewal(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
-    """Report if the operator table would expire during a phase that starts just before the next table update."""
+    """Report a problem if operator tables expire too soon for the phase to start at any time.
+
+    A table must stay valid until the phase's timeout. Shortly before EigenLayer publishes a new table, the old table
+    may have too little time left.
+    """
     lasts_s, every_s = state.lifetime_s, state.renewed_every_s
     left_s = lasts_s - phase.timeout_s
     if not lasts_s or not every_s or not 0 <= left_s < every_s:

@@ -27,7 +27,10 @@ class PhaseCertificate(NamedTuple):
 
     @property
     def claimed_result(self) -> ClaimedResult:
-        """The attested result. On both curves, a certificate starts with the reference timestamp and message hash."""
+        """The result that the certificate claims, read without verification.
+
+        Both BN254 and ECDSA certificates start with the reference timestamp and the message hash.
+        """
         data = self.certificate
         start = int.from_bytes(data[:WORD], "big")
         timestamp = ReferenceTimestamp(int.from_bytes(data[start : start + WORD], "big"))

@@ -1,9 +1,12 @@
 """Expiry times of cross-chain reports.
 
-Operators append an expiry to the report that `Reports` returns, so a report becomes invalid soon after the workflow's
-creator replaces its consumer or revokes a starter. Each expiry has its own slot, so a renewal is never double-signing.
-Expiries are multiples of a fixed period and are capped by the result's age, which bounds the number of signatures that
-anyone can request.
+Operators add an expiry time to each report that they sign. A workflow's creator may later replace the consumer
+contract, or withdraw an account's permission to start executions. The expiry ensures that older reports become invalid
+soon after such a change.
+
+Each expiry time has its own slot, so signing a report again with a later expiry is not double-signing. Expiry times are
+multiples of a fixed period, and old results get no new expiry. These two rules limit how many signatures anyone can
+request.
 """
 
 from collections.abc import Sequence
@@ -15,14 +18,17 @@ from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, OperatorSetId
 PERIOD_S = 1_800
 """Every expiry is a multiple of this period."""
 MAX_LIFETIME_S = 3_600
-"""The longest validity that an operator signs, counted from the block at which it read the report."""
-MIN_LIFETIME_S = 900
-"""The shortest validity that an aggregator requests for a report, in seconds.
+"""The maximum lifetime, in seconds, of a report that an operator signs.
 
-Operators accept the requested expiry even if their view of the chain is up to 15 minutes behind the aggregator's.
+The lifetime starts at the block in which the operator read the report.
+"""
+MIN_LIFETIME_S = 900
+"""The minimum lifetime, in seconds, that an aggregator requests for a report.
+
+An operator still accepts the request if its view of the chain lags by up to 15 minutes.
 """
 MAX_RESULT_AGE_S = 30 * 86_400
-"""Seconds after a phase's start beyond which no report of the phase's result is valid."""
+"""Seconds from a phase's start until all cross-chain reports of its result have expired."""
 CERTIFIED, PHASE_STARTED_AT = 3, 9
 """Field indices in the contract's `Report` and `CertifiedResult` structs."""
 
@@ -46,9 +52,9 @@ def next_expiry(report: Sequence[Any], now: ChainTime) -> ChainTime | None:
 def signable_reports(
     operator_set: OperatorSetId, encoded: bytes, report: Sequence[Any], now: ChainTime
 ) -> dict[bytes, bytes]:
-    """Return the bytes that an operator may sign at chain time `now`, by report ID.
+    """Return the encoded reports that an operator may sign at chain time `now`, by report ID.
 
-    The first entry has no expiry. Only a `RemoteDeliveries` of an earlier release accepts it.
+    The first entry is the report without an expiry. Only older `RemoteDeliveries` contracts accept that form.
 
     Args:
         operator_set: The operator set that signs.

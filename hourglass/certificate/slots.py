@@ -26,24 +26,28 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 
 MAX_TASK_BYTES = 131_072
-"""Size limit of a task's payload and result. Each is sent in one transaction, and mempools relay at most 128 KiB."""
-MAX_ATTEMPT_NUMBER = 255
-"""The largest attempt number, which is a uint8 on-chain.
+"""The maximum size of a task's payload, and of its result.
 
-A report's slot stores a timestamp in its attempt field, so a larger value identifies a report.
+Each must fit in one transaction, and Ethereum nodes relay transactions of at most 128 KiB.
+"""
+MAX_ATTEMPT_NUMBER = 255
+"""The largest attempt number of a phase, which is a uint8 on-chain.
+
+Slots of cross-chain reports store a timestamp in the attempt field. A slot with a larger number therefore belongs to a
+report.
 """
 
 
 SPECULATIVE_OBSERVATION_TICK = Tick(2**32 - 1)
-"""The special tick number under which operators observe a whole phase speculatively.
+"""The special tick number that marks a speculative observation of a whole phase.
 
-An operator observes only once per slot. A separate slot lets the operator observe again if the speculation is
-discarded.
+An operator may observe only once per slot. This number gives the speculative observation its own slot. If the
+speculation is discarded, the operator can still observe in the regular slot.
 """
 
 
 def tick_of(slot: "ObservationSlot | Slot") -> Tick:
-    """Return the slot's tick, or 0 for a whole phase, including a speculatively observed one."""
+    """Return the slot's tick number. The result is 0 if the slot represents a whole phase, even a speculative one."""
     return Tick(0) if slot.tick == SPECULATIVE_OBSERVATION_TICK else slot.tick
 
 
@@ -76,7 +80,10 @@ class ContractKind(StrEnum):
 
 
 class ObservationSlot(NamedTuple):
-    """The slot of one operator's observation. It has no round: an observation is valid for every round's proposal."""
+    """Identifies the phase attempt or tick for which an operator makes one observation.
+
+    The slot has no round number, because the same observation is valid in every round.
+    """
 
     chain_id: ChainId
     state_machine: Address
@@ -87,7 +94,7 @@ class ObservationSlot(NamedTuple):
     kind: ContractKind = ContractKind.PHASE
 
     def at_tick(self, tick: Tick) -> "ObservationSlot":
-        """The slot of another tick of the same phase attempt; tick 0 is the whole phase's."""
+        """Return the slot of another tick in the same phase attempt. Tick 0 represents the whole phase."""
         return self if tick == self.tick else self._replace(tick=tick)
 
     def in_round(self, round: Round) -> "Slot":
@@ -134,14 +141,16 @@ class Slot(NamedTuple):
 
 
 def is_single_result_round(slot: Slot) -> bool:
-    """Return True if the slot's round is one of the rounds in which an operator must sign the same result.
+    """Return True if the slot's round belongs to the group of rounds that require the same result.
 
-    The rule applies to signatures with the same inputs and operator table. It covers all rounds of a tick. For a whole
-    phase it covers round 0 and the speculative rounds, which are the only rounds that a phase without proposals uses.
-    In other rounds an operator may sign a different result, so that one failed proposal cannot block a phase.
+    An operator must not sign different results within this group, given the same inputs and operator table. For a tick,
+    the group contains all rounds. For a whole phase, it contains round 0 and the speculative rounds. A phase without
+    proposals uses no other rounds.
 
-    The rule does not depend on the phase's type, because the type is not signed and a signer cannot verify it.
-    `EquivocationJudge` applies the same rule.
+    In the other rounds an operator may sign a different result, so that one failed proposal cannot block a phase.
+
+    The rule ignores the phase's type, because the type is not signed and a signer cannot verify it. `EquivocationJudge`
+    applies the same rule.
     """
     return slot.tick != 0 or slot.round == 0 or slot.round >= FIRST_SPECULATIVE_ROUND
 

@@ -1,7 +1,7 @@
-"""Tallies signed stake per digest and detects a quorum. Competing digests are tracked until one is frozen.
+"""Adds up the stake that has signed each digest, and detects when a digest reaches quorum.
 
-Signatures are counted before verification, so that a single check of the aggregate suffices. An invalid signature is
-dropped later, after which a valid signature by the same operator can be counted.
+Signatures are counted before they are verified, so that one check of the aggregate signature is enough. If a signature
+proves invalid, it is removed. The same operator can then still contribute a valid signature.
 """
 
 from collections.abc import Mapping, Sequence, Set
@@ -25,7 +25,10 @@ An honest operator signs one digest. A second digest is kept as evidence of equi
 def quorum_reached(
     signed: Sequence[StakeWeight], total: Sequence[StakeWeight], threshold: BasisPoints
 ) -> bool:
-    """Return True if the signed stake meets the threshold for every weight type and is positive for the first."""
+    """Return True if the signed stake meets the threshold for every type of stake weight.
+
+    Even with a threshold of 0, the signed stake of the first type must be greater than 0.
+    """
     return any(signed[:1]) and all(
         signed_weight * FULL_BASIS_POINTS >= threshold * total_weight
         for signed_weight, total_weight in zip(signed, total, strict=True)
@@ -44,10 +47,12 @@ def exclude_faulty_signers(
     table: AnyTable,
     threshold: BasisPoints,
 ) -> dict[Address, Signature]:
-    """Return the signatures without those of `spoilers`, provided that the remaining signers still form a quorum.
+    """Return the signatures without those of the operators in `spoilers`.
 
-    `spoilers` are operators that have sent an invalid signature before. Excluding them prevents Byzantine operators
-    from making one aggregate signature after another fail.
+    If the remaining signers would not form a quorum, all signatures are returned.
+
+    `spoilers` are operators that have sent an invalid signature before. Such operators could otherwise make
+    verification fail again and again.
     """
     others = {operator: signature for operator, signature in signatures.items() if operator not in spoilers}
     has_quorum = quorum_reached(table.weight_of(others), table.total_weights, threshold)
@@ -68,13 +73,17 @@ class TallyOutcome(Enum):
 
 @dataclass(slots=True)
 class Tally:
-    """The signatures for one phase attempt. Memory is bounded by members × rounds × digests per round."""
+    """Counts the signatures for one phase attempt.
+
+    Memory use is bounded, because each operator may add only a limited number of rounds and digests.
+    """
 
     table: AnyTable
     threshold: BasisPoints
     frozen: Digest | None = None
     late: dict[Address, Signature] = field(default_factory=dict)
-    """Signatures of the decided digest that arrived after the decision. Including them makes the certificate smaller.
+    """Signatures for the decided result that arrived after quorum. Adding them to a certificate saves non-signer
+    proofs.
     """
     _signatures: dict[Digest, dict[Address, Signature]] = field(default_factory=dict)
     _rounds_by_operator: dict[Address, dict[Digest, int]] = field(default_factory=dict)
@@ -104,7 +113,10 @@ class Tally:
         return TallyOutcome.CONFLICTING if conflicting else TallyOutcome.COUNTED
 
     def _make_room_for_digest(self, operator: Address, round: int) -> bool:
-        """Return True if the operator may add a digest in this round, evicting its oldest round if necessary."""
+        """Return True if the operator may add a digest in this round.
+
+        To make room, the method may remove the operator's signatures from its oldest round.
+        """
         rounds_by_digest = self._rounds_by_operator[operator]
         rounds = sorted(set(rounds_by_digest.values()))
         if round in rounds:
@@ -140,7 +152,10 @@ class Tally:
         self.frozen = digest
 
     def quorum_digest(self) -> Digest | None:
-        """Return the digest with the most (unverified) stake among those that meet the threshold, or None."""
+        """Return the digest that meets the stake threshold, or None.
+
+        If several digests meet the threshold, the digest with the most stake wins. The signatures are not verified yet.
+        """
         reached = [
             digest
             for digest in self._signatures
@@ -149,7 +164,10 @@ class Tally:
         return max(reached, key=lambda digest: (self.stake_of(digest), digest), default=None)
 
     def find_conflict(self, operator: Address, digest: Digest, round: int) -> tuple[Digest, Signature] | None:
-        """Return a conflicting digest that the operator signed in the same round, with its signature, or None."""
+        """Return another digest that the operator signed in the same round, together with its signature.
+
+        The result is None if the operator signed no other digest.
+        """
         for other, signed_in in self._rounds_by_operator.get(operator, {}).items():
             if signed_in == round and other != digest:
                 return other, self._signatures[other][operator]

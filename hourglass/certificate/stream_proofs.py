@@ -1,7 +1,7 @@
-"""Proofs of stream values, in the format used by both clients and contracts.
+"""Proofs of stream values, which both clients and the `StreamFeed` contract can verify (`StreamProofs.sol`).
 
-`StreamFeed` accepts the same bytes (`StreamProofs.sol`). The relayer need not be trusted: the IDs in the signed message
-are computed from the proof, and the stake comes from the operator table.
+A verifier does not have to trust the sender of a proof. The verifier computes the signed IDs from the proof's fields,
+and takes the stake from the operator table.
 """
 
 from dataclasses import dataclass
@@ -33,7 +33,7 @@ PROOF_ABI = "(uint32,uint64,address,uint32,uint32,uint32,uint64,uint32,bytes,byt
 
 @dataclass(frozen=True, slots=True)
 class StreamSource:
-    """The source of a stream: one phase of a workflow, in executions with this payload."""
+    """Identifies a stream by its workflow, its phase and the payload of its executions."""
 
     chain_id: ChainId
     state_machine: Address
@@ -59,7 +59,7 @@ class StreamProof:
     round: Round
     signed: StreamValue
     certificate: bytes
-    """The ABI-encoded certificate with all non-signer proofs, since verifiers on other chains have none cached."""
+    """The ABI-encoded certificate. It includes a proof for every non-signer, so that it is valid on any chain."""
 
     def encode(self) -> bytes:
         """Return the ABI encoding that `StreamFeed.update` accepts."""

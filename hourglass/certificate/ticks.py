@@ -36,9 +36,15 @@ class CertifiedTick:
     value: bytes
     """An encoded `hourglass.workflow.series.TickValue`."""
     signers: bytes
-    """A bitmap of signers by table index: operator i is bit i % 8 of byte i // 8. It has no extra bytes."""
+    """A bitmap of the operators that signed, with as few bytes as the operator table needs.
+
+    The operator at table index i has bit `i % 8` of byte `i // 8`.
+    """
     signature: bytes
-    """The unverified signature: a G1 point for BN254, or 65 bytes per signer, sorted by key address, for ECDSA."""
+    """The quorum's signature, not yet verified.
+
+    For BN254, this is one G1 point. For ECDSA, it is one 65-byte signature per signer, sorted by key address.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +52,7 @@ class TickScope:
     """The signing context shared by all ticks of one phase attempt."""
 
     slot: ObservationSlot
-    """The slot of the series, tick 0."""
+    """The slot of the whole series, which has the tick number 0."""
     inputs: InputsHash
     table: AnyTable
     threshold: BasisPoints
@@ -73,7 +79,10 @@ def encode_bitmap(indices: Sequence[int], size: int) -> bytes:
 
 
 def decode_bitmap(signers: bytes, size: int) -> tuple[int, ...] | None:
-    """Return the set indices of a bitmap in ascending order, or None if it is invalid for a table of this size."""
+    """Return the indices of the bits that are set, in ascending order.
+
+    The result is None if the bitmap does not fit an operator table of the given size.
+    """
     if len(signers) != (size + 7) // 8:
         return None
     indices = tuple(i for i in range(len(signers) * 8) if signers[i // 8] >> i % 8 & 1)

@@ -54,8 +54,8 @@ class AlertsConfig(StrictModel):
     token_file: FilePath | None = None
     """A file with the bearer token that the webhook requires."""
     after_s: dict[str, float | None] = Field(default={})
-    """Overrides, by alert name, the number of seconds that a condition must hold before the alert fires. Use null to
-    disable an alert.
+    """The seconds that a condition must hold before its alert fires, by alert name. Each entry overrides the alert's
+    default. Use null to disable an alert.
     """
 
     @field_validator("url")

@@ -1,4 +1,4 @@
-"""Measures event loop lag, which delays all of a node's work, and lets long computations yield to other tasks."""
+"""Measures how far the event loop lags, and helps long computations to pause so that other tasks can run."""
 
 import asyncio
 import time
@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 from typing import TypeVar
 
 INTERVAL_S = 0.05
-"""Sampling interval. A stall can be underestimated by up to this amount."""
+"""Seconds between two measurements of the event loop's lag. A measured lag can be too low by up to this amount."""
 WINDOW_S = 60.0
 """Length of a measurement window, in seconds.
 
-The longest stall stays in the metric for at least one window, so that a Prometheus server that scrapes once a minute
-sees it.
+The metric reports the largest lag for at least one full window. Prometheus therefore sees that lag even if it reads the
+metric only once a minute.
 """
 
 
@@ -64,7 +64,7 @@ class EventLoopLag:
 T = TypeVar("T")
 
 MIN_SLICE_S = 0.002
-"""Minimum CPU time between yields. Each yield costs about 0.05 ms."""
+"""Minimum seconds that a long computation runs between two pauses. Each pause has an overhead of about 0.05 ms."""
 
 
 @dataclass(slots=True)

@@ -24,7 +24,7 @@ from hourglass.monitoring.readiness import NodeDependencies, Readiness
 from hourglass.reasons import Reason
 
 BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1_800)
-"""Histogram bucket bounds in seconds, ranging from the time to sign a result to the duration of the longest phases."""
+"""The upper bounds of the histogram buckets, in seconds. They cover both quick signatures and the longest phases."""
 PROCESS = ProcessCollector(registry=None)
 """Metrics of the current process."""
 
@@ -42,7 +42,7 @@ class Metric:
     """The definition of a metric. Its name is prefixed with the node type, such as `hourglass_agent`."""
 
     name: str
-    """The exported name, with its unit, and `_total` for a counter."""
+    """The metric's exported name. The name includes the unit, and ends in `_total` for a counter."""
     kind: MetricType
     meaning: str
     labels: tuple[str, ...] = ()
@@ -66,7 +66,10 @@ class Metric:
 
 @dataclass(slots=True)
 class DurationBuckets:
-    """The non-cumulative bucket counts (see `BUCKETS_S`) and the sum of one histogram series."""
+    """The data of one histogram series: the number of durations in each bucket, and the sum of all durations.
+
+    Each duration is counted in only one of the buckets that `BUCKETS_S` defines.
+    """
 
     counts: list[int] = field(default_factory=lambda: [0] * (len(BUCKETS_S) + 1))
     total_s: float = 0.0
@@ -79,9 +82,9 @@ class DurationBuckets:
 
 @dataclass(frozen=True, slots=True)
 class Histogram:
-    """A histogram of durations with labels.
+    """A histogram of durations with labels. It is not thread-safe.
 
-    It is not thread-safe. The histogram of `prometheus_client` takes two locks per observation and is ten times slower.
+    This class replaces the histogram of `prometheus_client`, which uses locks and is ten times slower.
     """
 
     metric: Metric
@@ -104,7 +107,8 @@ class Histogram:
 def count_by_reason(metric: Metric, counts: Mapping[Reason, int]) -> Family:
     """Build a metric family with one sample per reason code, including codes whose count is zero.
 
-    Prometheus needs the zero sample to detect the first occurrence of a code as an increase.
+    Prometheus detects an increase by comparing two samples. Without an initial zero, it would miss the first occurrence
+    of a code.
     """
     return metric.with_samples({(reason.code,): counts.get(reason, 0) for reason in Reason})
 
@@ -181,7 +185,7 @@ class MetricsExporter:
     dependencies: NodeDependencies
     readiness: Readiness
     node_metrics: Callable[[], Iterable[Family | None]]
-    """Yields the node-specific metrics. A slow metric yields None between steps, to let other tasks run."""
+    """A function that yields the metrics of this node type. It may also yield None, to let other tasks run."""
     lag: EventLoopLag = field(default_factory=EventLoopLag)
 
     async def render_text(self) -> bytes:
@@ -189,7 +193,11 @@ class MetricsExporter:
         return render_metrics(await self.metric_families(await self.readiness.run_checks()))
 
     async def metric_families(self, failures: Mapping[str, HourglassError | None]) -> list[Family]:
-        """Collect the current metrics. `failures` comes from the readiness checks, which also refresh chain data."""
+        """Collect the current metrics.
+
+        The caller must first run the readiness checks, which refresh the chain data. `failures` holds the results of
+        these checks.
+        """
         if failures.get("bus") is None:
             await self.dependencies.refresh_certificate_expiry()
         checks: dict[tuple[str, ...], float] = {
@@ -224,9 +232,9 @@ def numeric_settings(settings: BaseModel, prefix: str = "") -> Iterator[tuple[st
 
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
-"""Version 0.0.4 of the text format, which all scrapers support.
+"""The HTTP content type of the metrics: version 0.0.4 of the Prometheus text format, which all scrapers support.
 
-The official client's default, 1.0.0, differs only for names that no metric here uses, and Metricbeat rejects it.
+The official client defaults to version 1.0.0, which Metricbeat rejects. These metrics need no feature of that version.
 """
 
 

@@ -35,7 +35,7 @@ from hourglass.workflow.identifiers import ExecutionId
 MAX_QUEUED_SPANS = 2_048
 """Maximum number of spans queued for export, about 1 MiB."""
 BATCH_SIZE = 512
-"""Maximum number of spans per request. A full batch blocks the event loop for about 5 ms."""
+"""Maximum number of spans per request. Encoding this many spans blocks the event loop for about 5 ms."""
 EXPORT_INTERVAL_S = 10.0
 REQUEST_TIMEOUT_S = 5.0
 """Timeout for a request to the collector."""
@@ -67,10 +67,14 @@ class OtlpTracer:
         self._is_closing = False
         self._is_collector_down = False
         self._not_before = 0.0
-        """The event loop time before which nothing is sent, as requested by the collector's `Retry-After` header."""
+        """The earliest event loop time for the next request. The collector sets this time with a `Retry-After` header.
+        """
 
     def is_sampled(self, execution: ExecutionId) -> bool:
-        """Return True if the execution is sampled. Like `TraceIdRatioBased`, this uses the trace ID's lower 64 bits."""
+        """Return True if the execution should be traced.
+
+        The decision depends on the lower 64 bits of the trace ID, as in OpenTelemetry's `TraceIdRatioBased` sampler.
+        """
         return trace_id_of(execution) % 2**64 < self._sample_threshold
 
     def export(self, span: Span) -> None:
@@ -191,5 +195,8 @@ def _encode_attribute(name: str, value: object) -> KeyValue:
 
 
 def read_collector_headers(config: TracingConfig) -> dict[str, str]:
-    """Read the collector's HTTP headers. Raises `ConfigError(KEY_UNUSABLE)` without revealing their values."""
+    """Read the HTTP headers for the trace collector from a file.
+
+    Raises `ConfigError(KEY_UNUSABLE)` if the file is unusable. The error never shows a header's value.
+    """
     return read_headers(config.headers_file, None)

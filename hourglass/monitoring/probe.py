@@ -1,7 +1,8 @@
-"""Container health check that queries a node's readiness: `python -IS probe.py [URL]`.
+"""A container health check that asks a node whether it is ready: `python -IS probe.py [URL]`.
 
-Exits with 0 if the node is ready. Otherwise it prints the failing checks and exits with 1. The probe runs every few
-seconds with little CPU, so it imports only the standard library, not even its own package.
+The script exits with 0 if the node is ready. Otherwise it prints the failing checks and exits with 1.
+
+The script runs every few seconds and must use little CPU. It therefore imports only the standard library.
 """
 
 import json
@@ -13,7 +14,7 @@ from urllib.parse import urlsplit
 DEFAULT_URL = "http://127.0.0.1:9000"
 READY_PATH = "/readyz"
 TIMEOUT_S = 5.0
-"""Request timeout, which is longer than the node's own timeout for its checks."""
+"""Seconds to wait for the node's response. This is longer than the node waits for its own readiness checks."""
 
 
 def check_node(url: str = DEFAULT_URL) -> str | None:

@@ -17,15 +17,15 @@ from hourglass.secrets.redaction import redact_for_publication
 from messages.subjects import STREAMS
 
 CHECK_TIMEOUT_S = 2.0
-"""Timeout per check. A slower dependency would also delay real work, and container probes time out in seconds."""
+"""Seconds after which a readiness check fails. The limit is short because container probes wait only a few seconds."""
 CERTIFICATE_CHECK_INTERVAL_S = 3_600.0
 """Interval between reads of the bus servers' TLS certificates. Each read opens a new connection."""
 CACHE_TTL_S = 1.0
 """How long a result is cached, so that frequent requests do not load the node or the RPC endpoint."""
 CHAIN_CHECK_REUSE_S = 60.0
-"""Seconds for which alert evaluation reuses a successful chain check.
+"""Seconds for which alerts reuse a passed readiness check of the chain.
 
-The value is half of the time for which the check must fail before an alert fires.
+The value is half of the related alert's delay.
 """
 
 T = TypeVar("T")
@@ -37,7 +37,7 @@ class CachedResult(Generic[T]):
 
     compute: Callable[[], Awaitable[T]]
     _result: list[T] = field(default_factory=list)
-    """Holds the cached result, or is empty before the first call."""
+    """A container for the cached result. It is empty until the first call."""
     _expires_at: float = 0.0
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -61,9 +61,13 @@ class ReadinessCheck:
     timeout_reason: Reason
     """The reason code to report if the check times out."""
     reuse_for_s: float = 0.0
-    """How long alerts may reuse a passed result. Set for checks that cost requests to the RPC endpoint."""
+    """Seconds for which alerts may reuse this check's result after the check has passed.
+
+    Set a value above 0 for a check that sends requests to the RPC endpoint.
+    """
     depends_on: Callable[[], object] = lambda: None
-    """A function that returns the state on which the check depends. If that state changes, the check runs again."""
+    """A function whose return value tells when a cached result is outdated. If the value changes, the check runs again.
+    """
 
     async def run_check(self) -> HourglassError | None:
         """Run the check, and return its error or None if it passes."""
@@ -88,7 +92,10 @@ class NodeDependencies:
     head: Block | None = None
     """The head block as of the last chain check."""
     certified_until: float | None = None
-    """The Unix timestamp at which the first TLS certificate of the bus expires. None if unknown or without TLS."""
+    """The earliest expiry time of the bus servers' TLS certificates, as a Unix timestamp.
+
+    The value is None if the time is unknown or the bus does not use TLS.
+    """
     _certificate_due: float = 0.0
 
     @property
@@ -118,7 +125,8 @@ class NodeDependencies:
 class Readiness:
     """Runs a node's readiness checks.
 
-    `obstacle` returns the reason why the node itself is not ready (it is starting, stopping or overloaded), or None.
+    `obstacle` is a function that reports the node's own state. It returns a reason while the node is starting, stopping
+    or overloaded, and None otherwise.
     """
 
     def __init__(self, obstacle: Callable[[], Reason | None], checks: tuple[ReadinessCheck, ...]) -> None:
@@ -126,13 +134,13 @@ class Readiness:
         self._checks = checks
         self._cached_results = CachedResult(self._run_all)
         self._passed: dict[str, tuple[float, object]] = {}
-        """For each check whose last run passed, the time of that run and the value of `depends_on`."""
+        """For each check that last passed: the time of the check, and the value that `depends_on` returned."""
 
     async def run_checks(self, reuse: float = 0.0) -> dict[str, HourglassError | None]:
-        """Run the checks, and return each check's error, or None if it passed.
+        """Run the readiness checks. For each check, return its error, or None if the check passed.
 
-        A check that passed less than `reuse * reuse_for_s` seconds ago is not run again. Health probes pass 0 for
-        `reuse`.
+        A passed check is reused for its `reuse_for_s` seconds, multiplied by `reuse`. Health probes set `reuse` to 0 to
+        get fresh results.
         """
         found = await (self._run_all(reuse) if reuse else self._cached_results.get())
         reason = self._not_ready_reason()

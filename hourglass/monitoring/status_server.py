@@ -33,7 +33,8 @@ RequestHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 MAX_CONNECTIONS = 512
 """Maximum number of open connections to the status API.
 
-The value is half of a process's default limit on open files, which leaves the other half for the node's own work.
+Each connection counts as an open file. The value is half of the default limit on open files, so that the node has the
+other half.
 """
 MAX_REQUEST_BYTES = 16 * 1024
 """Maximum request body size. Requests are small, and every open connection can make the node buffer this much."""
@@ -43,7 +44,10 @@ SHUTDOWN_TIMEOUT_S = 1.0
 
 
 def _is_server_error(record: logging.LogRecord) -> bool:
-    """Filter out log records about malformed requests, which are client errors and may contain clients' secrets."""
+    """Return False for log records about malformed requests, so that they are not logged.
+
+    Such requests are the client's fault, and may contain the client's secrets.
+    """
     return record.exc_info is None or not isinstance(record.exc_info[1], HttpProcessingError)
 
 
@@ -52,7 +56,10 @@ log.addFilter(_is_server_error)
 
 
 def reject_dns_rebinding(handler: RequestHandler) -> RequestHandler:
-    """Protect an unauthenticated handler against DNS rebinding by rejecting local requests for a public host name."""
+    """Wrap a handler to protect it against DNS rebinding attacks.
+
+    The wrapper rejects a request that comes from this machine but has a public name in its Host header.
+    """
 
     @wraps(handler)
     async def answer(request: web.Request) -> web.StreamResponse:
@@ -135,7 +142,7 @@ async def _redact_secrets(request: web.Request, handler: RequestHandler) -> web.
 
 
 def _accept_connection(runner: web.AppRunner) -> asyncio.BaseProtocol:
-    """Accept a connection, closing the oldest ones if there are too many. Health probes thus always get through."""
+    """Accept a connection. If too many connections are open, close the oldest, so that health probes can still connect."""
     server = runner.server
     if server is None:  # the server is shutting down
         return asyncio.Protocol()
@@ -186,7 +193,7 @@ async def large_json_response(data: Any) -> web.Response:
 
 
 async def _write_json(data: Any, body: BytesIO, throttle: LoopThrottle) -> None:
-    """Write `data` as JSON, serializing nested objects and lists piece by piece and yielding between pieces."""
+    """Write `data` as JSON in small pieces. Other tasks can run between the pieces."""
     if isinstance(data, dict) and _has_nested_objects(data):
         for number, (name, value) in enumerate(data.items()):
             body.write(f"{', ' if number else '{'}{json.dumps(name)}: ".encode())

@@ -54,12 +54,15 @@ class SpanContext:
 
 
 def new_span_id() -> int:
-    """Return a random non-zero span ID. It need not be secret, and forked processes generate different IDs."""
+    """Return a random span ID that is not zero.
+
+    The ID is not secret. Forked processes do not repeat each other's IDs.
+    """
     return random.getrandbits(8 * SPAN_ID_BYTES) or 1
 
 
 def trace_id_of(execution: ExecutionId) -> int:
-    """Return the first 16 bytes of the execution ID. Execution and task IDs are hashes, so the prefix is random."""
+    """Return an execution's trace ID, which is the first 16 bytes of the execution ID."""
     return int.from_bytes(execution[:TRACE_ID_BYTES], "big")
 
 
@@ -78,7 +81,7 @@ class Span:
     started_at: float = field(default_factory=lambda: asyncio.get_running_loop().time())
     """The start time on the event loop's clock."""
     ended: float | None = None
-    """The end time. If None, the span ends when it is reported."""
+    """The time at which the span ended. If None, the time at which the span is reported is used."""
     reason: Reason | None = None
     """The reason code if the operation failed."""
 
@@ -115,7 +118,10 @@ NOOP_TRACER: Tracer = _NoopTracer()
 
 @contextmanager
 def report_span(tracer: Tracer, span: Span | None) -> Iterator[None]:
-    """Report `span` when the block exits, with the reason code of any `HourglassError`. `span` may be None."""
+    """Report `span` when the `with` block exits. If `span` is None, do nothing.
+
+    If the block raises a `HourglassError`, the span records the error's reason code.
+    """
     try:
         yield
     except HourglassError as error:

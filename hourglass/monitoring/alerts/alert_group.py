@@ -24,7 +24,10 @@ REPEAT_INTERVAL_S = 4 * 3_600
 """Interval at which a firing alert is sent again. It matches Alertmanager's default."""
 
 CauseOf = Callable[[str, str], HourglassError | None]
-"""Takes a label's name and value, and returns the error behind an alert with that label, or None if unknown."""
+"""A function that returns the error that caused an alert, or None if the cause is unknown.
+
+The arguments are the name and value of one of the alert's labels.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +55,7 @@ class Notification:
 
     firing: Mapping[Labels, Alert]
     resolved: Mapping[Labels, Alert]
-    """Resolved alerts that the webhook may have received as firing."""
+    """The alerts that are reported as resolved. Each was sent as firing earlier, though receipt may be unconfirmed."""
 
 
 @dataclass(slots=True)
@@ -163,7 +166,7 @@ def render_template(text: str, labels: Mapping[str, str], value: float) -> str:
 VERSION = "4"
 RECEIVER = "hourglass"
 ZERO_TIME = "0001-01-01T00:00:00Z"
-"""Go's zero time: Alertmanager's end time of a firing alert."""
+"""The zero value of Go's time type. Alertmanager uses it as the end time of an alert that is still firing."""
 GROUPED_BY = ("alertname", "instance")
 FNV_OFFSET, FNV_PRIME, FNV_BITS = 0xCBF29CE484222325, 0x100000001B3, 64
 """Parameters of the 64-bit FNV-1a hash: http://www.isthe.com/chongo/tech/comp/fnv/"""

@@ -87,9 +87,9 @@ class Expression(ABC):
     """A PromQL expression. Combine expressions with Python operators: `MetricSeries("a") - MetricSeries("b") > 20`."""
 
     precedence: ClassVar[int] = 4
-    """The operator's precedence."""
+    """How tightly this expression's PromQL operator binds. The value decides where parentheses are needed."""
     ignored: tuple[str, ...] = ()
-    """Labels that are ignored when this expression is matched with the left-hand operand."""
+    """The labels to ignore when this expression is the right-hand operand and series are paired by label."""
 
     @abstractmethod
     def evaluate(self, metrics: MetricHistory) -> Vector:
@@ -154,7 +154,9 @@ class Increase(Expression):
             )
 
     def evaluate(self, metrics: MetricHistory) -> Vector:
-        """Return the exact increase. Unlike Prometheus, this does not extrapolate, because no samples are missing."""
+        """Return the exact increase of the counter. Prometheus would estimate the increase, but this node has all
+        samples.
+        """
         return self.series.select(metrics.increase(self.series.name, self.window_s))
 
     def __str__(self) -> str:
@@ -189,7 +191,7 @@ class Now(Expression):
 
 @dataclass(frozen=True, slots=True)
 class Ignoring(Expression):
-    """PromQL's `ignoring (...)`: a right-hand operand that is matched with the left one regardless of some labels."""
+    """PromQL's `ignoring (...)` modifier. It wraps a right-hand operand, so that series are paired without some labels."""
 
     inner: Expression
     ignored: tuple[str, ...]
@@ -216,7 +218,7 @@ class _BinaryExpression(Expression):
         return f"{left} {self.symbol} {right}"
 
     def matching_value_pairs(self, metrics: MetricHistory) -> dict[Labels, tuple[float, float]]:
-        """Return the left and right value for each label set that both operands have."""
+        """Pair the values of two operands by their labels. Label sets that only one operand has are omitted."""
         left, right = self.left.evaluate(metrics), self.right.evaluate(metrics)
         if isinstance(self.left, Constant | Now):
             return {labels: (left[NO_LABELS], value) for labels, value in right.items()}

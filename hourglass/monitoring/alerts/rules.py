@@ -13,12 +13,15 @@ class AlertSeverity(Enum):
     CRITICAL = "critical"
     """Requires immediate action."""
     WARNING = "warning"
-    """Should be handled within the day, before it causes losses."""
+    """The problem should be fixed within a day, before it causes losses."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """An alert rule. Its texts may refer to labels and to the condition's value in Prometheus template syntax."""
+    """An alert rule.
+
+    The rule's texts are Prometheus templates, which can include the alert's labels and the condition's value.
+    """
 
     name: str
     condition: Expression
@@ -52,9 +55,10 @@ def _has_recent_refusals(node: str, reasons: str, window_s: int = 5 * MINUTE_S) 
 
 
 def _chain_lag_condition(node: str) -> Expression:
-    """Build the condition for a stale head block.
+    """Build the alert condition for a node whose latest block is too old.
 
-    The chain readiness check must also fail, because an old head block is normal on a local chain that mines on demand.
+    The condition also requires that the node's readiness check of the chain fails. An old block alone is normal on a
+    local chain that mines only on demand.
     """
     is_old = Now() - MetricSeries(f"hourglass_{node}_chain_head_timestamp_seconds") > 2 * MINUTE_S
     return is_old & Ignoring(

@@ -70,7 +70,7 @@ async def send_alerts(
 
 
 def enabled_rules(config: AlertsConfig) -> Iterable[Rule]:
-    """Yield the rules that `config` does not disable, with their configured `after_s`."""
+    """Yield the enabled alert rules. If `config` overrides a rule's `after_s`, the yielded rule has the new value."""
     for rule in RULES:
         after_s = config.after_s.get(rule.name, rule.after_s)
         if after_s is not None:
@@ -78,9 +78,10 @@ def enabled_rules(config: AlertsConfig) -> Iterable[Rule]:
 
 
 def readiness_cache_factor(config: AlertsConfig) -> float:
-    """Return the factor that scales how long alert evaluation reuses a successful readiness check.
+    """Return the multiplier for the time that alerts may reuse a passed readiness check.
 
-    The factor is 1 by default. It is smaller if `config` shortens the delay of an alert that depends on such a check.
+    The multiplier is 1 by default. If `config` makes an alert fire sooner, that alert needs fresher checks. The
+    multiplier then shrinks in proportion.
     """
     configured = {rule.name: rule.after_s for rule in enabled_rules(config)}
     costly = (rule for rule in RULES if rule.name in RPC_BACKED_ALERTS and rule.name in configured)
@@ -99,7 +100,7 @@ class AlertWatch:
     _metrics: MetricHistory = field(default_factory=MetricHistory)
     _evaluated: asyncio.Event = field(default_factory=asyncio.Event)
     _last_failure: Reason | None = None
-    """The last logged reason for a webhook failure, kept so that the same failure is not logged repeatedly."""
+    """The reason for the last logged webhook failure. A repeated failure with the same reason is not logged again."""
 
     async def evaluate_forever(self) -> None:
         """Evaluate the rules periodically until cancelled."""
@@ -147,7 +148,7 @@ class AlertWatch:
                 log.exception("alerts could not be sent")
 
     async def _send_notifications(self) -> None:
-        """Send all due notifications, even if some fail. Raises the last `WebhookError`."""
+        """Send all due notifications. If some fail, send the rest and then raise the last `WebhookError`."""
         last_error: WebhookError | None = None
         for group in self.groups:
             notice = group.next_notification(time.time())
