@@ -16,7 +16,8 @@ from hourglass.extensions.schedules.extension import SchedulesExtension
 from hourglass.extensions.schedules.metrics import METRICS as SCHEDULE_METRICS
 
 METRICS = (*CORE_METRICS, *DELIVERY_METRICS, *SCHEDULE_METRICS)
-"""Every metric of an aggregator with these extensions. The metrics reference is generated from it."""
+"""The definitions of all aggregator metrics, including the extensions'. The documentation is generated from this list.
+"""
 
 
 def aggregator_extensions(

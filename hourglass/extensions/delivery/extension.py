@@ -39,7 +39,7 @@ class DestinationChain:
 
     deliveries: RemoteDeliveries
     sender: TransactionSender
-    """The node's account on that chain, with its own budget."""
+    """The transaction sender for the destination chain. It has a separate spending limit."""
 
 
 class DeliveryExtension(Extension):
@@ -175,7 +175,10 @@ def _build_remote_job(
 
 
 def _build_feed_job(core: NodeCore, deliveries: DeliveryWork, sender: TransactionSender) -> StreamFeedWork:
-    """Build the feed job of one chain. It shares the consumer registry and send priority of that chain's deliveries."""
+    """Build the job that updates the stream feeds on one chain.
+
+    The job uses the same consumer list and transaction priority as that chain's delivery job.
+    """
     return StreamFeedWork(
         name=f"feeds on chain {sender.chain.chain_id}",
         turns=core.turns,

@@ -1,6 +1,7 @@
-"""`POST /executions/{id}/reports`: returns a certified cross-chain report, for `hourglass workflow deliver --chain`.
+"""The HTTP route `POST /executions/{id}/reports`, which returns a certified cross-chain report.
 
-Anyone may call it, so the node checks on the source chain that the result is certified before it requests signatures.
+`hourglass workflow deliver --chain` uses this route, but anyone may call it. The node therefore asks operators to sign
+only after it has found the certified result on the source chain.
 """
 
 import json

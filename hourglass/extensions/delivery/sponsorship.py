@@ -1,4 +1,4 @@
-"""Determines who sponsors a delivery, which selects its send priority and spending limit."""
+"""Determines who sponsors a delivery. The sponsor decides the transaction's priority and spending limit."""
 
 from typing import Protocol
 
@@ -24,8 +24,8 @@ async def classify_delivery_sponsor(
 ) -> TransactionCause | None:
     """Return the sponsor category of a delivery call, or None for any other call.
 
-    An execution's fee does not pay for its deliveries, so a third party's delivery counts as paid only if the
-    workflow's creator reimburses deliveries.
+    An execution's fee does not cover deliveries. If a third party started the execution, the delivery therefore counts
+    as paid only when the workflow's creator reimburses it.
     """
     if not isinstance(call, DeliverResult):
         return None

@@ -21,7 +21,7 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, W
 
 BASIS_POINTS = 10_000
 LEGACY_READ_CONCURRENCY = 16
-"""Number of offers read concurrently from the contract's first version, which has no pagination."""
+"""Number of offers that are read concurrently from the first version of the contract, which returns one per call."""
 PAGE_SIZE = 500
 """Number of offers per request. Pagination is needed because anyone can create any number of offers."""
 
@@ -41,7 +41,7 @@ class CoverOffer:
     covered_wei: int = 0
     """The part of the deposit that is locked for executions."""
     is_suspended: bool = False
-    """True if the offer has paid out since it was last renewed. A suspended offer insures no new executions."""
+    """True if the offer is suspended and insures no new executions. A payout suspends an offer until it is renewed."""
     payload_hash: bytes = keccak(b"")
 
     @property
@@ -93,7 +93,7 @@ class EvmCover(DeployedContract):
 
     @classmethod
     async def find_second_version(cls, chain: EvmChain) -> "EvmCover | None":
-        """Return a client for the version that ignores `maxTableAge`, or None if it is not deployed."""
+        """Return a client for the second version of the insurance contract, or None if that version is not deployed."""
         address = compute_create2_address(
             second_version_contract().encode_creation_code(str(chain.state_machine))
         )
@@ -159,7 +159,10 @@ class EvmCover(DeployedContract):
     # ── Accounts ──────────────────────────────────────────────────────────────────────────────────────
 
     async def buyer_account_address(self, buyer: Address) -> Address:
-        """Return the address of the account that starts this buyer's insured executions. It may not be deployed yet."""
+        """Return the address of the contract account that starts this buyer's insured executions.
+
+        The address is known even before the account is deployed.
+        """
         return Address.parse(await self.read_one("accountOf", buyer))
 
     async def insured_amount_wei(self, execution_id: ExecutionId) -> int:
@@ -207,7 +210,9 @@ def creation_code(chain: EvmChain) -> bytes:
 
 @cache
 def first_version_contract() -> Contract:
-    """Load the first version of `ExecutionCover`, which stays supported because it cannot be upgraded."""
+    """Load the first version of the `ExecutionCover` contract. Its deployments cannot be upgraded, so it stays
+    supported.
+    """
     folder = resources.files("hourglass.extensions.insurance")
     return read_contract(folder.joinpath("ExecutionCover-first.json").read_text("utf-8"))
 

@@ -25,7 +25,7 @@ class SchedulePages:
     """The job that starts scheduled executions, or None if the node serves no schedules."""
 
     def pages(self) -> list[ConsolePage]:
-        """Return the pages. The navigation links to the list only if schedules are served."""
+        """Return the console's schedule pages. The list page gets a navigation link only if this node serves schedules."""
         return [
             ConsolePage(
                 "/console/schedules",
@@ -62,7 +62,7 @@ class SchedulePages:
         return None
 
     async def _list_schedules(self, data: ConsoleData) -> list[ScheduleSnapshot]:
-        """Return all schedules, with the names of the workflows whose results they wait for."""
+        """Return all schedules. A schedule that waits for another workflow's results includes that workflow's name."""
         schedules = () if self.starts is None else self.starts.snapshots()
         awaited = (schedule.stands.awaits for schedule in schedules)
         name_hashes = {event.topics[-2] for event in awaited if event and event.topics}

@@ -50,10 +50,10 @@ def build_schedule_page(
     now: ChainTime,
     before: MissedOccurrence | None = None,
 ) -> SchedulePage:
-    """Build the view model of a schedule.
+    """Build the data for a schedule's page.
 
-    `executions` are the executions that the schedule has started. `before` is its latest occurrence, if that was
-    skipped or missed.
+    `executions` are the executions that the schedule has started. `before` is the schedule's latest occurrence if that
+    occurrence was skipped or missed.
     """
     status = describe_schedule(scheduled.stands, now, scheduled.due, scheduled.error, before)
     if scheduled.stands.is_paused:
@@ -69,7 +69,10 @@ def build_schedule_page(
 
 
 def add_trigger_names(scheduled: ScheduleSnapshot, known: Iterable[WorkflowDefinition]) -> ScheduleSnapshot:
-    """If the schedule is triggered by another workflow's results, add the workflow and phase names found in `known`."""
+    """Add the names of the workflow and phase whose results trigger the schedule. The names are looked up in `known`.
+
+    Schedules with other triggers are not changed.
+    """
     awaits = scheduled.stands.awaits
     if awaits is None or not is_phase_result_log(awaits.topics):
         return scheduled

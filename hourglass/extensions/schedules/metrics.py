@@ -9,7 +9,7 @@ from hourglass.extensions.schedules.contracts.status import is_active
 from hourglass.extensions.schedules.jobs.starts import StartWork
 
 MAX_SCHEDULE_SERIES = 100
-"""Maximum number of schedules with their own time series, because anyone can create any number of schedules."""
+"""Maximum number of schedules that the metrics report individually. Anyone can create any number of schedules."""
 
 DUE = define_metric(
     "schedules_due",

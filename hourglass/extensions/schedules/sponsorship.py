@@ -1,4 +1,4 @@
-"""Determines who sponsors a scheduled start, which selects its send priority and spending limit."""
+"""Determines who sponsors a scheduled start. The sponsor decides the transaction's priority and spending limit."""
 
 from collections.abc import Callable
 

@@ -54,7 +54,9 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
     only_paid: bool = False
     """If True, skip deliveries whose gas the workflow's creator does not reimburse."""
     protects_cre_consumers: bool = True
-    """True if the contract protects Chainlink CRE consumers from third-party and stale results. Older releases do not.
+    """True if the `Deliveries` contract protects Chainlink CRE consumers, which older releases do not.
+
+    The contract then blocks outdated results, and results of executions that third parties started.
     """
 
     def build_logged_event(
@@ -84,26 +86,26 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         return bool(await self.read_one("isDelivered", workflow_id, phase_index, number))
 
     async def is_sponsored_starter(self, creator: Address, starter: Address) -> bool:
-        """Return True if `creator` sponsors the executions that `starter` starts."""
+        """Return True if `creator` has agreed to sponsor executions that the account `starter` starts."""
         return bool(await self.read_one("startsFor", creator, starter))
 
     async def is_sponsored_initiator(self, workflow_id: WorkflowId, initiator: Address) -> bool:
-        """Return True if `initiator` is the workflow's creator or a starter that the creator sponsors."""
+        """Return True if `initiator` is the workflow's creator, or an account whose executions the creator sponsors."""
         workflow = await self.chain.workflow(workflow_id)
         if workflow is None:
             return False
         return initiator == workflow.creator or await self.is_sponsored_starter(workflow.creator, initiator)
 
     async def accepts_third_party_results(self, consumer: Address) -> bool:
-        """Return True if third parties can deliver the results of their own executions to this consumer.
+        """Return True if a third party could start an execution and deliver its result to this consumer.
 
-        This applies to a Chainlink CRE consumer that uses an older `Deliveries` contract, because neither contract
-        checks who started the execution. Aggregators skip such results, but anyone else can call `deliver`.
+        This is possible for a Chainlink CRE consumer with an older `Deliveries` contract. Neither contract checks who
+        started the execution. Aggregators do not deliver such results, but anyone else can call `deliver`.
         """
         return not self.protects_cre_consumers and await is_cre_receiver(self.chain, consumer)
 
     def build_set_starter_call(self, starter: Address) -> CallContract:
-        """Build the call with which a creator sponsors the executions that `starter` starts."""
+        """Build the call with which a creator agrees to sponsor executions that the account `starter` starts."""
         return self.build_call("setStarter", starter, True)
 
     async def count_executions_before(self, block: BlockNumber) -> int:
@@ -213,8 +215,10 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
     async def _require_payment(
         self, arguments: DeliveryArguments, call: DeliverResult, sender: Address, after_pool: bool
     ) -> None:
-        """Raise `ChainError(DELIVERY_UNPAID)` unless the workflow's creator would reimburse all of the delivery's
-        gas."""
+        """Check that the workflow's creator would reimburse all of the delivery's gas.
+
+        Raises `ChainError(DELIVERY_UNPAID)` otherwise.
+        """
         phase, vault = await self.chain.phase(arguments.execution_id, arguments.phase_index), None
         workflow = None if phase is None else await self.chain.workflow(phase.workflow_id)
         if workflow is not None:

@@ -1,5 +1,8 @@
-"""Recovers an execution's sequence number. No contract view returns the number, but the execution ID is a hash of
-it."""
+"""Finds an execution's sequence number.
+
+No contract function returns the number. The execution ID is a hash that includes the number, so this module tries
+numbers until the hash matches.
+"""
 
 from typing import TYPE_CHECKING
 
@@ -12,9 +15,9 @@ if TYPE_CHECKING:
     from hourglass.chain.client import EvmChain
 
 COUNT_SLOT = 0x4C0FE64D2A4BE66D5B1B91B45209EF06CEB8EB01645E05A767E4E6568282C401
-"""Storage slot of `WorkflowStateMachineStorage.executionCount`: the second word of the namespace in all releases."""
+"""The storage slot of `WorkflowStateMachineStorage.executionCount`. The slot is the same in all releases."""
 COUNT_OFFSET, COUNT_BYTES = 4, 8
-"""Byte offset and length of the counter within the storage word. A 20-byte address follows the counter."""
+"""The byte offset and the length of the execution counter within its 32-byte storage slot."""
 
 
 async def read_execution_count(chain: "EvmChain", block: BlockNumber | None) -> int | None:

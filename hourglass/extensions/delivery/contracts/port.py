@@ -71,10 +71,14 @@ class DeliverResult(CallContract):
     min_gas: int = field(default=0, compare=False)
     """The minimum gas limit of the transaction.
 
-    Actual usage is lower, because the contract requires that the consumer's full gas limit is available.
+    The limit is higher than the gas actually used. The contract runs only if the consumer could use its entire gas
+    allowance.
     """
     is_checked_on_chain: bool = field(default=True, compare=False)
-    """True if the contract or consumer rejects third-party and stale results. If False, the sender must filter them."""
+    """True if the chain itself rejects outdated results, and results of executions that third parties started.
+
+    If False, the sender of the delivery must check for both.
+    """
 
 
 class RefusalOutcome(Enum):
@@ -87,7 +91,9 @@ class RefusalOutcome(Enum):
     HOPELESS = "hopeless"
     """The consumer will never accept the result."""
     DECLINED = "declined"
-    """The consumer does not need the result: it already has a later one, or does not trust the execution's initiator.
+    """The consumer does not want the result.
+
+    Either the consumer already has a later result, or it does not trust the account that started the execution.
     """
     MISCOUNTED = "miscounted"
     """The execution number is wrong, which means that this node missed some events."""
@@ -101,9 +107,12 @@ class DeliveryRefusal:
     error: str
     """The decoded revert error. If the consumer was called, this is the consumer's error."""
     reason: Reason = field(default=Reason.CONSUMER_FAILED, compare=False)
-    """The reason code. It differs from `CONSUMER_FAILED` if the consumer did not cause the failure."""
+    """The reason code of the failure. The code is `CONSUMER_FAILED` if the consumer contract caused the failure."""
     is_checked_on_chain: bool = field(default=True, compare=False)
-    """True if the contracts also reject the delivery. If False, a third party could still deliver the result."""
+    """True if the contracts enforce this refusal.
+
+    If False, only this client refuses, and another account could still deliver the result.
+    """
 
 
 class Deliveries(Protocol):
@@ -139,14 +148,15 @@ class Deliveries(Protocol):
         ...
 
     async def is_sponsored_initiator(self, workflow_id: WorkflowId, initiator: Address) -> bool:
-        """Return True if `initiator` is the workflow's creator or a starter that the creator sponsors."""
+        """Return True if `initiator` is the workflow's creator, or an account whose executions the creator sponsors."""
         ...
 
     async def prepare_delivery(
         self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
     ) -> DeliverResult | DeliveryRefusal:
-        """Simulate the delivery, and return the call to send or the reason why it would fail.
+        """Simulate the delivery. Return the call to send, or the reason why the delivery would fail.
 
-        With `after_pool`, the simulation runs on the pending block, after the transactions in the endpoint's mempool.
+        If `after_pool` is True, the simulation assumes that the transactions in the RPC endpoint's mempool have been
+        mined.
         """
         ...

@@ -1,8 +1,8 @@
 """Detects Chainlink CRE consumers that an older `Deliveries` contract leaves unprotected.
 
-A CRE consumer receives neither the execution's initiator nor its number, so it cannot check them. With an older
-`Deliveries` contract, anyone can deliver the result of their own execution to such a consumer, or deliver a stale
-result after a newer one.
+A CRE consumer is not told who started an execution, or in which order executions started. An older `Deliveries`
+contract does not check these facts either. Anyone can therefore start an execution and deliver its result to such a
+consumer. Anyone can also deliver an old result after a newer one.
 """
 
 from typing import TYPE_CHECKING
@@ -27,9 +27,10 @@ UNPROTECTED_CONSUMER_WARNING = (
 
 
 async def protects_cre_consumers(chain: "EvmChain", deliveries: Address) -> bool:
-    """Return True if the contract protects CRE consumers from third-party and stale results.
+    """Return True if the `Deliveries` contract protects Chainlink CRE consumers from unwanted results.
 
-    Older releases do not, and are recognized by their lack of the `namedAt` view.
+    Unwanted results are outdated, or come from executions that third parties started. Only releases with the `namedAt`
+    function have this protection.
     """
     try:
         await chain.view(load_contract("Deliveries"), deliveries, "namedAt", bytes(WORD_BYTES), 0)

@@ -38,11 +38,12 @@ async def set_remote_consumers(
     definition: WorkflowDefinition,
     others: Iterable[int] = (),
 ) -> int:
-    """Update a registered workflow's destination-chain consumers to match `definition`.
+    """Update a registered workflow's consumers on destination chains to match `definition`.
 
-    `others` lists additional chain IDs to check, so that consumers dropped from the definition are removed. Returns the
-    gas used, which is 0 if nothing changed. The function is idempotent, so it can be called again after an
-    interruption. Raises `ChainError`.
+    `others` lists further chain IDs to check. A consumer on these chains is removed if the definition no longer has it.
+
+    Returns the gas used, which is 0 if nothing changed. The function is safe to call again after an interruption.
+    Raises `ChainError`.
     """
     if reports is None:
         return 0
@@ -63,9 +64,9 @@ async def set_remote_consumers(
 
 
 def _with_default_confirmations(consumer: Consumer, source_chain: ChainId) -> Consumer:
-    """Fill in the default for a consumer's `confirmations`, which is to wait for finality.
+    """Fill in the default for a consumer's `confirmations`. By default, a delivery waits until the result is final.
 
-    Local chains do not wait for finality, because they may mine blocks only on demand.
+    On a local chain, the default is not to wait, because such a chain may mine blocks only on demand.
     """
     if consumer.confirmations is not None:
         return consumer

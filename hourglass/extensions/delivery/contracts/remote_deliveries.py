@@ -39,7 +39,7 @@ CONFIG_VIEWS = ("homeChain", "reports", "verifier", "avs", "operatorSetId", "thr
 
 @dataclass(slots=True)
 class EvmRemoteDeliveries(DeployedContract):
-    """Implements `port.RemoteDeliveries`. Construction sends no request, because the destination chain may be down."""
+    """A JSON-RPC client for the `RemoteDeliveries` contract. It can be created while the destination chain is down."""
 
     contract: Contract = field(default_factory=partial(load_contract, "RemoteDeliveries"), init=False)
     _terms: RemoteDeliveriesConfig | None = field(default=None, init=False)
@@ -92,10 +92,12 @@ class EvmRemoteDeliveries(DeployedContract):
         number: int,
         named: ConsumerRegistration | None = None,
     ) -> bool:
-        """Return True if the phase's result in the execution with this number was delivered.
+        """Return True if this phase's result was delivered for the execution with the given number.
 
-        `named` is the current consumer's registration. If it is given, a delivery does not count while that consumer
-        can still receive the result. One RPC request fetches the state of 256 executions.
+        `named` optionally identifies the current consumer. With `named`, the result is False as long as the current
+        consumer can still receive the result.
+
+        One RPC request fetches the state of 256 executions.
         """
         word, bit = divmod(number, WORD_BITS)
         function = "deliveredAmong" if named is None else "deliveredAmongFor"
@@ -120,7 +122,7 @@ class EvmRemoteDeliveries(DeployedContract):
 
     @contextmanager
     def _label_errors_with_chain(self) -> Iterator[None]:
-        """Add the chain ID and its settings to errors, because a node may serve several destination chains."""
+        """Add the destination chain's ID and settings to any error, so that users can tell which chain failed."""
         try:
             with with_error_advice(partial(destination_advice, self.chain_id)):
                 yield
@@ -133,9 +135,9 @@ class EvmRemoteDeliveries(DeployedContract):
 async def open_remote_deliveries(
     config: ChainConfig, monotonic: bool = False
 ) -> AsyncIterator[EvmRemoteDeliveries]:
-    """Open a client for the contract at `config.state_machine`, without sending a request.
+    """Open a client for a destination chain's `RemoteDeliveries` contract, without sending a request.
 
-    CLI commands pass `monotonic=True`.
+    The contract's address is in `config.state_machine`. `monotonic` is passed to `open_endpoints`.
     """
     async with AsyncExitStack() as stack:
         opened = await open_endpoints(config, stack, monotonic=monotonic, lazy=True)

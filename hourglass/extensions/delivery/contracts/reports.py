@@ -48,7 +48,9 @@ class EvmReports(FollowedContract[LoggedRemoteConsumerSet]):
     async def consumer_registration(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
     ) -> ConsumerRegistration:
-        """Return the consumer's address and the time at which it was set. The value may be a few seconds old."""
+        """Return the consumer's address and the time at which the consumer was set. The answer may be a few seconds
+        old.
+        """
         found = await self._recent.read_one(self, "consumerOf", workflow_id, phase_index, chain_id)
         account, _, named_at, _ = found
         return ConsumerRegistration(account, named_at)

@@ -56,7 +56,7 @@ class ConsumerRegistration(NamedTuple):
 
 
 class RemoteLimits(NamedTuple):
-    """The conditions under which a `RemoteDeliveries` accepts a stake table."""
+    """The minimum stake and the maximum age that a `RemoteDeliveries` contract requires of an operator table."""
 
     min_stake: int
     max_table_age_s: int
@@ -73,7 +73,11 @@ class RemoteDeliveriesConfig:
     operator_set: OperatorSetId
     threshold: BasisPoints
     limits: RemoteLimits | None = None
-    """None for a contract of an earlier release, which has no limits and accepts only reports without an expiry."""
+    """The contract's limits on an operator table's stake and age.
+
+    The value is None for a contract of an earlier release. Such a contract has no limits, and accepts only reports
+    without an expiry.
+    """
 
 
 class Reports(Protocol):
@@ -101,7 +105,9 @@ class Reports(Protocol):
     async def consumer_registration(
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
     ) -> ConsumerRegistration:
-        """Return the consumer's address and the time at which it was set. The value may be a few seconds old."""
+        """Return the consumer's address and the time at which the consumer was set. The answer may be a few seconds
+        old.
+        """
         ...
 
     async def report_of(self, chain_id: ChainId, arguments: DeliveryArguments) -> Sequence[Any]:
@@ -146,10 +152,11 @@ class RemoteDeliveries(Protocol):
         number: int,
         named: ConsumerRegistration | None = None,
     ) -> bool:
-        """Return True if the phase's result in the execution with this number was delivered.
+        """Return True if this phase's result was delivered for the execution with the given number.
 
-        With `named`, a delivery to a previous consumer after it was replaced does not count. Only contracts that have
-        `terms().limits` support `named`.
+        `named` optionally identifies the current consumer. With `named`, the result is False as long as the current
+        consumer can still receive the result. Pass `named` only if the contract's configuration has `limits`, because
+        older contracts do not support it.
         """
         ...
 

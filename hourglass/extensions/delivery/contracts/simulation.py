@@ -20,8 +20,10 @@ async def estimate_delivery_gas(
 ) -> int | DeliveryRefusal:
     """Return the gas limit that the delivery needs, or the reason why it would revert. Raises `ChainError`.
 
-    With `after_pool`, the simulation runs on the pending block. The estimate exceeds actual usage, because the contract
-    requires that the consumer's full gas limit is available.
+    If `after_pool` is True, the simulation runs on the pending block.
+
+    The limit is higher than the gas actually used. The contract runs only if the consumer could use its entire gas
+    allowance.
     """
     transaction = {
         "from": str(sender),

@@ -1,4 +1,7 @@
-"""A short-lived cache of contract views: after a restart, an aggregator checks thousands of results at once."""
+"""A short-lived cache for contract reads.
+
+The cache saves many requests after a restart, when an aggregator checks thousands of results at once.
+"""
 
 from dataclasses import dataclass, field
 from typing import Any

@@ -46,13 +46,13 @@ from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex, WorkflowId
 
 SPONSORSHIP_RETRY_S = 60.0
-"""Retry delay after a failure to read which initiators are sponsored. Sponsorship only affects delivery order."""
+"""Seconds before the job retries a failed read of which accounts a workflow's creator sponsors."""
 MEMPOOL_POLLS, MEMPOOL_POLL_INTERVAL_S = 12, 0.25
-"""Number and interval (seconds) of simulations while waiting for a result to reach the endpoint's mempool."""
+"""How often to simulate a delivery while its result has not reached the mempool, and the seconds between tries."""
 INITIAL_BACKFILL = BlockSpan(1_000, 1_000)
-"""The amount of chain history to backfill at startup before the first delivery is sent.
+"""How much of the chain's recent history the job reads at startup before it sends the first delivery.
 
-Most deliveries that are pending at startup belong to recent results.
+This range is enough to find most pending deliveries.
 """
 
 log = structlog.get_logger(__name__)
@@ -70,13 +70,13 @@ class DeliveryWork(Work[PendingDelivery]):
     send: SendCall
     waits: RetryPolicy = DELIVERY_RETRY_POLICY
     delivered: Callable[[ExecutionId], None] = lambda _: None
-    """Callback invoked with the execution ID when a consumer processes a result, whichever node delivered it."""
+    """A callback that receives the execution ID whenever a consumer has processed a result, from any aggregator."""
     request_rescan: Callable[[], None] = lambda: None
     """Callback that triggers a rescan of the chain's history after missed events are detected."""
     is_stream: Callable[[WorkflowId, PhaseIndex], Awaitable[bool]] | None = None
-    """Returns True for a stream phase, whose feed receives values (`stream_feeds.py`) instead of the phase's result.
+    """A function that returns True if a phase is a stream. If None, no phase is treated as a stream.
 
-    None means that no phase is a stream.
+    The job does not deliver a stream's result. `stream_feeds.py` sends the stream's values instead.
     """
     pending: PendingDeliveries = field(default_factory=PendingDeliveries)
     given_up: int = 0
@@ -84,12 +84,14 @@ class DeliveryWork(Work[PendingDelivery]):
     _is_following: bool = False
     """True once the job has caught up with the head block."""
     _has_recent_history: bool = False
-    """True once recent history is backfilled. Deliveries wait for the backfill, to keep a workflow's results in order.
+    """True once the job has read the chain's recent history.
+
+    No delivery is sent before then, because a newer result could otherwise overtake an older one.
     """
     _unprotected: set[WorkflowPhase] = field(default_factory=set)
-    """Phases for which the job has already logged that third parties can deliver to the consumer."""
+    """The phases whose consumer is open to third parties' results, and for which a warning was already logged."""
     _last_simulation: dict[WorkflowPhase, asyncio.Event] = field(default_factory=dict)
-    """For each phase, an event that is set when its most recently scheduled delivery has been simulated."""
+    """For each phase, an `asyncio.Event` that is set once the phase's newest delivery has been simulated."""
     _simulation_order: dict[PendingDelivery, tuple[asyncio.Event | None, asyncio.Event]] = field(
         default_factory=dict
     )
@@ -98,7 +100,7 @@ class DeliveryWork(Work[PendingDelivery]):
     The first is set when the preceding delivery has been simulated, and the second when this delivery has.
     """
     _needs_lookup: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when a result may need data that events do not provide and that must be read from the contracts."""
+    """An `asyncio.Event` that wakes the task that reads missing data about results from the contracts."""
 
     # ── Tracking pending deliveries ───────────────────────────────────────────────────────────────────
 
@@ -144,7 +146,7 @@ class DeliveryWork(Work[PendingDelivery]):
             self.wakeup.set()
 
     def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
-        """Return the background tasks that read from the contracts the data that events do not provide."""
+        """Return the background tasks. They query the contracts for any data that chain events do not contain."""
         return self._fetch_missing_details(), self._fetch_sponsorship()
 
     async def _fetch_missing_details(self) -> None:
@@ -195,8 +197,8 @@ class DeliveryWork(Work[PendingDelivery]):
     def earliest_start_time(self, delivery: PendingDelivery) -> float:
         """Return the time at which this node may send the delivery, or infinity if it should not be sent.
 
-        All executions of a workflow share one leader rotation. With different leaders, a later result could arrive
-        first, and many consumers would then reject the earlier result.
+        Aggregators take turns in the same order for all executions of a workflow. If each execution had its own leader,
+        a later result could arrive first. Many consumers would then reject the earlier result.
         """
         if (
             delivery.progress.state in TERMINAL_STATES
@@ -263,9 +265,9 @@ class DeliveryWork(Work[PendingDelivery]):
         return await self.deliveries.prepare_delivery(delivery.arguments, self.turns.me)
 
     async def deliver_in_same_block(self, send: SendCall, submitted: SubmitPhaseResult) -> None:
-        """Send the delivery directly after the transaction that submits its result, so that both land in one block.
+        """Send a delivery directly after the transaction that submits the result, so that both are mined in one block.
 
-        If this fails, the result is delivered in the normal way after it is mined.
+        If this fails, the result is delivered normally once it is on-chain.
         """
         await self._fetch_execution_count()
         arguments = self.pending.same_block_delivery(
@@ -289,8 +291,8 @@ class DeliveryWork(Work[PendingDelivery]):
     ) -> DeliverResult | DeliveryRefusal:
         """Reject the delivery if the consumer already has the result of a later execution.
 
-        The aggregator makes this check for consumers that cannot make it themselves, and logs one warning about each
-        such consumer.
+        The check applies only to consumers that cannot detect outdated results. One warning is logged for each such
+        consumer.
         """
         if delivery.workflow_phase not in self._unprotected:
             self._unprotected.add(delivery.workflow_phase)
@@ -323,7 +325,7 @@ class DeliveryWork(Work[PendingDelivery]):
         self._handle_refusal(delivery, found, is_paid=True)
 
     def _mark_delivered(self, delivery: PendingDelivery) -> None:
-        """Record that the consumer has processed the result, whichever node delivered it."""
+        """Record that the consumer has processed the result, whether this node or another account delivered it."""
         self.pending.mark_processed(delivery)
         delivery.progress.mark_done(self.now)
 

@@ -40,7 +40,7 @@ WorkflowPhase = tuple[WorkflowId, PhaseIndex]
 
 @dataclass(slots=True)
 class SponsorshipCache:
-    """Caches which initiators a workflow's creator sponsors, and counts reverted third-party deliveries."""
+    """Caches which accounts a workflow's creator sponsors, and counts reverted deliveries of unsponsored results."""
 
     _is_sponsored: dict[WorkflowInitiator, bool] = field(default_factory=dict)
     _reverted: Counter[WorkflowPhase] = field(default_factory=Counter)
@@ -55,17 +55,18 @@ class SponsorshipCache:
         self._is_sponsored[start] = is_own
 
     def is_unsponsored(self, start: WorkflowInitiator | None) -> bool:
-        """Return True if the initiator is known to be unsponsored.
+        """Return True if the account that started the execution is known to be unsponsored.
 
-        Unknown initiators count as sponsored, so that the creator's own results stay in order.
+        An unknown account is treated as sponsored. Otherwise some of the creator's own results could get a lower
+        priority and arrive out of order.
         """
         return start is not None and not self._is_sponsored.get(start, True)
 
     def record_delivery(self, start: WorkflowInitiator | None, place: WorkflowPhase) -> None:
         """Record a successful delivery.
 
-        If the execution was unsponsored, the cached sponsorship of its initiator is dropped, because the creator may
-        have authorized that initiator since. The count of reverted deliveries is reset too.
+        If the execution was unsponsored, the method resets the count of reverted deliveries. It also removes the
+        execution's initiator from the cache, because the creator may have authorized that account in the meantime.
         """
         if start is not None and self.is_unsponsored(start):
             del self._is_sponsored[start]
@@ -81,9 +82,15 @@ class SponsorshipCache:
 
 
 MAX_ABANDONED = 1_000
-"""Maximum number of abandoned deliveries kept in memory. `hourglass workflow deliver` can still send any result."""
+"""Maximum number of abandoned deliveries that are kept in memory.
+
+A user can still deliver a dropped result with `hourglass workflow deliver`.
+"""
 UNKNOWN_BLOCK = BlockNumber(-1)
-"""Placeholder block number for a consumer or execution that was read from a view rather than from an event."""
+"""The block number that is recorded when the real block is unknown.
+
+This applies to a consumer or execution that was read from the contract's state rather than from an event.
+"""
 
 ResultKey = tuple[ExecutionId, PhaseIndex]
 Event = WorkflowEvent | ConsumerSet | Delivered
@@ -98,7 +105,7 @@ class PendingDelivery:
     completed: BlockNumber
     progress: RetryState
     start: WorkflowInitiator | None = None
-    """The workflow and initiator of the execution, or None if no event has provided the initiator."""
+    """The execution's workflow and the account that started the execution. None until an event reveals the account."""
     delivered: BlockNumber | None = None
     """The block of the `Delivered` event, or None while the delivery is pending."""
 
@@ -117,9 +124,9 @@ class PendingDelivery:
 class _StartedExecution:
     workflow_id: WorkflowId
     number: int
-    """The execution's number, relative to the block at which the node began to follow events.
+    """The execution's number, counted from the block at which this node began to follow events.
 
-    The first execution from that block on has the number 1, and the last execution before that block has the number 0.
+    Executions from that block on are numbered 1, 2 and so on. Earlier executions are numbered 0, -1 and so on.
     """
     block: BlockNumber
     initiator: Address | None = None
@@ -127,7 +134,7 @@ class _StartedExecution:
 
 @dataclass(frozen=True, slots=True)
 class _CompletedResult:
-    """A completed phase's result for which it is not yet known whether a delivery is required."""
+    """The result of a completed phase, held until the node knows whether the result needs a delivery."""
 
     block: BlockNumber
     result: bytes
@@ -139,17 +146,23 @@ class PendingDeliveries:
     """The pending deliveries of one chain. Times are seconds on a monotonic clock."""
 
     first: BlockNumber = BlockNumber(0)
-    """The first block whose events are followed live. Earlier blocks are backfilled."""
+    """The block at which the node began to follow new events. Older events are read in the background."""
     waits: RetryPolicy = DELIVERY_RETRY_POLICY
     started_before: int | None = None
     """The number of executions started before block `first`, or None until it has been read from the contract."""
     is_backfill_complete: bool = False
     """True once the backfill has provided all relevant historical events."""
     deliveries: OrderedDict[ResultKey, PendingDelivery] = field(default_factory=OrderedDict)
-    """Deliveries in completion order. A delivered entry is kept until a reorg can no longer undo it."""
+    """The deliveries, in the order in which their phases completed.
+
+    A finished delivery is kept as long as a reorg could undo it.
+    """
     sponsorship: SponsorshipCache = field(default_factory=SponsorshipCache)
     same_block_disabled: set[WorkflowPhase] = field(default_factory=set)
-    """Phases whose results are delivered only after they are mined, because a same-block delivery reverted."""
+    """The phases for which same-block delivery is turned off, because such a delivery has reverted.
+
+    Their results are delivered only after the results have been mined.
+    """
     rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
     """The depth of reorgs that can be undone."""
     _latest_number: int = 0
@@ -157,16 +170,20 @@ class PendingDeliveries:
     _started: dict[ExecutionId, _StartedExecution] = field(default_factory=dict)
     """Executions that are running or have ended recently."""
     _ended: dict[ExecutionId, BlockNumber] = field(default_factory=dict)
-    """End blocks of recently ended executions, and of all executions whose start event has not been seen yet."""
+    """The block in which each execution ended.
+
+    An entry is kept while it is recent, or while the execution's start event has not been seen.
+    """
     _consumers: dict[WorkflowPhase, list[tuple[BlockNumber, Consumer | None]]] = field(default_factory=dict)
     """The known history of each phase's consumers, oldest first."""
     _undecided: dict[ResultKey, _CompletedResult] = field(default_factory=dict)
     _delivered: dict[ResultKey, BlockNumber] = field(default_factory=dict)
-    """`Delivered` events that cannot be matched to a pending delivery yet, because the result is still unknown or
-    unclassified.
+    """The blocks of `Delivered` events that have no matching pending delivery yet.
+
+    An event waits here until the node has seen the result and decided whether the result needs a delivery.
     """
     _last_processed: dict[tuple[Address, WorkflowId], int] = field(default_factory=dict)
-    """The number of the latest execution whose result each consumer acted on."""
+    """For each consumer and workflow, the number of the latest execution whose result the consumer has processed."""
     _pruned_through: BlockNumber = BlockNumber(-1)
     _pruned_at: BlockNumber = BlockNumber(0)
 
@@ -194,9 +211,9 @@ class PendingDeliveries:
     def add_backfilled(
         self, events: Sequence[tuple[BlockNumber, Event]], now: float, is_last: bool = False
     ) -> None:
-        """Apply a backfilled batch of events, in chain order, that directly precedes all known events.
+        """Apply a batch of older events, given in chain order. The batch ends directly before the oldest known event.
 
-        `is_last` is True if no earlier event is relevant.
+        `is_last` is True if no relevant events are older than this batch.
         """
         started = [(block, event) for block, event in events if isinstance(event, WorkflowExecutionStarted)]
         self._earliest_number -= len(started)
@@ -229,11 +246,11 @@ class PendingDeliveries:
         self.deliveries = OrderedDict(sorted(self.deliveries.items(), key=lambda item: item[1].completed))
 
     def _is_before_first_block(self, block: BlockNumber | None) -> bool:
-        """Return True if `block` precedes the first followed block. A reorg that deep triggers a full rescan."""
+        """Return True if `block` is older than the block at which the node began to follow new events."""
         return block is not None and block < self.first
 
     def _apply_event(self, block: BlockNumber, event: Event, now: float) -> None:
-        """Apply an event that is handled the same way whether it is new or backfilled."""
+        """Apply an event that needs the same handling whether it is new or historical."""
         match event:
             case PhaseCompleted():
                 key = event.execution_id, event.phase_index
@@ -290,7 +307,7 @@ class PendingDeliveries:
 
     @property
     def is_idle(self) -> bool:
-        """True if there is nothing to deliver or look up until the next event."""
+        """True if the job has no deliveries to send and no data to read, so it can wait for the next event."""
         return not self.deliveries and not self._undecided
 
     # ── Data that must be read from the contracts ─────────────────────────────────────────────────────
@@ -324,7 +341,7 @@ class PendingDeliveries:
         self._classify_results()
 
     def record_execution(self, execution_id: ExecutionId, workflow_id: WorkflowId, number: int) -> None:
-        """Record an execution's workflow and number, as read from the state machine. The count must already be set."""
+        """Record an execution's workflow and number, as read from the state machine. Call `set_execution_count` first."""
         assert self.started_before is not None
         self._started.setdefault(
             execution_id, _StartedExecution(workflow_id, number - self.started_before, UNKNOWN_BLOCK)
@@ -332,7 +349,9 @@ class PendingDeliveries:
         self._classify_results()
 
     def record_consumer(self, place: WorkflowPhase, consumer: Consumer | None) -> None:
-        """Record a phase's current consumer, as read from the contract, unless an event has already provided one."""
+        """Record a phase's current consumer, as read from the contract. Do nothing if an event has already set the
+        consumer.
+        """
         self._consumers.setdefault(place, [(UNKNOWN_BLOCK, consumer)])
         self._classify_results()
 
@@ -369,7 +388,7 @@ class PendingDeliveries:
                 delivery.progress.reset(now)
 
     def _prune(self, block: BlockNumber) -> None:
-        """Drop entries that a reorg can no longer affect, and the oldest abandoned deliveries."""
+        """Drop the oldest abandoned deliveries, and all entries that are too old for a reorg to affect."""
         self._pruned_at, settled = block, BlockNumber(block - self.rewind_blocks)
         for execution_id in [execution_id for execution_id, ended in self._ended.items() if ended < settled]:
             if self._started.pop(execution_id, None) is not None or self.is_backfill_complete:
@@ -396,10 +415,14 @@ class PendingDeliveries:
     # ── Queries ───────────────────────────────────────────────────────────────────────────────────────
 
     def same_block_delivery(self, key: ResultKey, result: bytes) -> DeliveryArguments | None:
-        """Return the arguments for delivering a result in the same block that submits it.
+        """Return the arguments for delivering a result in the same block in which the result is submitted.
 
-        Returns None if the phase has no consumer, the execution is unsponsored, an earlier result is still pending, or
-        a same-block delivery for this phase has reverted before.
+        Returns None in any of these cases:
+
+        - The phase has no consumer.
+        - The execution is unsponsored.
+        - An earlier result is still waiting for delivery.
+        - A same-block delivery for this phase has reverted before.
         """
         started = self._started.get(key[0])
         if started is None or started.initiator is None or self.started_before is None:
@@ -422,7 +445,7 @@ class PendingDeliveries:
         return (delivery for delivery in self.deliveries.values() if delivery.delivered is None)
 
     def mark_processed(self, delivery: PendingDelivery) -> None:
-        """Record that the consumer has processed the result, whichever node delivered it."""
+        """Record that the consumer has processed the result, whether this node or another account delivered it."""
         self.sponsorship.record_delivery(delivery.start, delivery.workflow_phase)
         if (
             consumer := self.get_consumer(*delivery.workflow_phase)
@@ -436,8 +459,9 @@ class PendingDeliveries:
         self._last_processed[consumer_key] = max(number, self._last_processed.get(consumer_key, number))
 
     def superseding_execution(self, delivery: PendingDelivery) -> int | None:
-        """Return the number of the latest execution that the consumer has processed, if it is later than this
-        delivery's.
+        """Return the number of a later execution whose result the consumer has already processed, or None.
+
+        If there are several such executions, the highest number is returned.
         """
         consumer = self.get_consumer(*delivery.workflow_phase)
         latest = (

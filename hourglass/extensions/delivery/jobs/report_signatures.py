@@ -31,13 +31,13 @@ from messages.types import Attestation, Observation, Refusal, ReportRequest
 from messages.wire import encode
 
 CERTIFY_TIMEOUT_S = 60.0
-"""Timeout for certifying one report. The caller retries later."""
+"""Seconds to wait for a quorum to sign one report. After a timeout, the caller tries again later."""
 LATE_SIGNATURE_GRACE_S = 0.5
 """Grace period for late signatures after quorum is reached. Each non-signer adds gas to on-chain verification."""
 MAX_BACKOFF_FACTOR = 8
 """Maximum interval between repeated requests, as a multiple of the initial interval."""
 MAX_CACHED_CERTIFICATES = 256
-"""Number of certificates cached for retries, for example when a consumer reverts or a chain is down."""
+"""Maximum number of cached report certificates. The cache lets a failed delivery be retried without new signatures."""
 
 log = structlog.get_logger(__name__)
 
@@ -184,7 +184,10 @@ class ReportSignatures:
             log.info("operators were not asked for a report", reason=error.reason.code, detail=error.detail)
 
     async def _certify(self, collection: _SignatureCollection) -> CertifiedReport | None:
-        """Aggregate and verify the signatures. If some are invalid, log and drop them and return None."""
+        """Build a certificate from the signatures and verify it.
+
+        If some signatures are invalid, the method logs and removes them, and returns None.
+        """
         until = asyncio.get_running_loop().time() + LATE_SIGNATURE_GRACE_S
         while (
             set(collection.missing_signers()) - collection.invalid_signers

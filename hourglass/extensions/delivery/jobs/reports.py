@@ -45,14 +45,17 @@ from messages.types import ReportRequest
 
 PENDING_STATES = (WorkState.DUE, WorkState.FAILING)
 FINALITY_POLL_S = 12.0
-"""Seconds between polls for the finalized block. The value is the length of one Ethereum slot."""
+"""Seconds between two reads of the finalized block. This equals Ethereum's block time."""
 CHECKS_UNTIL_FINAL = 2
-"""Number of checks after which a delivery that is still on the destination chain is treated as safe from reorgs."""
+"""How many times a delivery must be confirmed on the destination chain before it counts as safe from reorgs."""
 
 
 @dataclass(frozen=True, slots=True)
 class CrossChainDeliveries:
-    """Implements `Deliveries` for one destination chain. Execution data comes from the source chain's contract."""
+    """Implements the `Deliveries` protocol for one destination chain.
+
+    Data about executions is read from the `Deliveries` contract on the source chain.
+    """
 
     chain: Chain
     source: Deliveries
@@ -94,7 +97,7 @@ class CrossChainDeliveries:
         return await self.source.get_execution_number(execution_id)
 
     async def is_sponsored_initiator(self, workflow_id: WorkflowId, initiator: Address) -> bool:
-        """Return True if `initiator` is the workflow's creator or a starter that the creator sponsors."""
+        """Return True if `initiator` is the workflow's creator, or an account whose executions the creator sponsors."""
         return await self.source.is_sponsored_initiator(workflow_id, initiator)
 
     async def prepare_delivery(
@@ -179,14 +182,14 @@ class ReportWork(DeliveryWork):
     _finalized: BlockNumber = BlockNumber(-1)
     """The source chain's finalized block, as of the last poll."""
     _needs_finality: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when a result waits for `_finalized` to advance."""
+    """An `asyncio.Event` that is set when a result is waiting for its block to be finalized."""
 
     def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
         """Return the base job's background tasks, plus a task that polls the finalized block."""
         return *super().background_pollers(), self._follow_finality()
 
     async def _follow_finality(self) -> None:
-        """Poll the finalized block, but only while a result waits for it."""
+        """Poll the source chain's finalized block. Polling pauses while no result is waiting for finality."""
         while True:
             await self._needs_finality.wait()
             self._needs_finality.clear()
@@ -202,10 +205,10 @@ class ReportWork(DeliveryWork):
             super().add(event)
 
     def add_backfilled(self, earlier: BackfillBatch[Any]) -> None:
-        """Apply backfilled events of the source chain.
+        """Apply older events of the source chain.
 
-        These events do not show which results the destination chain already has, so the job checks that before each
-        delivery.
+        The results in these events may already have been delivered. The job therefore asks the destination chain before
+        each delivery.
         """
         events = tuple(event for event in map(self._convert_event, earlier.events) if event is not None)
         super().add_backfilled(replace(earlier, events=events))
@@ -222,8 +225,10 @@ class ReportWork(DeliveryWork):
                 return None
 
     def _mark_delivered(self, delivery: PendingDelivery) -> None:
-        """Record a delivery. Destination-chain events are not followed, so recheck the delivery before treating it as
-        final.
+        """Record that a result was delivered.
+
+        The job does not follow the destination chain's events, so it would not notice a reorg there. The delivery
+        therefore becomes final only after repeated checks.
         """
         super()._mark_delivered(delivery)
         self.delivered(delivery.arguments.execution_id)
@@ -231,12 +236,15 @@ class ReportWork(DeliveryWork):
             delivery.delivered = delivery.completed
 
     def on_block(self, head: HeadAdvanced) -> None:
-        """Record the new head block, which may give results enough confirmations."""
+        """Record the source chain's new head block. With this block, more results may have enough confirmations."""
         self._head = head.block.number
         super().on_block(head)
 
     def earliest_start_time(self, delivery: PendingDelivery) -> float:
-        """Start the leader rotation once the result has the confirmations that the workflow's creator requires."""
+        """Return the time at which this node may send the delivery.
+
+        Aggregators start to take turns once the result has the confirmations that the workflow's creator requires.
+        """
         consumer = self.pending.get_consumer(*delivery.workflow_phase)
         confirmations = 0 if consumer is None else consumer.confirmations or 0
         final = self._finalized if confirmations == UNTIL_FINALIZED else self._head - confirmations

@@ -33,7 +33,7 @@ from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Wor
 FEED_REFRESH_INTERVAL_S = 60.0
 """Interval at which a feed is read again, because another account or a reorg may have changed its value."""
 MAX_VALUE_AGE_S = 60.0
-"""Maximum time between certifying a value and sending it. Older values are skipped, because feeds reject them."""
+"""Maximum age, in seconds, of a certified value that the job still sends. Feed contracts reject old values."""
 STATES = ("up to date", "due", "failing", "declined")
 
 log = structlog.get_logger(__name__)
@@ -49,18 +49,19 @@ class TrackedFeed:
     certified_at: float
     progress: RetryState
     is_due: bool = False
-    """True from the moment that an update is needed until the feed is read again.
+    """True if an update was found to be needed, and the feed has not been read again since.
 
-    The flag stays set if the value moves back, so that a fluctuating price cannot keep restarting the failover timer.
+    The flag stays set even if the price returns to its old level. Otherwise a fluctuating price would keep resetting
+    the timer after which a backup aggregator takes over.
     """
     consumer: Consumer | None = None
     on_chain_answer: TimedPrice | None = None
-    """The value last read from the feed, or None if this node does not update the feed for this stream."""
+    """The value that was last read from the feed contract. None if this node does not update this feed."""
     read_at: float = float("-inf")
 
     @property
     def needs_update(self) -> bool:
-        """True if the feed's update rule calls for the latest value, given the feed's last known value."""
+        """True if the feed should be updated with the stream's latest value, according to the feed's update rule."""
         rule, known = self.value.rule, self.on_chain_answer
         return (
             rule is not None
@@ -109,8 +110,8 @@ class StreamFeedWork(Work[TrackedFeed]):
             self.wakeup.set()
 
     def add(self, logged: Any) -> None:
-        """On a `ConsumerSet` event, mark the phase's feeds to be read again, because the feed contract may have
-        changed.
+        """Apply a chain event. After a `ConsumerSet` event, the phase may have a new feed contract, so its feeds are
+        reread.
         """
         if isinstance(logged, LoggedDeliveryEvent | LoggedRemoteConsumerSet) and isinstance(
             logged.event, ConsumerSet
@@ -159,8 +160,9 @@ class StreamFeedWork(Work[TrackedFeed]):
             tracked.progress.mark_terminal(WorkState.DECLINED, declined)
 
     async def _refresh_feed(self, tracked: TrackedFeed) -> str:
-        """Refresh the feed's on-chain state. Return the reason why this node will not update the feed, or an empty
-        string.
+        """Read the feed's current state from the chain.
+
+        Returns an empty string if this node may update the feed. Otherwise, returns the reason why it will not.
         """
         workflow_id, phase_index, payload_hash = tracked.key
         tracked.consumer, known, declined = await self.consumer_of(workflow_id, phase_index), None, ""

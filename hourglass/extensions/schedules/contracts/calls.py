@@ -23,7 +23,10 @@ def build_create_call(
     now: int,
     deposit_wei: int,
 ) -> CallContract:
-    """Build the call that creates a time-based schedule. An interval starts at `now` unless `first_at` is set."""
+    """Build the call that creates a time-based schedule.
+
+    A schedule with a fixed interval first runs at `first_at`, or at `now` if `first_at` is not set.
+    """
     terms = (
         str(creator),
         workflow,
@@ -77,10 +80,16 @@ def encode_start(occurrence: Occurrence) -> bytes:
 
 
 def encode_restart(execution_id: ExecutionId) -> bytes:
-    """Encode the `EventSchedule.restart` call, which starts a new execution after one that ended without a result."""
+    """Encode a call to `EventSchedule.restart`.
+
+    The call starts a new execution for an event whose previous execution ended without a result.
+    """
     return load_contract("EventSchedule").encode_call("restart", execution_id)
 
 
 def encode_replace(execution_id: ExecutionId) -> bytes:
-    """Encode the `EventSchedule.replace` call, which cancels a running execution and starts a new one for its event."""
+    """Encode a call to `EventSchedule.replace`.
+
+    The call cancels an event's running execution, and starts a new execution for the same event.
+    """
     return load_contract("EventSchedule").encode_call("replace", execution_id)

@@ -62,9 +62,9 @@ U = TypeVar("U")
 log = Logger()
 
 GAS_HEADROOM_PERCENT = 130
-"""Safety margin, in percent, that is applied to the gas estimate and to the latest base fee of a scheduled start.
+"""The safety margin, in percent, for the estimated gas and base fee of a transaction that starts an execution.
 
-The gas needs a margin because paying the reimbursement uses extra gas.
+The gas needs a margin because the schedule uses extra gas to reimburse the sender.
 """
 TABLE_CHECK_INTERVAL_S = 60.0
 """Minimum interval between checks that a scheduled workflow's operator tables are still valid."""
@@ -84,7 +84,8 @@ class ScheduleView:
     balance_wei: int
     spent_today_wei: int
     next_at: int | None
-    """The time of the earliest occurrence not yet started, which may be in the past. None if no occurrence remains."""
+    """The time of the next occurrence to start, which may be in the past. None if the schedule has no more occurrences.
+    """
     upcoming: tuple[int, ...]
 
 
@@ -96,7 +97,7 @@ class EvmSchedules(LogBasedSchedules):
     address: Address
     _lists: ContractLists = field(init=False)
     _listed: dict[bool, ScheduleList] = field(init=False)
-    """The known schedules: event schedules under the key True, time-based schedules under False."""
+    """The lists of known schedules. The key is True for event schedules and False for time-based schedules."""
     _minimum_values: BoundedCache[Address, int | None] = field(
         default_factory=lambda: BoundedCache(MAX_TRACKED), init=False
     )
@@ -119,8 +120,9 @@ class EvmSchedules(LogBasedSchedules):
 
     @property
     def creation_tracker(self) -> ScheduleCreations:
-        """The tracker of new schedules. If the caller feeds it chain events, the lists are re-read only when they
-        change.
+        """The object that detects new schedules in the chain's logs.
+
+        If the caller passes new blocks to this object, the schedule lists are cached until a schedule is created.
         """
         return self._lists.creations
 
@@ -138,7 +140,7 @@ class EvmSchedules(LogBasedSchedules):
     async def minimum_event_value(self, schedule: Address) -> int | None:
         """Return the minimum value that an event must carry to trigger the schedule.
 
-        Returns None for a schedule from the contract's first release, which has no minimum.
+        Returns None if the schedule comes from the first release of the contract, which does not support a minimum.
         """
         if schedule not in self._minimum_values:
             try:
@@ -160,7 +162,11 @@ class EvmSchedules(LogBasedSchedules):
     async def prepare_start(
         self, occurrence: Occurrence, sender: Address
     ) -> StartOccurrence | StartRejection:
-        """Simulate the start of an occurrence. Reject it if a disabled operator table would prevent certification."""
+        """Simulate the start of an occurrence. Return the call to send, or the reason for not starting.
+
+        The start is also rejected if one of the workflow's operator tables is disabled, because no result could be
+        certified.
+        """
         found = await LogBasedSchedules.prepare_start(self, occurrence, sender)
         if isinstance(found, StartOccurrence):
             try:
@@ -267,7 +273,10 @@ class EvmSchedules(LogBasedSchedules):
         return tuple(replace(overview, due_at=due.get(overview.schedule)) for overview in found)
 
     async def _read_due_occurrence_or_none(self, schedule: Address) -> int | None:
-        """Return the due occurrence, or None if nothing is due, the read reverts or the endpoint refuses it."""
+        """Return the timestamp of the schedule's due occurrence.
+
+        The result is None if nothing is due. It is also None if the call reverts or the RPC endpoint rejects the call.
+        """
         try:
             return await self.due_timestamp(schedule)
         except ChainError as error:
@@ -363,8 +372,9 @@ class EvmSchedules(LogBasedSchedules):
         return found[-count:]
 
     async def _is_creation_log(self, first: ChainLog) -> bool:
-        """Return True if this `LimitsSet` log was emitted when the schedule was created. A schedule has no earlier
-        logs.
+        """Return True if this `LimitsSet` log was emitted when the schedule was created.
+
+        A backward search can stop at this log, because it is the schedule's first.
         """
         if first.topics[0] != _timed_schedule_contract().event_topic("LimitsSet"):
             return False
@@ -439,7 +449,7 @@ class EvmSchedules(LogBasedSchedules):
         raise ChainError(Reason.UNKNOWN_NAME, f"Transaction 0x{tx_hash.hex()} did not create a schedule.")
 
     async def latest_schedule_of_owner(self, owner: Address, for_events: bool = False) -> Address:
-        """Return the account's most recently created time-based schedule, or event schedule if `for_events` is set."""
+        """Return the account's newest schedule. `for_events` selects event schedules instead of time-based schedules."""
         created = _factory_contract().event_topic("ScheduleCreated"), None, owner.rjust(WORD_BYTES, b"\0")
         read, head = partial(self.chain.logs_matching, self.address, created), await self.chain.head()
         async for _, logs in read_in_ranges(
@@ -502,9 +512,10 @@ async def _read_in_pages(
 async def _read_skipping_unreadable(
     read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], items: Sequence[T]
 ) -> list[U]:
-    """Call `read`, bisecting the batch on failure so that only unreadable schedules are skipped.
+    """Call `read` on a batch of schedules, skipping the schedules that cannot be read.
 
-    Anyone can create a schedule whose terms take more gas to read than the RPC endpoint allows.
+    A failed batch is split in half and read again, until the unreadable schedules are isolated. This is needed because
+    anyone can create a schedule that takes too much gas to read.
     """
     try:
         return list(await read(items))

@@ -22,10 +22,10 @@ During this time, a lagging RPC endpoint could return a list without the new sch
 
 @dataclass(slots=True)
 class ScheduleCreations:
-    """Caches the schedule lists, and invalidates the cache when the factory contract emits a log.
+    """Caches the schedule lists, and clears the cache when the `Schedules` contract emits a log.
 
-    This class implements `EventContract` so that its logs are fetched in the same request as the state machine's, but
-    it returns no events. Nothing is cached until it has processed a block.
+    The class implements `EventContract`, so the node fetches these logs together with the state machine's logs. The
+    class only inspects the logs and returns no events. Caching begins after the first block has been processed.
     """
 
     chain: "EvmChain"
@@ -33,7 +33,10 @@ class ScheduleCreations:
     _is_followed: bool = False
     _holdoff_until: float = 0.0
     _lists: dict[bool, tuple[float, Sequence[Address]]] = field(default_factory=dict)
-    """Each list's expiry time and contents: event schedules under the key True, time-based schedules under False."""
+    """The cached schedule lists, each with its expiry time.
+
+    The key is True for event schedules and False for time-based schedules.
+    """
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[()]:
         """Check these blocks for new schedules. Raises ChainError."""
@@ -49,7 +52,9 @@ class ScheduleCreations:
         return schedules if loop_time() < expiry else None
 
     def cache_list(self, for_events: bool, schedules: Sequence[Address]) -> Sequence[Address]:
-        """Cache a complete list that was just read, if caching is currently safe, and return the list."""
+        """Cache a schedule list that was just read, and return the list. Caching is skipped while the list may be
+        outdated.
+        """
         now = loop_time()
         if self._is_followed and now >= self._holdoff_until:
             self._lists[for_events] = now + CACHE_TTL_S, schedules

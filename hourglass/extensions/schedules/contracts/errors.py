@@ -24,10 +24,9 @@ def decode_start_revert(data: bytes) -> StartRejection:
 
 
 def format_unpaid_starts(count: int) -> str:
-    """Return an error text that states how many starts a schedule has not reimbursed.
+    """Return an error text that says how many starts a schedule has not reimbursed.
 
-    The text has the format of a contract error. Only schedules from the contract's first release can have unpaid
-    starts.
+    The text is formatted like a contract error. Unpaid starts occur only with the first release of the contract.
     """
     return f"StartsUnpaid({count})"
 

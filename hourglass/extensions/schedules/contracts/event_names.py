@@ -10,11 +10,15 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, is_phase_result_log, origin_topics
 
 MAX_PAGES = 100
-"""Maximum number of block ranges searched for a workflow name. They span at least the last million blocks."""
+"""Maximum number of block ranges to search for a workflow's name. Together, the ranges cover at least a million blocks.
+"""
 
 
 def describe_trigger(emitter: Address, topics: tuple[bytes | None, ...], name: str = "") -> str:
-    """Describe the event that triggers a schedule. `name` is the upstream workflow and phase, if known."""
+    """Describe the event that triggers a schedule.
+
+    If the event is another workflow's result, `name` can give the names of that workflow and its phase.
+    """
     if not is_phase_result_log(topics):
         return f"event of {emitter}"
     return f"result of {name or f'a workflow of {_creator_from_topics(topics)}'}"

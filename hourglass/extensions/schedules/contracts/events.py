@@ -56,15 +56,16 @@ class LogBasedSchedules(ABC):
     _transaction_logs: dict[Address, dict[TxHash, tuple[ChainLog, ...]]] = field(
         default_factory=dict, init=False
     )
-    """For each schedule, the complete logs of the transactions that its last scan found."""
+    """For each schedule, a cache of all logs of the transactions in which the last scan found events."""
     _blocks: dict[Address, int] = field(default_factory=dict, init=False)
     """For each schedule, the current number of blocks per log request."""
     _restarts: EventRestarts = field(default_factory=EventRestarts, init=False)
     _results: BoundedCache[tuple[bytes, ...], tuple[bytes, ...]] = field(
         default_factory=lambda: BoundedCache(MAX_RESULTS), init=False
     )
-    """A cache of each result log's topics, with the result's workflow and phase appended. The key is the emitter and
-    topics.
+    """A cache of the workflow and phase that each result event belongs to.
+
+    The key is the log's contract address and topics. The value is the same topics, followed by the workflow and phase.
     """
 
     @abstractmethod
@@ -77,7 +78,7 @@ class LogBasedSchedules(ABC):
     async def minimum_event_value(self, schedule: Address) -> int | None:
         """Return the minimum value that an event must carry to trigger the schedule.
 
-        Returns None for a schedule from the contract's first release, which has no minimum.
+        Returns None if the schedule comes from the first release of the contract, which does not support a minimum.
         """
 
     async def aggregators(self) -> tuple[Address, ...]:
@@ -123,7 +124,10 @@ class LogBasedSchedules(ABC):
         return found
 
     async def _check_event_age(self, occurrence: Occurrence) -> StartRejection | None:
-        """Return a rejection if operators would find the event too old by the time that a start is mined."""
+        """Return a rejection if the event is too old to start an execution.
+
+        Operators refuse executions for old events. The check includes the time that the transaction needs to be mined.
+        """
         head, block = await self.chain.head(), await self.chain.block(BlockNumber(occurrence.at))
         if block is None:
             raise ChainError(
@@ -136,8 +140,10 @@ class LogBasedSchedules(ABC):
         return StartRejection(Reason.EVENT_TOO_OLD, detail, is_over=True)
 
     async def scan_events(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> EventScan:
-        """Find the events that match the schedules, from block `since` on, or within `CATCH_UP_S` if `since` is
-        None."""
+        """Find the events that trigger the given schedules.
+
+        The scan starts at block `since`. If `since` is None, the scan covers the last `CATCH_UP_S` seconds.
+        """
         newest, waiting, found = await self.chain.head(), tuple(waiting), []
         through = head = newest.number
         earliest = await self._catch_up_start_block(newest, waiting) if since is None else since
@@ -191,9 +197,13 @@ class LogBasedSchedules(ABC):
     async def _scan_trigger_events(
         self, schedule: EventSchedule, first: BlockNumber, head: BlockNumber
     ) -> tuple[dict[ChainLog, tuple[bytes, ...]], BlockNumber]:
-        """Scan for a schedule's events. Return each log with the topics to pass to `start`, and the last block scanned.
+        """Scan a block range for the events that trigger a schedule.
 
-        Anyone can create a schedule for a very busy contract, so the scan stops after `MAX_EVENTS_PER_SCAN` events.
+        Returns the matching logs and the last block that was scanned. Each log maps to the topics that the schedule's
+        `start` function needs.
+
+        The scan stops after `MAX_EVENTS_PER_SCAN` events, because anyone can create a schedule for a very busy
+        contract.
         """
         is_result_trigger = is_phase_result_log(schedule.topics)
         found: dict[ChainLog, tuple[bytes, ...]] = {}
@@ -229,9 +239,10 @@ class LogBasedSchedules(ABC):
     async def _logs_of_transaction(
         self, tx_hash: TxHash, wanted: list[ChainLog], known: Mapping[TxHash, tuple[ChainLog, ...]]
     ) -> tuple[ChainLog, ...]:
-        """Return all logs of a transaction, from the cache if the cached logs include `wanted`.
+        """Return all logs of a transaction.
 
-        Without the cache, each event would cost one request at every new block.
+        Cached logs are used if they include the log `wanted`. The cache avoids one request per event at every new
+        block.
         """
         found = known.get(tx_hash, ())
         return found if all(log in found for log in wanted) else await self.chain.transaction_logs(tx_hash)

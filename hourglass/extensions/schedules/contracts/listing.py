@@ -1,7 +1,7 @@
-"""Selects the schedules to serve from an append-only on-chain list to which anyone can add.
+"""Selects the schedules that an aggregator serves. Anyone can add schedules to the on-chain list.
 
-Each poll reads the last page of the list, and continues through the other pages where the previous poll stopped. The
-number of requests per poll is therefore bounded, and thousands of unfunded schedules cannot delay the others.
+Each poll reads the newest page of the list and a few other pages. The next poll continues with the following pages. A
+poll therefore needs only a limited number of requests, even with thousands of unfunded schedules.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -16,15 +16,15 @@ from hourglass.workflow.identifiers import Address
 MAX_PAGES_PER_POLL = 10
 """Maximum number of list pages read per poll."""
 PAGE_SIZE = 200
-"""Number of schedules whose state is read per request. This stays well below RPC endpoints' gas limits."""
+"""Number of schedules to read in one request. A request of this size stays well below RPC endpoints' gas limits."""
 MAX_TRACKED = 1_000
 """Maximum number of schedules that are tracked and re-read at each poll."""
 MAX_FAILED_REQUESTS = 50
-"""Maximum number of state requests per poll that may fail, for example by exceeding the endpoint's gas limit."""
+"""Maximum number of failed requests that one poll tolerates while it reads the schedules' state."""
 MAX_REGISTRATION_CHECKS = 50
-"""Maximum number of requests per poll that check whether a schedule's workflow is registered.
+"""Maximum number of workflows that one poll checks for being registered. Each check costs one request.
 
-Workflows of known creators are checked first, followed by workflows that have never been checked.
+Workflows of known creators are checked first. Workflows that have never been checked come next.
 """
 NEGATIVE_CACHE_SIZE = 10_000
 """Size of the caches of unregistered workflows and unreadable schedules."""
@@ -94,9 +94,10 @@ class ScheduleList:
         return None if overview is None else (overview.creator, overview.workflow)
 
     async def _read_states(self, addresses: Sequence[Address]) -> dict[Address, ScheduleOverview]:
-        """Read the state of the schedules in adaptive batches, skipping only those that cannot be read.
+        """Read the state of the given schedules in batches, and skip the schedules that cannot be read.
 
-        A schedule is unreadable if its terms take too much gas to read, or if a reorg has removed it.
+        A failed batch is retried in smaller batches. A schedule is unreadable if reading it takes too much gas, or if a
+        reorg has removed it.
         """
         found: dict[Address, ScheduleOverview] = {}
         at = refused = 0
@@ -119,7 +120,7 @@ class ScheduleList:
         return found
 
     async def _check_workflows(self) -> None:
-        """Check which schedules refer to a registered workflow. The others cannot start anything, even if funded."""
+        """Check which schedules refer to a registered workflow. Only these schedules can start executions."""
         creators = {creator for creator, _ in self._registered}
         named = dict.fromkeys((overview.creator, overview.workflow) for overview in self._tracked.values())
         unknown = [workflow for workflow in named if workflow not in self._registered]

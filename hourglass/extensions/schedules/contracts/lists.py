@@ -22,7 +22,7 @@ from hourglass.extensions.schedules.contracts.listing import (
 from hourglass.workflow.identifiers import ADDRESS_BYTES, SETTLED_DEPTH, ZERO_ADDRESS, Address, BlockNumber
 
 MAX_FULL_READ = 500
-"""A list with at most this many entries is read in full, including unfunded schedules."""
+"""The maximum length of a schedule list that is read in full. For longer lists, unfunded schedules may be skipped."""
 ADDRESS_PAGE_SIZE = 1_000
 """Number of list entries per request when only addresses are read."""
 
@@ -37,7 +37,10 @@ class ContractLists(DeployedContract):
     _timed: PageRotation = field(default_factory=PageRotation)
     _for_events: PageRotation = field(default_factory=PageRotation)
     _created: dict[Address, BlockNumber] = field(default_factory=dict)
-    """The creation block of each schedule, from logs. Used only if the full list is too large for the RPC endpoint."""
+    """The block in which each schedule was created, according to the contract's logs.
+
+    This data replaces the contract's list of schedules when that list is too large for the RPC endpoint.
+    """
     _read_to: BlockNumber | None = None
     _range: RangeSize = field(default_factory=sparse_search_range_size)
     _timed_addresses: dict[Address, None] = field(default_factory=dict)
@@ -98,8 +101,10 @@ class ContractLists(DeployedContract):
         return [address for first in page_starts for address in schedules[first - 1 : first - 1 + PAGE_SIZE]]
 
     async def list_all_event_schedules(self) -> Sequence[Address]:
-        """Return all event schedules, however many requests that takes. A very long list may omit unfunded
-        schedules."""
+        """Return all event schedules, using as many requests as needed.
+
+        If the list is very long, schedules without funds may be omitted.
+        """
         found = await self._read_all_event_schedules()
         if found is not None:
             return list(found)
@@ -154,8 +159,8 @@ class ContractLists(DeployedContract):
     async def _read_timed_schedules(self) -> None:
         """Read the addresses of the time-based schedules.
 
-        Both schedule types log the same creation event, so this list is needed to tell which logs belong to event
-        schedules.
+        Time-based and event schedules emit the same creation log. Any logged schedule that is not in this list is
+        therefore an event schedule.
         """
         count = await self.read_one("count")
         for _ in range(MAX_PAGES_PER_POLL):

@@ -9,14 +9,13 @@ from hourglass.workflow.schedules import RecentSpending, estimate_depletion_time
 
 NEVER = 2**40 - 1
 START_GAS = 400_000
-"""Estimated gas of a start, used until a schedule has a spending history. See docs/contracts.md for measurements."""
+"""The estimated gas cost of starting an execution. It is used for schedules that have not paid for any start yet."""
 MIN_START_GAS = 100_000
-"""Lower bound for the gas of a start."""
+"""The minimum gas that a schedule needs to start an execution."""
 
 
 def decode_timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> ScheduleOverview:
-    """Decode a time-based schedule's overview. `due_at` stays unset, because only the contract can compute it
-    cheaply."""
+    """Decode the state of a time-based schedule. The field `due_at` is left unset, and needs a separate contract call."""
     schedule, owner, terms, limits, spending, next_at, balance = fields
     (per_day, max_gas_price, runs), spent = limits, decode_spending(spending)
     creator, workflow, found = decode_terms(terms, runs)

@@ -11,14 +11,16 @@ from hourglass.workflow.schedules import UNLIMITED_RUNS
 from hourglass.workflow.starting_event import StartingEvent
 
 CATCH_UP_S = 24_000
-"""How far back an aggregator scans for events at startup. After an outage of all aggregators, older events are lost.
+"""Seconds of chain history that an aggregator scans for trigger events at startup.
 
-The window is much shorter than `MAX_EVENT_AGE_S`, because every aggregator restart rechecks each event in it.
+If all aggregators are down for longer, the older events start no executions. The value is kept small because every
+restart checks each event in this period again.
 """
 MAX_WATCHED = 100
 """Maximum number of event schedules that an aggregator serves.
 
-Each one costs a request per block, on the same RPC endpoint that phases depend on.
+Each schedule costs one RPC request per block. Too many of these requests would slow down the aggregator's work on
+phases.
 """
 
 
@@ -41,7 +43,7 @@ class Occurrence:
 
     schedule: Address
     at: int
-    """The due time in Unix seconds, or the event's block number for an event schedule."""
+    """When the occurrence is due: a Unix time for a time-based schedule, or a block number for an event schedule."""
     event: StartingEvent | None = None
 
 
@@ -70,7 +72,7 @@ class StartRejection:
     is_over: bool = False
     """True if the occurrence has already been started or is no longer due."""
     may_restart: bool = False
-    """True if the occurrence's execution can still fail without a result, which would cause a restart."""
+    """True if the occurrence may need a restart later, because its execution can still fail without a result."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +84,8 @@ class ScheduleOverview:
     creator: Address
     workflow: str
     next_at: int | None
-    """The time of the earliest occurrence not yet started, which may be in the past. None if no occurrence remains."""
+    """The time of the next occurrence to start, which may be in the past. None if the schedule has no more occurrences.
+    """
     is_paused: bool
     balance_wei: int
     starts: str = ""
@@ -99,7 +102,7 @@ class ScheduleOverview:
     can_pay: bool = True
     """True if the deposit covers a start at the current gas price."""
     is_registered: bool = True
-    """False if the workflow is not known to be registered by `creator`."""
+    """True if `creator` is known to have registered the schedule's workflow."""
 
     @property
     def is_creator_owned(self) -> bool:
@@ -117,12 +120,16 @@ class OccurrenceOutcome:
     """The outcome of an occurrence."""
 
     at: int
-    """The due time in Unix seconds, or 0 for a manual start by the owner. For an event, the transaction hash."""
+    """Identifies the occurrence.
+
+    For a time-based schedule, this is the due time in Unix seconds, or 0 if the owner started the execution manually.
+    For an event schedule, this is the hash of the event's transaction.
+    """
     outcome: str
-    """"started", "skipped" or "missed"."""
+    """What happened to the occurrence: "started", "skipped" or "missed"."""
     execution_id: ExecutionId | None = None
     until: int | None = None
-    """For a missed run, the exclusive end of the missed time range. None for other outcomes."""
+    """The time at which a period of missed occurrences ends (exclusive). None unless the outcome is "missed"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +139,7 @@ class StartedExecution:
     schedule: Address
     execution_id: ExecutionId
     is_paid: bool = field(default=False, compare=False)
-    """True if the schedule has reimbursed the start. Only schedules from the contract's first release report this."""
+    """True if the schedule has reimbursed the start. The flag is only meaningful for the contract's first release."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,10 +154,10 @@ class EventSchedule:
     since: BlockNumber
     """Events in blocks before this block do not trigger the schedule."""
     at_least: int | None = 0
-    """The minimum value of the first word of the event's data.
+    """The minimum value that an event must carry to trigger the schedule. The value is the first 32 bytes of its data.
 
-    None marks a first-release schedule, which reimburses a start only after the execution's first result and never
-    restarts an event.
+    None means that the schedule comes from the contract's first release. Such a schedule reimburses a start only after
+    the execution's first result. It also never restarts a failed execution.
     """
 
 
@@ -178,17 +185,22 @@ class Schedules(Protocol):
         ...
 
     async def list_served_schedules(self, for_events: bool) -> tuple[ScheduleOverview, ...]:
-        """Return the event schedules or the time-based schedules to serve, highest priority first.
+        """Return the schedules to serve, highest priority first. `for_events` selects event or time-based schedules.
 
-        Schedules owned by their workflow's creator come first, then the others by deposit. Anyone can create any number
-        of schedules, so each call makes a bounded number of requests, and later calls discover the rest of a long list.
+        Schedules that belong to their workflow's creator come first. The other schedules follow, ordered by deposit.
+
+        Each call makes a limited number of requests, because anyone can create schedules. A very long list is therefore
+        discovered over several calls.
         """
         ...
 
     async def read_overviews(
         self, which: Sequence[Address], for_events: bool = False
     ) -> tuple[ScheduleOverview, ...]:
-        """Read the current state of the given schedules, which must all be of the type that `for_events` selects."""
+        """Read the current state of the given schedules.
+
+        If `for_events` is True, all must be event schedules. Otherwise, all must be time-based schedules.
+        """
         ...
 
     async def occurrence_outcomes(
@@ -198,16 +210,23 @@ class Schedules(Protocol):
         ...
 
     async def scan_events(self, waiting: tuple[EventSchedule, ...], since: BlockNumber | None) -> EventScan:
-        """Find the events that match the schedules, from block `since` on, or within `CATCH_UP_S` if `since` is None.
+        """Find the events that trigger the given schedules.
 
-        If a schedule has very many events, only the first ones are returned, and `through` is the last block scanned.
+        The scan starts at block `since`. If `since` is None, the scan covers the last `CATCH_UP_S` seconds.
+
+        The scan stops early if a schedule has very many events. The result's `through` field gives the last block that
+        was scanned.
         """
         ...
 
     async def started_executions(
         self, waiting: tuple[EventSchedule, ...], starter: Address
     ) -> tuple[StartedExecution, ...]:
-        """Return the executions that `starter` started for these schedules within `CATCH_UP_S`, whether paid or not."""
+        """Return the executions that the account `starter` started for these schedules in the last `CATCH_UP_S`
+        seconds.
+
+        Both reimbursed and unreimbursed starts are included.
+        """
         ...
 
     async def prepare_payment(
@@ -219,9 +238,9 @@ class Schedules(Protocol):
     async def prepare_start(
         self, occurrence: Occurrence, sender: Address
     ) -> StartOccurrence | StartRejection:
-        """Simulate the start of an occurrence, and return the call to send or the reason why it would fail.
+        """Simulate the start of an occurrence. Return the call to send, or the reason why the start would fail.
 
-        If an event's execution ended without a result or started before the event, the returned call is a restart.
-        Starts that operators would reject are not prepared.
+        An event may already have an execution that ended without a result, or that was started before the event. The
+        returned call then restarts that execution. No call is returned for an execution that operators would reject.
         """
         ...

@@ -1,6 +1,7 @@
-"""Restarts the execution for an event if the latest execution has no result and can no longer produce one.
+"""Starts a new execution for an event whose latest execution can no longer produce a result.
 
-This happens if operators were down, or if the execution started before its event, in which case operators reject it.
+An execution can end without a result because operators were down. Operators also reject an execution that was started
+before its event occurred.
 """
 
 from collections.abc import Awaitable, Callable
@@ -24,13 +25,16 @@ MAX_PAID_STARTS = 3
 Executions that started before the event do not count, because operators reject them.
 """
 INITIAL_BACKOFF_S = 60
-"""Minimum time from the first paid execution's start to a restart. The delay grows tenfold with each restart."""
+"""Minimum seconds before an event's execution is restarted, counted from the start of the first paid execution.
+
+The delay grows tenfold with each restart.
+"""
 MAX_PAGES = 50
-"""Maximum number of block ranges searched per call for an execution that started before its event."""
+"""Maximum number of block ranges that one call searches to find an execution that was started before its event."""
 CACHE_SIZE = 10_000
 
 Simulate = Callable[[bytes], Awaitable[StartOccurrence | StartRejection]]
-"""Simulates a schedule's calldata, and returns the call to send or the reason why it would fail."""
+"""A function that simulates a call to a schedule. It returns the call to send, or the reason why the call fails."""
 
 
 @dataclass(slots=True)
@@ -45,7 +49,10 @@ class EventRestarts:
     _searched_to: BoundedCache[Occurrence, BlockNumber] = field(
         default_factory=lambda: BoundedCache(CACHE_SIZE)
     )
-    """The block at which to continue searching backwards for an execution that was started before its event."""
+    """For each event, the block at which an unfinished backward search continues.
+
+    The search looks for an execution that was started before the event occurred.
+    """
 
     async def prepare_restart(
         self, chain: Chain, occurrence: Occurrence, simulated: Simulate
@@ -92,7 +99,11 @@ class EventRestarts:
         return found
 
     async def _find_execution_before_event(self, chain: Chain, occurrence: Occurrence) -> ExecutionId | None:
-        """Return the latest execution from before the event's block, or None if it has not been found yet."""
+        """Search backward for an execution that was started for this event before the event occurred.
+
+        Returns the latest such execution, or None. An unfinished search also returns None, and continues on the next
+        call.
+        """
         read, pages = _started_logs_reader(chain, occurrence), 0
         first = await chain.start_block()
         last = self._searched_to.pop(occurrence, BlockNumber(occurrence.at - 1))
@@ -109,7 +120,9 @@ class EventRestarts:
         return None
 
     async def _matches_occurrence(self, chain: Chain, started: ChainLog, occurrence: Occurrence) -> bool:
-        """Return True if the `Started` log belongs to this occurrence's event. A transaction can emit many events."""
+        """Return True if the `Started` log refers to exactly this event, and not to another event in the same
+        transaction.
+        """
         execution_id, event = ExecutionId(started.topics[2]), occurrence.event
         assert event is not None
         if execution_id not in self._events:
@@ -129,18 +142,20 @@ def _started_logs_reader(chain: Chain, occurrence: Occurrence) -> Read[tuple[Cha
 async def _has_stream(chain: Chain, execution: ExecutionView) -> bool:
     """Return True if the execution's workflow has a stream phase.
 
-    This matters for restarts, because operators refuse to run a stream if a third party called the schedule to start
-    it.
+    Operators refuse to run a stream if a third party triggered the schedule. Such an execution may therefore need a
+    restart.
     """
     workflow = await chain.workflow(execution.workflow_id)
     return workflow is not None and any(phase.is_stream for phase in workflow.definition.phases)
 
 
 async def _should_restart(chain: Chain, ended: ExecutionView, is_early: bool) -> bool:
-    """Return True if the ended execution should be replaced by a new execution for the same event.
+    """Return True if an event's ended execution should be replaced by a new execution.
 
-    A failed execution is restarted, and a cancelled one is not. A completed execution is restarted if it started before
-    its event (`is_early`), or if a phase timed out and no phase has a result.
+    A failed execution is replaced, and a cancelled execution is not. A completed execution is replaced in two cases:
+
+    - The execution was started before its event occurred (`is_early`).
+    - A phase timed out, and no phase has a result.
     """
     if ended.status is not ExecutionStatus.COMPLETED:
         return ended.status is ExecutionStatus.FAILED
@@ -158,7 +173,7 @@ async def _should_restart(chain: Chain, ended: ExecutionView, is_early: bool) ->
 
 
 def _is_start_reimbursed(started: ChainLog) -> bool:
-    """Return True if the schedule paid for this start. Unpaid third-party starts do not count towards the limit."""
+    """Return True if the schedule paid for this start. Only paid starts count toward `MAX_PAID_STARTS`."""
     match load_contract("EventSchedule").event(list(started.topics), started.data):
         case _, {"spent": spent}:
             return bool(spent)

@@ -11,7 +11,7 @@ from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, Sch
 from hourglass.reasons import Reason
 
 UNSERVED_GRACE_S = 120
-"""Grace period before a due occurrence is reported as unserved. An aggregator should have started it by then."""
+"""Seconds for which an occurrence may be due before the status reports that no aggregator has started it."""
 LOW_DEPOSIT_WARNING_S = 3 * 86_400
 """Warn if the deposit is estimated to run out within this many seconds."""
 SIGNIFICANT_DIGITS = 4
@@ -58,11 +58,17 @@ class MissedOccurrence:
 
     run: OccurrenceOutcome
     refusal: str | None = None
-    """The contract error that prevented the start. An empty string means there was no error, and None means unknown."""
+    """The contract error that prevented the start.
+
+    The value is an empty string if there was no error, and None if the error is unknown.
+    """
 
 
 def latest_missed_run(runs: Sequence[OccurrenceOutcome]) -> OccurrenceOutcome | None:
-    """Return the latest skipped or missed run, or None if later runs have started normally. `runs` is oldest first."""
+    """Return the schedule's most recent skipped or missed occurrence.
+
+    The result is None if the schedule has run normally since then. `runs` must be ordered oldest first.
+    """
     if runs and runs[-1].outcome == "skipped":
         return runs[-1]
     # The contract logs a missed occurrence together with the next start, so it is the second-to-last run.

@@ -85,7 +85,10 @@ async def diagnose_schedule(
 async def _latest_due_occurrence(
     schedules: EvmSchedules, overview: ScheduleOverview, now: int
 ) -> tuple[Occurrence | None, PossibleStart | None]:
-    """Return the latest occurrence that may still need to be started, or `(None, None)`."""
+    """Return the latest occurrence that may still need a start, and since when it has been due.
+
+    If there is no such occurrence, the result is `(None, None)`.
+    """
     if overview.awaits is not None:
         happened = await schedules.scan_events((overview.awaits,), None)
         if not happened.occurrences:

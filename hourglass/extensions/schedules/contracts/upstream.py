@@ -12,9 +12,10 @@ from hourglass.workflow.identifiers import Address
 async def check_upstream(
     authorization: Authorization, creator: Address, occurrence: Occurrence
 ) -> StartRejection | None:
-    """Return a rejection if the occurrence was triggered by the result of an unauthorized third-party execution.
+    """Check an occurrence that another workflow's result triggered. Return a rejection, or None if it may start.
 
-    `creator` is the creator of the workflow that the schedule starts. Returns None otherwise. Raises ChainError.
+    The occurrence is rejected if an unauthorized third party started the execution that produced the result. `creator`
+    is the creator of the workflow that the schedule starts. Raises ChainError.
     """
     event = occurrence.event
     upstream = None if event is None else await authorization.find_unauthorized_upstream(creator, event)

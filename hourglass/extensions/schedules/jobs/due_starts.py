@@ -8,9 +8,12 @@ from hourglass.extensions.schedules.contracts.port import EventScan, EventSchedu
 from hourglass.workflow.identifiers import Address, BlockNumber
 
 CHECKS_UNTIL_FINAL = 3
-"""Number of checks (about 150 s) after which an event's start is treated as safe from reorgs and can be dropped."""
+"""How many times a started execution is checked before it counts as safe from reorgs. The checks take about 150 s."""
 MAX_RECHECKED_STARTS = 1_000
-"""Maximum number of started events per schedule that are kept for rechecking."""
+"""Maximum number of events per schedule that stay tracked after their executions have started.
+
+These events are checked again, in case an execution needs a restart.
+"""
 
 
 @dataclass(slots=True, eq=False)
@@ -20,7 +23,7 @@ class DueStart:
     occurrence: Occurrence
     progress: RetryState
     may_restart: bool = False
-    """True if the started execution can still fail without a result, which would cause a restart."""
+    """True if the occurrence may need a restart later, because its execution can still fail without a result."""
 
     @property
     def is_started(self) -> bool:
@@ -50,9 +53,10 @@ class DueStarts:
     def update_timed_occurrences(
         self, schedules: Iterable[Address], due: Sequence[Occurrence], now: float
     ) -> bool:
-        """Replace the due occurrence of each given time-based schedule, keeping starts that are in flight.
+        """Update the due occurrences of the given time-based schedules.
 
-        Returns True if any of these schedules has a tracked occurrence.
+        An old occurrence is kept only while its start is in progress. Returns True if any of these schedules has an
+        occurrence afterwards.
         """
         due_at, has_any = {occurrence.schedule: occurrence for occurrence in due}, False
         for schedule in schedules:
@@ -69,11 +73,12 @@ class DueStarts:
     def merge_events(
         self, schedule: EventSchedule, first: BlockNumber, happened: EventScan, now: float
     ) -> bool:
-        """Merge a scan of a schedule's events from block `first` on. Return True if the schedule has tracked
-        occurrences.
+        """Update a schedule's tracked events with the results of a scan that began at block `first`.
 
-        Drops events that a reorg removed, and events from before the owner last resumed the schedule. Any other event
-        stays tracked until its start is final.
+        An event is dropped if a reorg removed it, or if it occurred before the owner last resumed the schedule. Any
+        other event stays tracked until its start is final.
+
+        Returns True if the schedule has any tracked events afterwards.
         """
         known, found = self.by_schedule.pop(schedule.address, {}), dict.fromkeys(happened.occurrences)
         kept = {
@@ -101,7 +106,7 @@ class DueStarts:
         return bool(kept)
 
     def retain_schedules(self, schedules: Collection[Address]) -> None:
-        """Drop the occurrences of all schedules that are not in `schedules`, unless a start is in flight."""
+        """Stop tracking the schedules that are not in `schedules`. Starts that are already in progress are kept."""
         for removed in self.by_schedule.keys() - schedules:
             if not any(start.progress.is_in_flight for start in self.by_schedule[removed].values()):
                 del self.by_schedule[removed]

@@ -16,16 +16,22 @@ from hourglass.extensions.schedules.jobs.due_starts import DueStarts
 from hourglass.workflow.identifiers import Address, BlockNumber
 
 REORG_WINDOW = BlockSpan(SETTLED_SPAN.seconds, 256)
-"""The recent blocks that each poll scans again, because a reorg could still replace them."""
+"""How far back each poll scans blocks again, in case a reorg has replaced them."""
 MAX_RESCANNED_EVENTS = 100
 """Maximum number of events that each poll reads again. If there are more, the rescanned block range shrinks."""
 MAX_WAITING_EVENTS = 200
 """Polling for a schedule pauses while this many of its events are waiting to be started."""
 THIRD_PARTY_CONCURRENCY = 8
-"""Concurrency limit for scans of third-party schedules. Schedules of workflow creators are not limited."""
+"""Maximum number of third-party schedules that are scanned for events at the same time.
+
+The limit does not apply to a schedule that belongs to its workflow's creator.
+"""
 
 WaitForChange = Callable[[object], Awaitable[object]]
-"""Waits until the chain or the schedule list has changed since the given token, and returns a new token."""
+"""A function that waits for a new block or a refresh of the schedule list.
+
+The function returns a marker of the current state. Pass that marker to the next call to wait for the next change.
+"""
 
 
 @dataclass(slots=True)
@@ -36,7 +42,7 @@ class EventReader:
     starts: DueStarts
     wait_for_change: WaitForChange
     wakeup: asyncio.Event
-    """Set when a poll finds events, to wake the start job."""
+    """An `asyncio.Event` that wakes the job that starts executions. It is set when a poll finds trigger events."""
     block_s: Callable[[], float]
     _watched: dict[Address, ScheduleOverview] = field(default_factory=dict)
     _followed: set[Address] = field(default_factory=set)

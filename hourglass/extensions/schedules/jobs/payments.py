@@ -1,8 +1,8 @@
-"""The aggregator job that collects reimbursements from first-release event schedules.
+"""The aggregator job that collects gas reimbursements from event schedules of the contract's first release.
 
-These schedules reimburse a start only after operators have certified a result, and only if enough deposit remains.
-Outstanding payments are derived from on-chain logs, so they include transactions that were mined after a restart or
-while the RPC endpoint lagged.
+These schedules reimburse a start only after operators have certified a result, and only if enough deposit remains. The
+job finds outstanding payments in the chain's logs. It therefore also finds starts that were mined while the node was
+down or its RPC endpoint lagged.
 """
 
 import asyncio
@@ -27,10 +27,10 @@ from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
 
 MAX_UNPAID_STARTS = 5
-"""Maximum number of starts that the aggregator sends for a third party's schedule before it is reimbursed.
+"""Maximum number of unreimbursed starts that the aggregator allows a third party's schedule.
 
-The limit applies to event schedules from the contract's first release. They pay only after a result, and the owner can
-withdraw the deposit before then.
+The limit applies to event schedules from the contract's first release. These schedules pay only after an execution has
+a result. The owner could withdraw the deposit before then, and never pay.
 """
 
 log = structlog.get_logger(__name__)

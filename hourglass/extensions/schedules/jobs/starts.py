@@ -1,10 +1,10 @@
-"""The aggregator job that starts the executions that schedules have due.
+"""The aggregator job that starts scheduled executions when they are due.
 
-The schedule contracts determine what is due and accept each start only once, so this job keeps only retry state. After
-a restart, a reorg or a dropped transaction, the contract still reports the occurrence as due.
+The schedule contracts determine what is due, and accept each start only once. This job therefore keeps only retry
+state. If a start is lost to a reorg or a dropped transaction, the contract still reports the occurrence as due.
 
-Anyone can create schedules. To keep slow reads from delaying other schedules, the job polls time-based and event
-schedules separately, and also separates workflow creators' schedules from third-party schedules.
+Anyone can create a schedule that is slow to read. To limit the effect on other schedules, the job polls time-based and
+event schedules separately. It also polls third parties' schedules separately from those of workflow creators.
 """
 
 import asyncio
@@ -53,18 +53,18 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, Exe
 LIST_REFRESH_S = 30.0
 """Maximum interval between refreshes of the schedule lists."""
 LIST_REFRESH_POLLS = 30
-"""The interval between refreshes of the schedule lists, as a number of chain polls.
+"""The number of chain polls between two refreshes of the schedule lists.
 
-A local network polls often, so new schedules are discovered quickly there.
+A local network polls the chain often, and therefore finds new schedules quickly.
 """
 MIN_LIST_REFRESH_S = 1.0
 DUE_CHECK_INTERVAL_S = 1.0
-"""Upper bound on the pause between checks for due occurrences. Occurrences have a resolution of one second."""
+"""Maximum seconds between two checks for due occurrences."""
 DUE_CHECK_POLLS = 20
 MAX_QUERIES_PER_POLL = 50
 """Maximum number of schedules queried per poll for a due occurrence. Each query costs one request."""
 MAX_REVERT_BACKOFF_S = 3_600.0
-"""Maximum backoff for an owner whose starts repeatedly revert on chain."""
+"""Maximum seconds for which the job pauses an owner's schedules after their starts have repeatedly reverted."""
 MISSED_CACHE_TTL_S = 30.0
 """Cache lifetime of a schedule's missed occurrences, which are used only for display."""
 MISSED_LOOKBACK = BlockSpan(4_000, 2_000)
@@ -142,7 +142,7 @@ class StartWork(Work[DueStart]):
     """The last known state of the time-based schedules."""
     for_events: dict[Address, ScheduleOverview] = field(default_factory=dict)
     _list_refreshes: int = 0
-    """The number of list refreshes so far. A change triggers a poll, because a new schedule may already be due."""
+    """A counter of the refreshes of the schedule lists. Each increase makes the job check for due occurrences."""
     _unpaid_backoff: AddressBackoff = field(
         default_factory=lambda: AddressBackoff(
             SCHEDULE_RETRY_POLICY.initial_backoff_s, SCHEDULE_RETRY_POLICY.max_backoff_s
@@ -152,9 +152,9 @@ class StartWork(Work[DueStart]):
     _revert_backoff: AddressBackoff = field(
         default_factory=lambda: AddressBackoff(SCHEDULE_RETRY_POLICY.initial_backoff_s, MAX_REVERT_BACKOFF_S)
     )
-    """Backoff after a start that passed simulation but reverted on chain.
+    """The retry delays after starts that passed simulation but reverted on-chain.
 
-    The key is the owner for third-party schedules, and the schedule itself for schedules of a workflow's creator.
+    A schedule that belongs to its workflow's creator has its own delay. Other schedules share one delay per owner.
     """
     _missed: MissedRuns = field(init=False)
     _logged_debtors: set[Address] = field(default_factory=set)
@@ -240,7 +240,10 @@ class StartWork(Work[DueStart]):
         )
 
     async def _wait_for_change(self, before: object = None) -> object:
-        """Wait for a new block or list refresh since the token `before`, and return a new token."""
+        """Wait for a new block or a refresh of the schedule lists, and return a marker of the current state.
+
+        `before` is the marker that the previous call returned.
+        """
         if before is not None:
             await asyncio.sleep(min(DUE_CHECK_INTERVAL_S, DUE_CHECK_POLLS * self.poll_interval_s))
         while self.head is not None and (self.head, self._list_refreshes) == before:
@@ -248,7 +251,10 @@ class StartWork(Work[DueStart]):
         return self.head, self._list_refreshes
 
     async def _poll_timed_schedules(self, is_own: bool) -> None:
-        """Poll the time-based schedules of workflow creators, or those of third parties, for due occurrences."""
+        """Poll one group of time-based schedules for due occurrences.
+
+        The group is either the schedules that workflow creators own, or the schedules that third parties own.
+        """
         poll_token, offset = await self._wait_for_change(), 0
         while True:
             now = None if self.head is None else self.head.timestamp
@@ -304,7 +310,7 @@ class StartWork(Work[DueStart]):
         return start.occurrence.schedule
 
     def group_concurrency_limit(self, start: DueStart) -> float:
-        """Return the schedule's concurrency limit, which is lower for schedules that reimburse late or never."""
+        """Return how many starts of this schedule may run at once. The limit is lower if the schedule might not pay."""
         schedule = start.occurrence.schedule
         return (
             MAX_UNPAID_STARTS - self.payments.count_unpaid_starts(schedule)
@@ -401,7 +407,7 @@ class StartWork(Work[DueStart]):
             )
 
     def _mark_started(self, start: DueStart, may_restart: bool) -> None:
-        """Mark the occurrence as started. It is rechecked with backoff, in case of a reorg or a failed execution."""
+        """Mark the occurrence as started. The job checks it again later, in case of a reorg or a failed execution."""
         start.may_restart = may_restart
         start.progress.mark_done(self.now)
 
@@ -412,7 +418,10 @@ class StartWork(Work[DueStart]):
     # ── Status for the console and metrics ────────────────────────────────────────────────────────────
 
     def snapshots(self) -> tuple[ScheduleSnapshot, ...]:
-        """Return the display state of all schedules: those of workflow creators first, then by deposit."""
+        """Return the state of all schedules, for display.
+
+        Schedules that belong to their workflow's creator come first. The other schedules follow, ordered by deposit.
+        """
         found = []
         for overview in sorted(self.overview, key=serving_priority):
             waiting = (
@@ -461,10 +470,10 @@ def _may_start(overview: ScheduleOverview) -> bool:
 
 
 def _may_be_due(overview: ScheduleOverview, now: int | None) -> bool:
-    """Return True if the schedule may have a due occurrence at the chain time `now`, which is None if unknown.
+    """Return True if the schedule may have a due occurrence. `now` is the chain time, or None if that is unknown.
 
-    A schedule owned by its workflow's creator qualifies even without a deposit. Its start then fails with an error that
-    shows the creator what is missing.
+    A schedule that belongs to its workflow's creator is considered even without a deposit. The start then fails, and
+    the error tells the creator what is missing.
     """
     if (
         not is_active(overview)
@@ -476,7 +485,10 @@ def _may_be_due(overview: ScheduleOverview, now: int | None) -> bool:
 
 
 def rotation_seed(occurrence: Occurrence) -> ExecutionId:
-    """Return the seed of the occurrence's leader rotation: the event's transaction hash, or the schedule and time."""
+    """Return the value that determines the order in which aggregators take turns to start this occurrence.
+
+    For an event, the value is the transaction hash. Otherwise it is derived from the schedule and the due time.
+    """
     if occurrence.event is not None:
         return ExecutionId(occurrence.event.transaction_hash)
     moment = occurrence.at.to_bytes(WORD_BYTES - len(occurrence.schedule), "big")
