@@ -82,7 +82,7 @@ class Extension(Protocol):
         return ()
 
     def response_handlers(self) -> Mapping[ContractKind, ResponseHandler]:
-        """Return the extension's handlers for operators' responses, keyed by the `ContractKind` that each one handles."""
+        """Return the extension's handlers for operators' responses, keyed by `ContractKind`."""
         return {}
 
     def transaction_labels(self) -> Mapping[type[Call], str]:

@@ -369,7 +369,10 @@ class LeaderRotation:
     async def poll_allowlist(
         self, read: Callable[[], Awaitable[tuple[Address, ...]]], was_read: Callable[[], None]
     ) -> None:
-        """Read the contract's aggregator allowlist periodically until cancelled. `was_read` is called after each read."""
+        """Read the contract's aggregator allowlist periodically until cancelled.
+
+        `was_read` is called after each read.
+        """
         while True:
             listed = await retry_forever(read, what="aggregators")
             if listed != self.allowlist:

@@ -365,7 +365,10 @@ class SessionDriver:
         self.put(await self.spans.certify_with_span(effect.slot, partial(self._make_certificate, effect)))
 
     async def _make_certificate(self, effect: Certify) -> CertificateVerified | BadSigners:
-        """Build a certificate and verify its aggregate signature. If verification fails, find the invalid signatures."""
+        """Build a certificate and verify its aggregate signature.
+
+        If verification fails, find the invalid signatures.
+        """
         table, backend = self.session.terms.table, self.edges.backend
         certificate = await self.edges.checks.certify(table, effect.message_hash, effect.signatures, backend)
         if isinstance(certificate, BadSignatures):

@@ -32,7 +32,7 @@ class Executions(Protocol):
     chain: Chain
 
     def creator_if_initiator(self, execution_id: ExecutionId) -> Address | None:
-        """Return the workflow's creator if cached data shows that the creator started this execution, otherwise None."""
+        """Return the workflow's creator if the creator is known to have started this execution, otherwise None."""
         ...
 
     async def workflow(self, workflow_id: WorkflowId) -> RegisteredWorkflow:

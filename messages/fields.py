@@ -44,7 +44,7 @@ MAX_CERTIFICATE_BYTES = 131_072
 """The maximum certificate size, which is the size limit of a transaction."""
 UINT32 = 2**32 - 1
 MSGPACK_UINT = 2**64 - 1
-"""The codec for the largest integers that msgpack supports. Real chain IDs fit easily."""
+"""The largest integer that msgpack can encode. Real chain IDs are far smaller."""
 ECDSA_SIGNATURE_BYTES = 65
 BLS_SIGNATURE_BYTES = 64
 TASK_SLOT_FIELDS, REPORT_SLOT_FIELDS = 3, 4

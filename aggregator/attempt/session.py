@@ -194,7 +194,10 @@ class PhaseSession:
         return (RecordProblem(message.operator, reason),)
 
     def _is_nearly_due(self, tick: Tick) -> bool:
-        """Return True if the tick is due or almost due. The margin allows for operators whose clocks run slightly fast."""
+        """Return True if the tick is due or almost due.
+
+        The margin allows for operators whose clocks run slightly fast.
+        """
         if self.tick_tracker is None or not tick or tick in self.collections:
             return False
         open_soon = self.tick_tracker.open_ticks_at(self._tick_time + TOLERANCE_S)
@@ -481,7 +484,7 @@ class PhaseSession:
 
     @property
     def latest_collector(self) -> ResponseCollector | None:
-        """The collector that is currently in use: the latest tick's while ticks run, and otherwise the whole phase's."""
+        """The response collector of the whole phase. While ticks are still running, the latest tick's collector."""
         if not self.collections:
             return None
         return self.collections[WHOLE_PHASE if WHOLE_PHASE in self.collections else max(self.collections)]

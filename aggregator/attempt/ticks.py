@@ -113,7 +113,10 @@ class TickTracker:
 
     @property
     def count(self) -> int:
-        """The number of certified ticks. A stream drops its old ticks, so it uses the count stored in its latest value."""
+        """The number of certified ticks.
+
+        A stream drops its old ticks, so it uses the count stored in its latest value.
+        """
         latest = self._values[max(self._values)] if self._values else None
         return latest.count if isinstance(latest, StreamValue) else len(self.certified)
 

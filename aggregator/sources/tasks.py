@@ -39,7 +39,10 @@ class TaskSource:
         return "tasks"
 
     async def reset_from_block(self, first: BlockNumber) -> None:
-        """Clear the event history. Tasks that are still open in the mailbox are kept, so that their sessions continue."""
+        """Clear the event history.
+
+        Tasks that are still open in the mailbox are kept, so that their sessions continue.
+        """
         before, self.book = self.book.tasks_without_result, TaskIndex(has_full_history=False)
         for task in before:
             try:

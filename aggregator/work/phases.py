@@ -45,7 +45,7 @@ After that time, the node assumes that the RPC endpoint omitted the event.
 RESYNC_BACKOFF_S = 600.0
 """Initial delay between two rereads of the chain's history for one attempt. The delay doubles after each reread."""
 MAX_STEP_BACK_S = 60
-"""Maximum seconds by which the chain time may move backward without being treated as a fault.
+"""Maximum seconds by which the chain time may move backward. A larger step restarts all sessions.
 
 A reorg, or a switch to a lagging RPC endpoint, can move the chain time backward.
 """

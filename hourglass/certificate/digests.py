@@ -242,7 +242,7 @@ def ecdsa_certificate_digest(
 def key_registration_digest(
     registrar: Address, chain_id: ChainId, operator: Address, operator_set: OperatorSetId, key_data: bytes
 ) -> Digest:
-    """Return the EIP-712 digest that a BLS key signs to prove to `KeyRegistrar` that the operator holds the key."""
+    """Return the EIP-712 digest that a BLS key signs to prove its ownership to `KeyRegistrar`."""
     domain = _domain_separator(EIGENLAYER_DOMAIN_NAME, EIGENLAYER_DOMAIN_VERSION, chain_id, registrar)
     struct = _hash_words(
         BN254_KEY_REGISTRATION, operator, operator_set.avs, operator_set.number, keccak(key_data)
@@ -253,7 +253,7 @@ def key_registration_digest(
 def ecdsa_key_registration_digest(
     registrar: Address, chain_id: ChainId, operator: Address, operator_set: OperatorSetId, key: Address
 ) -> Digest:
-    """Return the EIP-712 digest that a secp256k1 key signs to prove to `KeyRegistrar` that the operator holds the key."""
+    """Return the EIP-712 digest that a secp256k1 key signs to prove its ownership to `KeyRegistrar`."""
     domain = _domain_separator(EIGENLAYER_DOMAIN_NAME, EIGENLAYER_DOMAIN_VERSION, chain_id, registrar)
     return _typed_data_digest(
         domain, _hash_words(ECDSA_KEY_REGISTRATION, operator, operator_set.avs, operator_set.number, key)

@@ -75,7 +75,10 @@ class StatementPart(StrictModel):
 
 
 class SlotPart(StrictModel):
-    """The slot in which the signatures were made. If the file sets `second_round`, the second signature has that round."""
+    """The slot in which the signatures were made.
+
+    If the file sets `second_round`, the second signature has that round.
+    """
 
     kind: ContractKind
     chain_id: BigInteger

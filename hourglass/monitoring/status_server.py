@@ -142,7 +142,10 @@ async def _redact_secrets(request: web.Request, handler: RequestHandler) -> web.
 
 
 def _accept_connection(runner: web.AppRunner) -> asyncio.BaseProtocol:
-    """Accept a connection. If too many connections are open, close the oldest, so that health probes can still connect."""
+    """Accept a connection.
+
+    If too many connections are open, close the oldest, so that health probes can still connect.
+    """
     server = runner.server
     if server is None:  # the server is shutting down
         return asyncio.Protocol()

@@ -25,7 +25,10 @@ class SchedulePages:
     """The job that starts scheduled executions, or None if the node serves no schedules."""
 
     def pages(self) -> list[ConsolePage]:
-        """Return the console's schedule pages. The list page gets a navigation link only if this node serves schedules."""
+        """Return the console's schedule pages.
+
+        The list page gets a navigation link only if this node serves schedules.
+        """
         return [
             ConsolePage(
                 "/console/schedules",

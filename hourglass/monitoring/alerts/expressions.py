@@ -191,7 +191,10 @@ class Now(Expression):
 
 @dataclass(frozen=True, slots=True)
 class Ignoring(Expression):
-    """PromQL's `ignoring (...)` modifier. It wraps a right-hand operand, so that series are paired without some labels."""
+    """PromQL's `ignoring (...)` modifier.
+
+    It wraps a right-hand operand, so that series are paired without some labels.
+    """
 
     inner: Expression
     ignored: tuple[str, ...]

@@ -341,7 +341,10 @@ class PendingDeliveries:
         self._classify_results()
 
     def record_execution(self, execution_id: ExecutionId, workflow_id: WorkflowId, number: int) -> None:
-        """Record an execution's workflow and number, as read from the state machine. Call `set_execution_count` first."""
+        """Record an execution's workflow and number, as read from the state machine.
+
+        Call `set_execution_count` first.
+        """
         assert self.started_before is not None
         self._started.setdefault(
             execution_id, _StartedExecution(workflow_id, number - self.started_before, UNKNOWN_BLOCK)

@@ -25,7 +25,7 @@ def build_create_call(
 ) -> CallContract:
     """Build the call that creates a time-based schedule.
 
-    A schedule with a fixed interval first runs at `first_at`, or at `now` if `first_at` is not set.
+    A schedule with a fixed interval first runs at `schedule.first_at`. The default is one interval after `now`.
     """
     terms = (
         str(creator),

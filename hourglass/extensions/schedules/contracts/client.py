@@ -449,7 +449,10 @@ class EvmSchedules(LogBasedSchedules):
         raise ChainError(Reason.UNKNOWN_NAME, f"Transaction 0x{tx_hash.hex()} did not create a schedule.")
 
     async def latest_schedule_of_owner(self, owner: Address, for_events: bool = False) -> Address:
-        """Return the account's newest schedule. `for_events` selects event schedules instead of time-based schedules."""
+        """Return the account's newest schedule.
+
+        `for_events` selects event schedules instead of time-based schedules.
+        """
         created = _factory_contract().event_topic("ScheduleCreated"), None, owner.rjust(WORD_BYTES, b"\0")
         read, head = partial(self.chain.logs_matching, self.address, created), await self.chain.head()
         async for _, logs in read_in_ranges(

@@ -15,7 +15,10 @@ MIN_START_GAS = 100_000
 
 
 def decode_timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> ScheduleOverview:
-    """Decode the state of a time-based schedule. The field `due_at` is left unset, and needs a separate contract call."""
+    """Decode the state of a time-based schedule.
+
+    The field `due_at` is left unset, and needs a separate contract call.
+    """
     schedule, owner, terms, limits, spending, next_at, balance = fields
     (per_day, max_gas_price, runs), spent = limits, decode_spending(spending)
     creator, workflow, found = decode_terms(terms, runs)
