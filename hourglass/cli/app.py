@@ -50,7 +50,10 @@ def root(
 
 
 def _unwrap_error(error: Exception) -> Exception:
-    """Unwrap exception groups to their first error, and convert file errors to ConfigError."""
+    """Return the error to show to the user.
+
+    An exception group is replaced by its first error. A file error is converted to a ConfigError.
+    """
     while isinstance(error, ExceptionGroup):
         error = error.exceptions[0]
     if isinstance(error, OSError) and error.filename is not None:

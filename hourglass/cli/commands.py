@@ -21,7 +21,10 @@ class CommandEntry(NamedTuple):
     target: str
     """The function or Typer app, as `module:attribute`."""
     summary: str
-    """The text in `hourglass --help`. For a function, it must equal the first paragraph of the docstring."""
+    """The command's one-line description in `hourglass --help`.
+
+    If `target` is a function, this text must equal the first paragraph of the function's docstring.
+    """
 
 
 SECTIONS = {
@@ -160,7 +163,7 @@ SECTIONS = {
         ),
     },
 }
-"""The commands by audience, in the order of `hourglass --help`."""
+"""The commands, grouped by the kind of user that needs them. `hourglass --help` lists them in this order."""
 COMMANDS = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
 DEVTOOLS = "hourglass.devtools"
 """The developer tools package, which an installation may omit."""
@@ -170,7 +173,7 @@ class LazyCommands(Mapping[str, Any]):
     """A mapping of command names to commands that imports each command on first access."""
 
     def __getitem__(self, name: str) -> Any:
-        """Raises KeyError for an unknown command."""
+        """Return the command with this name, importing it if necessary. Raises KeyError for an unknown name."""
         return _load_command(name, COMMANDS[name])
 
     def __iter__(self) -> Iterator[str]:

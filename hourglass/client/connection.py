@@ -15,7 +15,7 @@ from hourglass.records.sources import Sources
 
 T = TypeVar("T")
 MAX_BACKOFF_S = 5.0
-"""Maximum backoff between retries while the RPC endpoint is down, unless the poll interval is longer."""
+"""The longest delay between retries while the RPC endpoint is down, in seconds. A longer poll interval overrides it."""
 TRANSIENT_REASONS = RETRYABLE_RPC_REASONS | {Reason.ENDPOINT_REFUSED}
 """Transient errors that are retried, such as an endpoint outage or a lagging node."""
 
@@ -29,7 +29,9 @@ class Connection:
     """A connection to one `WorkflowStateMachine` contract."""
 
     chain: EvmChain
-    """Reads at the head block. Used to build transactions."""
+    """The chain client that reads the latest state, without waiting for confirmations. It is used to build
+    transactions.
+    """
     sender: TransactionSender | None
     """Signs and sends transactions. None for a read-only client."""
     poll_interval_s: float

@@ -1,7 +1,7 @@
-"""A resumable position in a phase's results, used to deduplicate them.
+"""A cursor that records which of a phase's results were already yielded, so that reading can resume without duplicates.
 
-A block number is not enough, because a reorg can move a result to another block. A cursor therefore stores a block that
-is too deep to be reorged, plus the results already yielded from that block on.
+A block number alone is not enough, because a reorg can move a result to another block. The cursor therefore stores two
+things: a block that is too old to be reorged, and the results yielded since that block.
 """
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
@@ -15,7 +15,7 @@ from hourglass.workflow.identifiers import SETTLED_DEPTH, BlockNumber, Execution
 
 VERSION = "1"
 EXECUTION_PREFIX_BYTES, RESULT_HASH_PREFIX_BYTES = 16, 8
-"""Lengths of the execution ID prefix and result hash prefix that identify a result in a cursor."""
+"""How many leading bytes of the execution ID and of the result's hash a cursor stores for each result."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +25,10 @@ class KnownResult:
     result: bytes
     """A prefix of the result's hash."""
     block: BlockNumber | None
-    """The block that contains the result. None if unknown or reorged out: the result may reappear in any later block.
+    """The number of the block that contains the result.
+
+    The value is None if the block is unknown, or if a reorg removed it. The result may then appear again in any later
+    block.
     """
 
 

@@ -30,10 +30,14 @@ from hourglass.workflow.release import with_release
 
 T = TypeVar("T")
 UNKNOWN_EXECUTION_GRACE_S = 30.0
-"""Seconds to wait for an unknown execution to appear. The endpoint may lag, or a reorg may mine it again later."""
+"""Seconds to wait for an execution that the RPC endpoint does not know yet.
+
+The endpoint may be lagging, or a reorg may have temporarily removed the execution.
+"""
 
 EXPLANATION_TIMEOUT_S = 5.0
-"""The timeout for explaining a failure, in seconds. It is added to the caller's own timeout."""
+"""Seconds allowed for finding out why an execution failed or is stuck. A call can exceed its own timeout by this much.
+"""
 
 
 @dataclass(slots=True, eq=False)
@@ -216,7 +220,7 @@ class Execution:
         return view
 
     async def _is_release_of(self, definition: WorkflowDefinition, view: PhaseView) -> bool:
-        """Return True if the execution runs this definition as part of any release."""
+        """Return True if the execution runs this definition, ignoring which release the registered workflow belongs to."""
         registered = await self._connection.chain.workflow(view.workflow_id)
         if registered is None:
             raise ChainError(

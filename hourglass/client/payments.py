@@ -33,10 +33,10 @@ async def prepare_fee_payment(
     tell: FeeCallback,
     taken_by: Address | None = None,
 ) -> tuple[int, str]:
-    """Prepare a fee payment. Return the wei to send with the call, and the formatted price.
+    """Prepare to pay a fee. Return the wei to send with the call, and the price as text.
 
-    If the price is in a token, this first sends an ERC-20 approval for the vault, or for `taken_by` if another contract
-    collects the fee. Raises ConfigError(FEE_NOT_MET), before sending anything, if the price exceeds `max_fee`.
+    A fee in tokens needs an ERC-20 approval, which this function sends. The approved spender is `taken_by` if given,
+    and otherwise the fee vault. If the price exceeds `max_fee`, nothing is sent and ConfigError(FEE_NOT_MET) is raised.
     """
     currency = await read_currency(chain, price.token)
     formatted_price = currency.format_amount(price.amount)

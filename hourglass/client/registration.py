@@ -59,18 +59,20 @@ async def register(
     other_chains: Iterable[int] = (),
     drop_release: bool = False,
 ) -> Registration:
-    """Register the definition and pay the fee, unless it is already the latest version and `again` is False.
+    """Register a workflow definition and pay the fee.
 
-    Consumers on the source chain are configured in `deliveries`, and consumers on destination chains in `reports`. For
-    the chains in `other_chains`, existing consumers that the definition does not list are removed.
+    If the definition is already the latest version, a new version is registered only with `again`.
 
-    A definition without a release replaces a released version only with `drop_release`, because schedules would switch
-    at once to a version that the release's operators do not serve.
+    Consumers on the source chain are set in the `deliveries` contract. Consumers on destination chains are set in the
+    `reports` contract. On the chains in `other_chains`, consumers that the definition no longer lists are removed.
+
+    If the latest version runs a release, a definition without a release needs `drop_release`. Schedules switch to a new
+    version at once, and operators that have only the release could not run that version.
 
     Raises:
-        ConfigError: The fee exceeds `max_fee` (FEE_NOT_MET), the contract is too old (CONTRACT_OUTDATED), the
-            definition has consumers and `deliveries` or `reports` is missing (INVALID_CONFIG), or it would replace a
-            release (RELEASE_DIFFERS).
+        ConfigError: The fee exceeds `max_fee` (FEE_NOT_MET), or the contract is too old (CONTRACT_OUTDATED). Also
+            raised if consumers need a missing `deliveries` or `reports` (INVALID_CONFIG), or if `drop_release` is
+            needed (RELEASE_DIFFERS).
         ChainError: An RPC request or a transaction failed.
     """
     if definition.consumers and deliveries is None:
@@ -113,7 +115,7 @@ async def register(
 def is_already_registered(
     latest: RegisteredWorkflow, definition: WorkflowDefinition, sources: tuple[Address, ...]
 ) -> bool:
-    """Return True if the latest version has this definition, including its release, and these trigger sources."""
+    """Return True if the workflow's latest version already has the same definition, release and trigger sources."""
     has_same_hash = latest.definition_hash == definition_hash(definition)
     return has_same_hash and set(latest.authorized_triggers) == set(sources)
 

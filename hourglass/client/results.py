@@ -34,8 +34,9 @@ normal if the RPC endpoint lags.
 CURSOR_CATCH_UP_TIMEOUT_S = 10.0
 """Seconds to wait for an endpoint to catch up with a cursor, before assuming that the cursor is from another chain."""
 EXECUTION_CACHE_SIZE = 10_000
-"""The number of executions for which the client caches the indices of the followed phase. The cache lets the client
-skip other phases' results without an RPC request.
+"""The maximum number of executions for which the client remembers which phases it follows.
+
+With this cache, the client can skip the results of other phases without an RPC request.
 """
 UNKNOWN_TIME = datetime.fromtimestamp(0, UTC)
 
@@ -62,9 +63,10 @@ class Result(Generic[T]):
     """
     block: BlockNumber
     replaces: bool
-    """True if this result replaces one of the same execution that was yielded earlier and then reorged out."""
+    """True if an earlier result of the same execution was yielded and then removed by a reorg. This result replaces it.
+    """
     cursor: str
-    """Pass this to `Client.results` as `after` to resume after this result."""
+    """The position just after this result. To resume from here, pass it to `Client.results` as `after`."""
     time: datetime = UNKNOWN_TIME
     """The timestamp of the block that contains the result."""
 
@@ -175,9 +177,10 @@ async def _wait_for_cursor_block(connection: Connection, cursor: Cursor) -> None
 async def _confirm_event(
     connection: Connection, logged: LoggedEvent, completed: PhaseCompleted
 ) -> tuple[ExecutionView, Block] | None:
-    """Wait until contract state confirms the event, and return its execution and block, or None after a reorg.
+    """Wait until the contract's state agrees with a result event, then return the event's execution and block.
 
-    Raises ChainError(ENDPOINTS_DISAGREE) if the state keeps contradicting the event.
+    Returns None if a reorg removed the event. Raises ChainError(ENDPOINTS_DISAGREE) if the state keeps contradicting
+    the event.
     """
     chain, contradictions = connection.confirmed_chain, 0
 
@@ -219,7 +222,10 @@ class PhaseVersionMatcher:
     creator: Address | None
 
     def find_phase_indices(self, registered: RegisteredWorkflow) -> tuple[PhaseIndex, ...]:
-        """Return the indices of the phase and its fallbacks in `registered`, or () if that workflow does not match."""
+        """Return the indices that the followed phase and its fallbacks have in the workflow `registered`.
+
+        The result is empty if `registered` is not a version of the followed workflow, or lacks the phase.
+        """
         definition = registered.definition
         if _without_time_limits(definition) == _without_time_limits(self.definition):
             return definition.fallback_chain(self.index)

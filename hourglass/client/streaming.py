@@ -48,9 +48,12 @@ ATTEMPT_CACHE_SIZE = 64
 VERSION_POLL_S = 1.0
 """The minimum time between checks for a new version of the workflow."""
 MAX_PENDING_VERSIONS = 3
-"""The number of newer versions without values that a reader stays subscribed to."""
+"""The maximum number of new workflow versions to stay subscribed to while waiting for their first value."""
 SWITCH_GRACE_S, SWITCH_POLL_S = 2.0, 0.05
-"""How long a new version's first value waits for earlier ticks of the old version, and how often it checks."""
+"""The timeout and the poll interval, in seconds, used when a stream switches to a new workflow version.
+
+The new version's first value is held back until the old version's earlier values arrive, or until the timeout.
+"""
 
 log = Logger()
 
@@ -109,11 +112,13 @@ class StreamVerifier:
         await self._check_time(proof.signed.time, view)
 
     async def _check_time(self, signed_at: ChainTime, view: PhaseView) -> None:
-        """Reject a value whose timestamp is after the attempt's deadline or in the future.
+        """Reject a value whose timestamp is after the attempt's deadline, or in the future.
 
-        The deadline check stops former operators from signing a current value in an old execution, whose operator table
-        still lists them. A future timestamp is rejected because readers accept only increasing timestamps, so it would
-        block later honest values.
+        An old execution's operator table may list operators that have since left. Without the deadline check, they
+        could sign a current value in that execution.
+
+        Readers accept only increasing timestamps. A value dated in the future would therefore block the honest values
+        that follow it.
         """
         if signed_at > view.deadline:
             detail = f"The value's time {signed_at} is after its execution's deadline, {view.deadline}."
@@ -126,7 +131,9 @@ class StreamVerifier:
             raise RefusedError(Reason.CERTIFICATE_REJECTED, f"The value's time {signed_at} is in the future.")
 
     async def _read_phase_view(self, execution: ExecutionId, attempt: Attempt) -> PhaseView:
-        """Return the attempt's pinned parameters. They never change, so they are cached."""
+        """Return the parameters that the contract fixed when the attempt started. They never change, so they are
+        cached.
+        """
         key = execution, attempt
         if key not in self._views:
             view = await self.chain.phase(execution, self.phase_index)
@@ -152,11 +159,19 @@ class _LatestValue:
         return 0 if self.proof is None else self.proof.signed.time
 
     def wants(self, version: int, time: int) -> bool:
-        """Return True for a later value of the current version, or for a newer version that has caught up."""
+        """Return True if a value with this workflow version and time should be accepted.
+
+        A value of the current version must be later than the latest value. A value of a newer version may also have the
+        same time.
+        """
         return time >= self.time if version > self.version else version == self.version and time > self.time
 
     async def add(self, version: int, proof: StreamProof, interval_s: int) -> None:
-        """Record a verified value. Before switching versions, let the old one deliver the ticks in between."""
+        """Record a verified value.
+
+        Before switching to a newer workflow version, wait briefly for any earlier values that the old version has yet
+        to deliver.
+        """
         with suppress(TimeoutError):
             async with asyncio.timeout(SWITCH_GRACE_S):
                 while version > self.version and 0 < self.time < proof.signed.time - interval_s:
@@ -234,7 +249,9 @@ class _Readers:
     _by_version: dict[int, list["asyncio.Task[None]"]] = field(default_factory=dict)
 
     def start(self, work: Coroutine[None, None, None]) -> "asyncio.Task[None]":
-        """Start a task that `close` stops, and whose exception reaches the consumer."""
+        """Start a background task. `close` stops the task. If the task fails, its exception is raised to the stream's
+        reader.
+        """
         task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

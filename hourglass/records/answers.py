@@ -14,7 +14,10 @@ from hourglass.workflow.identifiers import Address, Digest, Round
 SHARED_PROCESS_REASONS = frozenset(
     {Reason.HANDLER_TIMED_OUT, Reason.PERFORMER_CRASHED, Reason.PERFORMER_UNREACHABLE}
 )
-"""Failures that another workflow's handler may have caused, because several workflows share one performer process."""
+"""Reason codes for failures of the process that runs handlers.
+
+Several workflows share this process, so the handler of a different workflow may be at fault.
+"""
 EXPIRED_REQUEST_CODES = frozenset({Reason.PHASE_NOT_OPEN.code, Reason.DEADLINE_PASSED.code})
 """Refusal codes that an agent sends when it comes back online and processes a request that has expired."""
 BUS_FAILURE_CODES = frozenset(
@@ -45,13 +48,13 @@ class Problem:
     """The reason why an operator's response is missing or invalid, or why an aggregator cannot make progress."""
 
     code: str
-    """The reason code, which may come from a later release and be unknown to this one."""
+    """The reason code. A node that runs newer software may report a code that is unknown here."""
     source: Source
     detail: str = ""
     at: float | None = None
     """Unix time at which the problem was last reported."""
     results: tuple[bytes, ...] = ()
-    """The results that the operator signed, if the problem concerns them."""
+    """The results that the operator signed. Empty unless the problem is about those results."""
 
     @property
     def reason(self) -> Reason | None:
@@ -75,7 +78,10 @@ class OperatorResponse:
     """One operator's responses to one attempt or tick."""
 
     observed: bytes | None = None
-    """The observed value. Empty if the source reports only that the operator made an observation."""
+    """The value that the operator observed, or None if no observation is known.
+
+    Empty bytes mean that the operator made an observation, but the source did not report the value.
+    """
     observed_at: float | None = None
     signed: tuple[SignedResult, ...] = ()
     problem: Problem | None = None
@@ -149,8 +155,8 @@ def responses_from_problems(problems: Mapping[Address, Problem]) -> OperatorResp
 def merge_responses(parts: Iterable[OperatorResponses]) -> OperatorResponses:
     """Merge the responses from several sources.
 
-    If two sources report a problem for the same operator, the earlier source wins unless the later problem is more
-    informative.
+    Only one problem is kept per operator. The problem from the first source is kept, unless another source gives a more
+    informative one.
     """
     sources = list(parts)
     answers: dict[Address, OperatorResponse] = {}
@@ -196,9 +202,9 @@ def _is_more_informative(candidate: Problem | None, current: Problem | None) -> 
 
 
 def _drop_late_request_problem(answer: OperatorResponse) -> OperatorResponse:
-    """Drop a TICK_MISSED problem if the operator did respond to the tick.
+    """Remove a TICK_MISSED problem from the response of an operator that did respond to the tick.
 
-    In that case, the operator refused only a repeated request that arrived after the tick had ended.
+    Such a problem comes from a duplicate request that arrived after the tick had ended.
     """
     if answer.has_responded and answer.problem is not None and answer.problem.reason is Reason.TICK_MISSED:
         return replace(answer, problem=None)

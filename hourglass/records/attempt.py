@@ -61,7 +61,9 @@ class PhaseAttempt:
     as_of: ChainTime
     """The chain's time when this attempt was read."""
     waiting: bool = False
-    """True if the phase's trigger has not been activated, or was never activated before the attempt ended."""
+    """True if the phase needs a trigger and has not been triggered. This stays True if the attempt ends without a
+    trigger.
+    """
     reported_at: ChainTime | None = None
     """Time at which the timeout was reported on-chain, or None if it was not reported."""
     certified: CertifiedResult | None = None
@@ -145,7 +147,7 @@ class PhaseAttempt:
 
     @property
     def is_condition_met(self) -> bool:
-        """True if the dependency results alone satisfy the phase's condition, so operators had nothing to wait for."""
+        """True if the results of the phase's dependencies are enough to satisfy its condition."""
         if not self.phase.trigger_condition:
             return False
         condition = decode(self.phase.trigger_condition, self.phase.dependencies)
@@ -168,8 +170,8 @@ class PhaseAttempt:
         return tuple(member.address for member in self.table.operators if member.address in addresses)
 
     def combined_stake(self, operators: Iterable[Address], column: int = 0) -> StakeWeight:
-        """Return the operators' combined stake. `column` selects the stake weight type, of which a table may have
-        several.
+        """Return the total stake of these operators. A table can hold several kinds of stake weight, and `column`
+        selects one.
         """
         return self.table.weight_of(operators)[column]
 

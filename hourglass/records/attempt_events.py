@@ -51,7 +51,8 @@ class AttemptEvents(Generic[E]):
     """The events that started and ended one phase attempt."""
 
     started: PhaseStarted
-    """The start event, with `waiting` and `inputs_hash` updated to their final values."""
+    """The attempt's `PhaseStarted` event. Its `waiting` and `inputs_hash` fields include changes made by later events.
+    """
     first: E
     """The event that started the attempt."""
     execution: ExecutionState
@@ -85,7 +86,10 @@ class AttemptEvents(Generic[E]):
 
 
 def reconstruct_attempts(events: Iterable[E]) -> list[AttemptEvents[E]]:
-    """Return the ended attempts in order of their end, then the open attempts. Raises IllegalTransitionError."""
+    """Rebuild the phase attempts from contract events. Raises IllegalTransitionError.
+
+    Ended attempts come first, in the order in which they ended. Open attempts follow.
+    """
     executions: dict[ExecutionId, ExecutionState] = {}
     running: dict[ExecutionId, dict[PhaseIndex, AttemptEvents[E]]] = {}
     ended: list[AttemptEvents[E]] = []

@@ -30,10 +30,10 @@ from messages.wire import Message, decode
 async def read_messages(
     bus: StreamReader, requests: Iterable[str], answers: Iterable[str]
 ) -> AsyncIterator[tuple[Message, float]]:
-    """Yield the requests and then the responses on these subjects, each with the Unix time at which the server stored
-    it.
+    """Yield the bus messages on these subjects, each with the Unix time at which the server stored it. Raises BusError.
 
-    Skips messages that cannot be decoded or do not match their subject. Raises BusError.
+    All requests come first, followed by all responses. A message is skipped if it cannot be decoded or does not match
+    its subject.
     """
     for stream, subjects in ((PHASES, tuple(requests)), (RESPONSES, tuple(answers))):
         async for stored in bus.read(stream.name, subjects):
@@ -91,11 +91,11 @@ async def read_attempt_messages(bus: StreamReader, attempt: PhaseAttempt) -> Bus
 async def read_participation(
     bus: StreamReader, attempts: Iterable[PhaseAttempt], now: ChainTime
 ) -> dict[Message, int]:
-    """Read the bus messages needed to score these attempts, with their timestamps in milliseconds. Raises BusError.
+    """Read the bus messages needed to score these attempts. Raises BusError.
 
-    The bus may have dropped messages of older attempts, and operators would then wrongly appear silent. An older
-    attempt is therefore read only if its signers are known from its on-chain certificate. Other old attempts can be
-    scored only from participation records.
+    Each message is returned with its time in milliseconds. The bus drops old messages, which could make operators
+    wrongly appear silent. An attempt that may have lost messages is therefore read only if its on-chain certificate
+    shows who signed.
     """
     lost_until = await message_loss_cutoff(bus, now, RESPONSES)
     scorable = [

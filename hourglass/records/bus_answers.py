@@ -26,19 +26,19 @@ from messages.types import Attestation, Observation, PhaseRequest, Refusal
 
 SECOND_MS = 1_000
 MAX_DIGESTS_PER_OPERATOR = 8
-"""Maximum number of digests accepted per operator and phase or tick. An honest operator signs one per round, and rounds
-are few.
+"""The maximum number of different digests to accept from one operator for one phase or tick.
+
+An honest operator signs one digest per round, and a phase has only a few rounds.
 """
 
 
 def verify_attestations(
     attempt: PhaseAttempt, messages: Record, entropy: Entropy
 ) -> dict[Attestation, Digest]:
-    """Return the validly signed attestations of table members, each mapped to its digest.
+    """Verify attestations from the operators in the table, and return a map from each valid attestation to its digest.
 
-    Only a limited number of digests per operator and tick is verified, and further attestations are dropped. `entropy`
-    supplies the randomness for batch verification, which signers must not be able to predict. It does not affect the
-    result.
+    Attestations beyond `MAX_DIGESTS_PER_OPERATOR` are dropped. `entropy` supplies random numbers for batch
+    verification. Signers must not be able to predict these numbers.
     """
     table = attempt.table
     entries: dict[Digest, list[tuple[Attestation, Signature]]] = defaultdict(list)
@@ -79,10 +79,10 @@ def _operator_tick_key(attestation: Attestation) -> tuple[Address, Tick]:
 
 
 def drop_discarded_speculation(attempt: PhaseAttempt, messages: Record) -> Record:
-    """Drop the messages of a discarded speculative request.
+    """Return the messages without those from an abandoned try at signing the phase in advance.
 
-    Operators may be asked to sign before the phase starts. If too few of them can, the request is repeated after the
-    phase has started.
+    Operators may be asked to sign speculatively, before the phase starts. If too few operators sign, the aggregator
+    asks again after the phase has started. The messages from the first try then no longer count.
     """
     requests = {message: at for message, at in messages.items() if isinstance(message, PhaseRequest)}
     rerequested_at = min((at for message, at in requests.items() if not is_speculative(message)), default=inf)
@@ -203,7 +203,9 @@ class BusMessages:
         )
 
     def _invalid_signature_problems(self, proven: Collection[Attestation]) -> dict[Address, Problem]:
-        """Return a problem for each member that has attestations for this attempt, none of them validly signed."""
+        """Return an INVALID_SIGNATURE problem for each operator whose attestations for this attempt all have invalid
+        signatures.
+        """
         valid_signers, attempt = {attestation.operator for attestation in proven}, self.attempt
         attempt_key = (attempt.table.operator_set, attempt.inputs.hash)
         return {

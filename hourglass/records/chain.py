@@ -44,7 +44,7 @@ from hourglass.workflow.identifiers import (
 MAX_CONCURRENT_READS = 16
 """Maximum number of concurrent reads: enough to hide network latency without flooding the RPC endpoint."""
 UNREADABLE_TABLE_REASONS = frozenset({Reason.TABLE_UNAVAILABLE, Reason.TABLE_DISABLED, Reason.TABLE_MISMATCH})
-"""Reasons that mean a single operator table is unreadable, although the chain is reachable."""
+"""The error reasons for an operator table that cannot be read although the chain is reachable."""
 LoggedAttempt = AttemptEvents[LoggedEvent]
 
 
@@ -154,8 +154,7 @@ class EndedAttemptReader:
     chain: EvmChain
     log: EventLog
     since: ChainTime
-    """Attempts that ended before this time are skipped. The start time does not matter, as an attempt may last a week.
-    """
+    """The start of the scoring period. Attempts that ended before this time are skipped."""
     unreadable: Counter[tuple[OperatorSetId, Reason]] = field(default_factory=Counter)
     """Counts of the attempts that were skipped because their operator table could not be read.
 
@@ -175,8 +174,8 @@ class EndedAttemptReader:
     async def _read_phase(self, events: LoggedAttempt) -> PhaseAttempt | None:
         """Read one ended attempt, or return None if the attempt does not count for scoring.
 
-        An attempt does not count if it completed before `since`. Neither does an attempt without a result whose phase
-        condition may never have been met.
+        An attempt that completed before `since` does not count. An attempt without a result does not count if its
+        phase's condition may never have been met.
         """
         completed, last = events.completion_event, events.last
         if completed is None or last is None:

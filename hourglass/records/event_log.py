@@ -19,8 +19,9 @@ if TYPE_CHECKING:
     from hourglass.records.attempt_events import AttemptEvents
 
 REORG_DEPTH = 64
-"""Number of recent blocks that are read again in case of a reorg. This is two epochs, Ethereum's usual time to
-finality.
+"""The number of recent blocks that are read again, in case a reorg replaced them.
+
+The value equals two Ethereum epochs, after which a block is usually final.
 """
 
 
@@ -80,10 +81,10 @@ class EventLog:
     async def read_latest(
         self, is_enough: Callable[["EventLog"], Awaitable[bool]], since: BlockNumber = BlockNumber(0)
     ) -> BlockNumber:
-        """Read backwards from the head block until `is_enough` returns True for the executions read so far.
+        """Read events backwards from the head block, until `is_enough` returns True or block `since` is reached.
 
-        The search stops at block `since`. If it gets that far, it also reads the earlier history of executions that
-        have events in the range. Later calls read only new events, of both known and new executions.
+        If block `since` is reached, the executions found so far may have earlier events. Those events are then read
+        too. Later calls read only new events.
         """
         head = await self.chain.head()
         if self._last_block_read is not None:
@@ -130,9 +131,10 @@ class EventLog:
         self._last_block_read, self.now = head.number, head.timestamp
 
     async def backfill(self, workflow_id: WorkflowId | None = None) -> None:
-        """Fetch the earlier events of executions that started before the first block read.
+        """Complete the log by fetching the earlier events of executions whose start has not been read.
 
-        If `workflow_id` is given, such executions of other workflows are dropped instead.
+        If `workflow_id` is given, only that workflow's executions are completed. Incomplete executions of other
+        workflows are dropped.
         """
         unstarted = self._missing_start_events()
         if workflow_id is not None:
@@ -256,7 +258,10 @@ class EventLog:
         ]
 
     def has_registration(self, workflow_id: WorkflowId) -> bool:
-        """Return True if the log has this workflow version's registration, which precedes all of its executions."""
+        """Return True if the log contains the event that registered this workflow version.
+
+        No execution of the version can be older than that event.
+        """
         events = (logged.event for logged in self.events)
         return any(
             isinstance(event, WorkflowRegistered) and event.workflow_id == workflow_id for event in events

@@ -68,8 +68,8 @@ class ListedExecution:
 async def list_executions(log: EventLog, execution_filter: ExecutionFilter) -> list[ListedExecution]:
     """Return the executions that match the filter, latest first. Raises ChainError.
 
-    There may be thousands of executions and each block timestamp takes a request, so the start time filter uses binary
-    search.
+    Filtering by start time needs block timestamps, which cost one RPC request each. A binary search keeps the number of
+    requests small.
     """
     events: dict[ExecutionId, list[LoggedEvent]] = {}
     for logged in log.events:
@@ -119,8 +119,9 @@ def next_page(
 ) -> tuple[list[ListedExecution], ReadPosition]:
     """Return the next page of up to `limit` executions, and the cursor position after that page.
 
-    Without a `position`, the page has the latest executions, and older ones count as read. With a `position`, it has
-    the executions that changed since then, oldest change first, and any remainder follows on the next page.
+    Without a `position`, the page holds the latest executions, and all older executions are marked as read. With a
+    `position`, the page holds the executions that changed after that position, oldest change first. Executions that do
+    not fit appear on the next page.
     """
     shown, remaining = list(found[:limit]), list[ListedExecution]()
     if position is not None:

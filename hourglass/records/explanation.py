@@ -114,7 +114,10 @@ async def _explain_phase(
 
 
 def _describe_earlier_causes(earlier: Sequence[Verdict], cause: Reason | None) -> str:
-    """Return a sentence about earlier attempts whose known cause differs from `cause`, or an empty string."""
+    """Return a sentence about the phase's earlier attempts that failed for a reason other than `cause`.
+
+    Returns an empty string if no such attempt is known.
+    """
     others = [
         f"attempt {verdict.attempt.slot.attempt}: {inline_summary(verdict.code)}"
         for verdict in earlier
@@ -124,8 +127,10 @@ def _describe_earlier_causes(earlier: Sequence[Verdict], cause: Reason | None) -
 
 
 def _most_relevant_phase(execution: ExecutionState, events: Sequence[WorkflowEvent]) -> PhaseIndex:
-    """Pick the phase to explain: the failed phase, else the open phase with the earliest deadline, else the last
-    active.
+    """Choose which phase to explain when the user did not name one.
+
+    A failed phase is preferred. Next comes the open phase with the earliest deadline, and finally the phase that was
+    active last.
     """
     failed = next((event.phase_index for event in events if isinstance(event, WorkflowFailed)), None)
     if failed is not None:
@@ -146,7 +151,10 @@ def _explain_unstarted_phase(
     execution: ExecutionState,
     index: PhaseIndex,
 ) -> Explanation | tuple[str, PhaseIndex]:
-    """Explain a phase that has no attempt. If it waits for a dependency, return a sentence and that phase's index."""
+    """Explain a phase that has not started.
+
+    If the phase is waiting for a dependency, return a sentence together with the index of that dependency.
+    """
     phase = definition.phases[index]
     name = f"Phase {index} ({phase.name})"
     for event in reversed(events):

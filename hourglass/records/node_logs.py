@@ -65,7 +65,10 @@ def log_files(network_file: Path, named: Sequence[Path]) -> list[Path]:
 
 
 def read_logs(files: Iterable[Path], about: Iterable[ExecutionId] | None = None) -> list[LogLine]:
-    """Return the parsable lines of each file in order. `about` filters by execution, as in `LogReader`."""
+    """Read the log files, and return the lines that can be parsed, in order.
+
+    If `about` lists executions, lines that are irrelevant to those executions are skipped.
+    """
     execution_ids = None if about is None else frozenset(about)
     return [line for path in files for line in LogReader(path, execution_ids).lines()]
 
@@ -76,11 +79,16 @@ class LogReader:
 
     path: Path
     about: Set[ExecutionId] | None = None
-    """If set, skip lines that are irrelevant to these executions. A log may have millions of lines."""
+    """The executions of interest, or None for all. Lines irrelevant to these executions are skipped, because logs can
+    be huge.
+    """
     _position: int = 0
     _lines: list[LogLine] = field(default_factory=list)
     _is_connected: bool = False
-    """True if the last kept line shows the node as connected, so that further irrelevant lines can be skipped."""
+    """True if the most recently kept line shows that the node was connected.
+
+    While this is True, the reader can skip lines about other executions.
+    """
 
     def lines(self) -> Sequence[LogLine]:
         """Return all complete lines so far. A file that has been truncated is read again from the start."""
@@ -139,10 +147,10 @@ def parse_line(text: str, node: str) -> LogLine | None:
 def find_responses_in_logs(
     lines: Sequence[LogLine], attempt: PhaseAttempt, names: Mapping[str, str]
 ) -> OperatorResponses:
-    """Find in each operator's own log why it has not responded since the attempt started.
+    """Search each operator's log for the reason why the operator has not responded to this attempt.
 
-    Log lines do not always include the attempt number, so the result is valid only for a phase's latest attempt. They
-    never include a tick, so for a CONTINUOUS phase only connectivity failures are reported.
+    Use this only for a phase's latest attempt, because some log lines lack the attempt number. For a CONTINUOUS phase,
+    only connectivity failures are reported, because log lines do not say which tick they concern.
     """
     operators = {name: Address.parse(address) for address, name in names.items()}
     until = float("inf") if attempt.is_open else float(attempt.deadline)

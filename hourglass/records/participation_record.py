@@ -31,10 +31,10 @@ UNSIGNED = bytes(SIGNATURE_BYTES)
 
 
 def strip_message(message: Message) -> Message | None:
-    """Strip the fields that are irrelevant to participation, so that repeated messages compare equal.
+    """Return the message without the fields that scoring does not need, so that repeated messages compare equal.
 
-    For requests and proposals only their existence matters, and for refusals only the reason. Returns None for message
-    types that are irrelevant to participation.
+    Scoring needs to know only that a request or proposal was sent, and only the reason of a refusal. Returns None if
+    scoring does not use this type of message.
     """
     match message:
         case PhaseRequest():

@@ -18,7 +18,9 @@ from hourglass.workflow.execution import OPEN, ExecutionState, PhaseStatus, stat
 from hourglass.workflow.identifiers import ChainTime, PhaseIndex
 
 UNDECIDED = OPEN | {PhaseStatus.PENDING}
-"""On-chain statuses for which an aggregator may know of progress that is not on-chain yet."""
+"""The on-chain statuses of phases that have no outcome yet. For these phases, an aggregator may know more than the
+chain.
+"""
 
 
 def phase_rows(

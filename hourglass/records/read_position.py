@@ -1,8 +1,8 @@
-"""The `cursor` in JSON output, which lets a program resume reading where it stopped.
+"""The `cursor` field in JSON output, which lets a program resume reading where it stopped.
 
-A block number or a timestamp alone is not enough, because a reorg moves events to other blocks and nodes' clocks
-differ. A cursor therefore holds a block and a time before which nothing can change, plus the keys of the later entries
-already read.
+A block number alone is not enough, because a reorg can move events to other blocks. A timestamp alone is not enough,
+because nodes' clocks differ. A cursor therefore holds a block and a time that are old enough to be final. It also lists
+the newer entries that were already read.
 """
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
@@ -28,7 +28,9 @@ class ReadPosition:
     at: int = 0
     """All node messages and log lines before this Unix time have been read."""
     keys: frozenset[bytes] = frozenset()
-    """The keys of the entries already read at or after `block` and `at`."""
+    """Short hashes that identify the recent entries that were already read. Entries before `block` and `at` are left
+    out.
+    """
 
     def __str__(self) -> str:
         keys = urlsafe_b64encode(b"".join(sorted(self.keys))).decode("ascii")
@@ -53,13 +55,17 @@ class ReadPosition:
 
 
 def cursor_key(value: object) -> bytes:
-    """Return a short hash of `repr(value)`. Programs store cursors, so the `repr` of hashed values must stay stable."""
+    """Return a short hash of `repr(value)`, which identifies an entry in a cursor.
+
+    Programs save cursors. Changing the `repr` of a hashed value would invalidate those saved cursors.
+    """
     return sha256(repr(value).encode()).digest()[:KEY_BYTES]
 
 
 def with_cursor(rows: Sequence[dict[str, Any]], position: ReadPosition) -> list[dict[str, Any]]:
-    """Add a `cursor` field to each row.
+    """Add a `cursor` field to each row, and fill it in only on the last row.
 
-    Only the last row's field has a value, so a program that stops reading early never gets a cursor that skips rows.
+    The cursor marks all rows as read. A program that stops before the last row must not receive it, or the program
+    would miss rows.
     """
     return [row | {"cursor": str(position) if row is rows[-1] else ""} for row in rows]

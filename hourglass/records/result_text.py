@@ -16,17 +16,18 @@ from hourglass.workflow.value_codecs import BYTES_LIST, INT, INTS, TEXT, TEXTS
 MAX_CHARACTERS = 2_000
 """Maximum number of characters of a value on a console page. The status API returns the full value."""
 MAX_INLINE_TEXT_CHARS = 40
-"""Maximum number of characters of a text value quoted in a sentence. Long enough to show differences at the end of
-typical values.
-"""
+"""The maximum number of characters shown when a sentence quotes a text value."""
 MAX_INLINE_HEX_CHARS = len("0x") + 16
 """Maximum number of characters of a hex value quoted in a sentence."""
 MAX_BYTES = 32
 """Values longer than this are truncated when displayed in hexadecimal."""
 SERIES, LATEST = "series", "latest value"
-"""The `form` values for the results of CONTINUOUS phases."""
+"""The values of `DecodedResult.form` for the result of a CONTINUOUS phase.
+
+SERIES is a result that holds the values of many ticks. LATEST is a result that holds only the latest value of a stream.
+"""
 MAX_NUMBER = 10**40
-"""A number this large is more likely a hash or an address, so it is not shown as a number."""
+"""The upper limit for displaying a result as a number. Larger values are more likely to be hashes or addresses."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,9 +66,10 @@ class DecodedResult:
 
 
 def decode_for_display(data: bytes, *, of_tick: bool = False) -> DecodedResult:
-    """Decode a result for display, falling back to hexadecimal.
+    """Decode a result for display. Data of an unrecognized type is shown in hexadecimal.
 
-    Set `of_tick` for a value observed or signed at a tick, which also carries a flag that ends the series.
+    Set `of_tick` if the data is the value of a single tick. Such data includes a flag that says whether this is the
+    last tick.
     """
     if of_tick:
         with suppress(ValueError):

@@ -18,13 +18,14 @@ class Tier(Enum):
 
     Each tier has three criteria:
 
-    - **On-time share**, weighted by the operator's stake in each phase, because quorums depend on stake. If five equal
-      operators each respond on time in 90 % of phases, a quorum of four is reached in 9 of 10 attempts, and retries
-      cover the rest. At 97 % the quorum is reached in 99 of 100 attempts, and at 99 % in 999 of 1,000.
-    - **95th percentile of latency**, as a share of the phase's timeout. A quarter leaves time for a failed round, a
-      half for a repeated request, and four fifths only for mining the certificate.
-    - **Number of phases**, large enough to make the share statistically meaningful. An operator that misses none of 3 /
-      m phases has a miss rate below m, with 95 % confidence.
+    - **On-time share**, weighted by the operator's stake in each phase, because quorums depend on stake. Suppose that a
+      quorum needs four of five equal operators. If each is on time in 90 % of phases, 9 of 10 attempts reach a quorum.
+      At 97 %, 99 of 100 attempts do, and at 99 %, 999 of 1,000.
+    - **95th percentile of latency**, as a share of the phase's timeout. Responding within a quarter of the timeout
+      leaves time to repeat a failed round. Within half, there is time to repeat a request. Within four fifths, there is
+      only time to mine the certificate.
+    - **Number of phases**, large enough to make the share statistically meaningful. For example, 300 phases without a
+      miss show with 95 % confidence that the miss rate is below 1 %.
     """
 
     title: str
@@ -76,8 +77,7 @@ class Score:
     operator: Address
     operator_set: OperatorSetId
     standings: Mapping[ParticipationOutcome, int]
-    """Number of attempts per participation outcome. Every outcome has an entry, and they sum to all assigned attempts.
-    """
+    """Maps every possible outcome to the number of attempts in which the operator had that outcome."""
     stake_in_time: int
     """The operator's stake, summed over the attempts with an on-time response."""
     stake_counted: int
@@ -120,7 +120,11 @@ class Score:
 
     @property
     def tier(self) -> Tier:
-        """The operator's SLA tier, from its stake-weighted share, or the unweighted share if it never had stake."""
+        """The operator's SLA tier.
+
+        The tier uses the on-time share weighted by stake. If the operator never had stake, the unweighted share is
+        used.
+        """
         relative_latencies_bps = [
             latency.ms * FULL_BASIS_POINTS // max(latency.timeout_ms, 1) for latency in self.latencies
         ]

@@ -32,8 +32,9 @@ if TYPE_CHECKING:
     from hourglass.records.bus_answers import BusMessages
 
 MAX_AGGREGATOR_LAG_S = 120
-"""Seconds by which an aggregator may trail the chain before it counts as lagging. This allows for block time and
-confirmations.
+"""Seconds by which an aggregator may be behind the chain before it is reported as lagging.
+
+Some delay is normal, because the aggregator waits for blocks to be confirmed.
 """
 
 
@@ -100,7 +101,7 @@ class Sources:
         return add_tick_verdicts(verdict, ticks)
 
     def _is_past_bn254_cutoff(self, attempt: PhaseAttempt) -> bool:
-        """Return True if the BN254 cutoff passed before the attempt had a result."""
+        """Return True if the contract stopped accepting BN254 signatures before the attempt had a result."""
         if self.bn254_end is None or attempt.is_task or attempt.status is PhaseStatus.COMPLETED:
             return False
         is_over = self.bn254_end < min(attempt.as_of, attempt.deadline)

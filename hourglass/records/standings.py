@@ -29,7 +29,7 @@ from messages.types import Attestation, Observation, PhaseRequest, Proposal, Ref
 from messages.wire import Message, encode
 
 BYZANTINE_DIVISOR = 3
-"""Scoring assumes that at most 1/3 of the stake is Byzantine. This constant is the divisor."""
+"""Scoring assumes that at most 1 / `BYZANTINE_DIVISOR` of the stake belongs to dishonest operators."""
 
 
 class ParticipationOutcome(Enum):
@@ -118,7 +118,9 @@ class Latency:
     timeout_ms: int
     """The attempt's total time limit."""
     is_measured: bool
-    """True if measured on the bus. Otherwise `ms` is an upper bound: the time until the result was mined."""
+    """True if `ms` was measured from bus messages. If False, `ms` is only an upper bound, taken from when the result
+    was mined.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,8 +136,10 @@ class Participation:
     reason: str = ""
     """The reason code if the operator refused, otherwise empty."""
     latency: Latency | None = None
-    """The response latency. None without a response, or if the delay is by design, as when waiting for a condition or
-    ticks.
+    """How long the operator took to respond.
+
+    The value is None if the operator did not respond. It is also None for phases that are meant to wait, such as for a
+    condition.
     """
     ticks: int = 0
     """Number of certified ticks of a CONTINUOUS phase that the operator is known to have signed."""
@@ -150,16 +154,16 @@ class ClassifiedAttempt:
     participations: tuple[Participation, ...]
     """The participation of every member of the operator table, in table order."""
     proven: Record
-    """The relevant messages, which are sufficient to classify the attempt again."""
+    """The bus messages on which the outcomes are based. They are enough to compute the same outcomes again."""
 
 
 def classify_attempts(
     attempts: Iterable[PhaseAttempt], messages: Record, entropy: Entropy
 ) -> list[ClassifiedAttempt]:
-    """Classify the operators' participation in each attempt. The attempts must be in the order in which they ended.
+    """Classify how each operator took part in each attempt. Pass the attempts in the order in which they ended.
 
-    The order matters for speculative attempts. An operator's silence in such an attempt counts against it only after
-    the operator has signed that phase speculatively at least once.
+    The order matters for speculative attempts, which operators sign before the phase starts. Not every operator can do
+    that. An operator's silence is therefore penalized only if it has signed the same phase speculatively before.
     """
     messages_by_attempt = group_by_attempt(messages)
     speculative_signers: dict[tuple[OperatorSetId, PhaseDefinition], set[Address]] = defaultdict(set)
@@ -238,10 +242,10 @@ def classify_attempt(
 
 
 def _is_relevant(message: Message, attempt: PhaseAttempt, ticks: Mapping[Tick, bytes]) -> bool:
-    """Return True for an attestation that can affect the classification.
+    """Return True if this attestation can affect how an operator is classified.
 
-    These are attestations from the certified round (or any round if there is no result), and tick attestations whose
-    value is in the series.
+    If the attempt has a result, the attestation must come from the round that produced the result. Without a result,
+    any round counts. An attestation for a tick counts if its value is part of the phase's result.
     """
     if not isinstance(message, Attestation):
         return False
@@ -256,10 +260,9 @@ def _is_relevant(message: Message, attempt: PhaseAttempt, ticks: Mapping[Tick, b
 def _discarded_responses(
     attempt: PhaseAttempt, answers: Iterable[Attestation | Observation]
 ) -> set[Attestation | Observation]:
-    """Return the speculative responses that were computed from different inputs than the attempt finally had.
+    """Return the responses that operators sent in advance, based on inputs that later turned out to be wrong.
 
-    These responses do not count as participation. An operator that sent one could not sign again in the same
-    speculative round.
+    These responses do not count as participation. Their senders could not sign a second time in the same round.
     """
     if not attempt.is_certified_speculatively:
         return set()
@@ -282,10 +285,10 @@ def _build_problem(refusal: Refusal, messages: Record) -> Problem:
 
 
 def _first_request(attempt: PhaseAttempt, messages: Record) -> Message | None:
-    """Return the message that the result's signers responded to, or None if there is no result.
+    """Return the message that asked operators to sign the certified result, or None if there is no result.
 
-    This is the first request, or the certified round's first proposal for phases with rounds. Its signature is not
-    checked.
+    For a phase with rounds, this is the first proposal of the round that produced the result. For other phases, it is
+    the first request. The message's signature is not checked.
     """
     certified = attempt.certified
     if certified is None:
@@ -302,7 +305,7 @@ def _first_request(attempt: PhaseAttempt, messages: Record) -> Message | None:
 
 @dataclass(frozen=True, slots=True)
 class _ParticipationClassifier:
-    """The verified data from which one attempt's participation is classified. Times are in seconds."""
+    """Classifies how each operator took part in one attempt, using verified messages. Times are in seconds."""
 
     attempt: PhaseAttempt
     certified: Digest | None
@@ -312,9 +315,9 @@ class _ParticipationClassifier:
     """The operators that observed or signed anything."""
     asked_at: float | None
     tick_signers: Mapping[Tick, set[Address]]
-    """The signers of certified ticks whose signatures are known."""
+    """Maps each certified tick to the operators known to have signed it."""
     speculative_signers: Collection[Address]
-    """The operators that could have signed the phase speculatively."""
+    """The operators known to be able to sign this phase in advance, before it starts on-chain."""
 
     def participation(self, operator: Address) -> Participation:
         """Classify one table member's participation."""

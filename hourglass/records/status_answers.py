@@ -22,7 +22,10 @@ from hourglass.workflow.series import MAX_TICKS, TickValue
 Snapshot = Mapping[str, Any]
 """One phase attempt as reported by one aggregator."""
 FIRST_SIGNATURE, LAST_SIGNATURE = "first attestation", "last attestation"
-"""Names of the steps in a snapshot's `journey` field that mark the first and the last signature."""
+"""The keys under which an aggregator's snapshot reports the times of the first and the last signature.
+
+Both keys are in the snapshot's `journey` field.
+"""
 
 
 def snapshots_for_attempt(snapshots: Iterable[Snapshot], attempt: PhaseAttempt) -> list[Snapshot]:
@@ -68,7 +71,9 @@ def merge_attempt_responses(snapshots: Iterable[Snapshot], attempt: PhaseAttempt
 
 
 def _drop_no_answer_entries(answers: OperatorResponses) -> OperatorResponses:
-    """Drop the NO_ANSWER entries, because another source may have a response that this aggregator missed."""
+    """Remove the problems that say that an operator did not answer. Another source may have seen the operator's
+    response.
+    """
     cleaned = {
         operator: replace(answer, problem=None)
         if answer.problem and answer.problem.reason is Reason.NO_ANSWER
@@ -84,9 +89,10 @@ def _drop_no_answer_entries(answers: OperatorResponses) -> OperatorResponses:
 
 
 def parse_responses(snapshot: Snapshot) -> OperatorResponses:
-    """Parse one aggregator's responses for its current slot: the phase, or the tick named in `snapshot`.
+    """Parse the operators' responses from one aggregator's snapshot.
 
-    The result includes every table member, even those that have not responded.
+    If the snapshot names a tick, the responses belong to that tick. The result lists every operator in the table,
+    including those that have not responded.
     """
     results = {entry["digest"]: _parse_signed_result(entry) for entry in snapshot["digests"]}
     journey = snapshot.get("journey") or {}
@@ -118,7 +124,11 @@ def _parse_signed_result(digest: Mapping[str, Any]) -> SignedResult:
 
 
 def _parse_phase_responses(snapshot: Snapshot, _: PhaseAttempt) -> OperatorResponses:
-    """Parse the responses for a whole phase. While ticks are running, signers of the latest tick count as observers."""
+    """Parse the operators' responses to the phase as a whole.
+
+    If the snapshot describes a tick, its signatures are not signatures of the phase's result. Their signers are
+    recorded only as having made an observation.
+    """
     answers = parse_responses(snapshot)
     if not snapshot.get("tick"):
         return answers
@@ -141,9 +151,11 @@ class WeightedResponses:
     """Each member's stake, with one value per stake weight type."""
     totals: tuple[int, ...]
     results: Mapping[SignedResult, Sequence[Address]]
-    """The signers of each result. The decided result comes first, then the others by descending stake."""
+    """The signers of each result. A result that has reached quorum comes first. The others follow, with the most stake
+    first.
+    """
     is_decided: bool
-    """True if the first result has reached its quorum."""
+    """True if the first entry in `results` has reached quorum."""
 
     def stake(self, operators: Iterable[Address]) -> tuple[int, ...]:
         """Return the operators' combined stake, per stake weight type."""
@@ -161,7 +173,11 @@ class WeightedResponses:
         return self.min_stake_share(self.stake(operators))
 
     def min_stake_share(self, stake: tuple[int, ...]) -> float:
-        """Return the smallest share (0 to 1) across the stake weight types, which is the one that limits the quorum."""
+        """Return these operators' share of the total stake, from 0 to 1.
+
+        A table can hold several kinds of stake weight. The smallest share is returned, because a quorum needs enough of
+        every kind.
+        """
         pairs = zip(stake, self.totals, strict=True)
         return min((weight / total for weight, total in pairs if total), default=0.0)
 

@@ -1,10 +1,12 @@
-"""Merges chain events, bus messages, aggregator snapshots and node logs into a causally ordered timeline.
+"""Merges chain events, bus messages, aggregator snapshots and node logs into one timeline.
 
-Each source has its own clock: events use block timestamps in whole seconds, messages the bus server's clock, and log
-lines their node's clock. Sorting by time alone could place a response before its request. So no entry precedes the
-start of its attempt unless the attempt ran speculatively, and entries from the second in which an attempt ends precede
-the end event. Responses from aggregator snapshots have no timestamp; they are placed at the attempt's end, or last
-while the attempt is open.
+Each source has its own clock, and block timestamps have only whole seconds. Sorting by time alone could therefore place
+a response before its request. These rules correct the order:
+
+- An entry comes after the start of its attempt, unless the attempt ran speculatively.
+- An entry from the same second as the end of its attempt comes before the end.
+- A response from an aggregator's snapshot has no time. It is placed at the end of its attempt, or last if the attempt
+  is still open.
 """
 
 from collections.abc import Container, Iterable, Mapping, Sequence
@@ -287,7 +289,11 @@ def deduplicate(entries: Iterable[TimelineEntry]) -> list[TimelineEntry]:
 def merge_timeline(
     events: Sequence[TimelineEntry], answers: Iterable[TimelineEntry], dated: Iterable[TimelineEntry]
 ) -> list[TimelineEntry]:
-    """Merge the entries: chain events in chain order, and timestamped entries by time as far as causality allows."""
+    """Merge entries into one timeline.
+
+    Chain events keep their order on the chain. Other entries are sorted by time, except where that would put an effect
+    before its cause.
+    """
     timeline: list[TimelineEntry] = []
     queue = sorted(dated, key=lambda entry: entry.at or 0.0, reverse=True)
     speculative_attempts = {entry.attempt_key for entry in queue if entry.data[:1] == SPECULATIVE_MARKER}
@@ -331,9 +337,9 @@ def matches_filter(
     phase: PhaseIndex | None,
     operator: str | None = None,
 ) -> bool:
-    """Return True if the entry matches the executions, and the phase and operator if those are given.
+    """Return True if the entry belongs to one of the executions, and passes the optional phase and operator filters.
 
-    Execution-level entries match every phase, and chain events match every operator.
+    An entry about a whole execution passes any phase filter. A chain event passes any operator filter.
     """
     matches_operator = operator is None or entry.source is Source.CHAIN or entry.who == operator
     return (
@@ -349,11 +355,17 @@ CLOCK_SKEW_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class _PositionedEntry:
-    """A timeline entry with its block and time. Responses without a timestamp take those of their attempt's end."""
+    """A timeline entry with the block and time that are used to compare it with a cursor.
+
+    A response that has no timestamp gets the block and time at which its attempt ended.
+    """
 
     entry: TimelineEntry
     block: BlockNumber | None
-    """The block, or None for a node's message or log line, and for an aggregator's report on an open attempt."""
+    """The number of the block that the entry belongs to.
+
+    The value is None for bus messages and log lines. It is also None for an aggregator's report on an open attempt.
+    """
     at: float | None
 
     def is_before(self, position: ReadPosition) -> bool:
@@ -364,7 +376,7 @@ class _PositionedEntry:
 
     @property
     def key(self) -> bytes:
-        """The entry's cursor key, which excludes values that a reorg or a new release may change."""
+        """A key that identifies the entry in a cursor. The key stays the same after a reorg or a software upgrade."""
         entry = self.entry
         execution = None if entry.execution_id is None else bytes(entry.execution_id)
         detail = "" if entry.what == NOT_COUNTED else entry.detail
@@ -386,7 +398,10 @@ def entries_since(timeline: Sequence[TimelineEntry], moment: float) -> list[Time
 def end_position(
     timeline: Sequence[TimelineEntry], head: BlockNumber, depth: int = SETTLED_DEPTH
 ) -> ReadPosition:
-    """Return the cursor that marks the timeline as read up to block `head`. `depth` must exceed any reorg."""
+    """Return a cursor that marks the whole timeline as read, up to block `head`.
+
+    `depth` must be larger than the number of blocks that a reorg can replace.
+    """
     off_chain_times = [
         entry.at for entry in timeline if entry.at is not None and entry.source is not Source.CHAIN
     ]

@@ -28,7 +28,7 @@ ENDPOINT_LAG_CODES = frozenset({Reason.UNKNOWN_EXECUTION.code, Reason.TASK_UNKNO
 EXCESS_SIGNATURE_CODES = frozenset({Reason.CONFLICTING.code, Reason.FLOODING.code})
 """Problem codes for operators that signed more than they should have, such as two results. Their stake still counts."""
 SIGNATURE_PROBLEM_CODES = EXCESS_SIGNATURE_CODES | {Reason.OUTVOTED.code, Reason.INVALID_SIGNATURE.code}
-"""Problem codes that describe a signature. Any other problem was reported before the operator signed."""
+"""Problem codes that concern an operator's signature, such as an invalid signature or an outvoted result."""
 NON_BLOCKING_CODES = frozenset(
     reason.code
     for reason in (
@@ -52,7 +52,7 @@ ADVICE_AFTER_END = {
     Reason.FEE_TOO_LOW: f"Raise `chain.max_fee_gwei`, {RERUN_ADVICE}",
     Reason.SPEND_CAPPED: f"Raise the node's budget, {RERUN_ADVICE}",
 }
-"""Advice for attempts that have already ended, replacing a reason's default advice to wait."""
+"""The advice to show once an attempt has ended, by reason. It replaces default advice that tells the user to wait."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,18 +65,26 @@ class UncountedOperator:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """The explanation of one attempt. Stake figures use the stake weight type that was furthest from the threshold."""
+    """The explanation of one attempt's state or outcome.
+
+    A table can hold several kinds of stake weight. The stake figures use the kind that is furthest from reaching the
+    threshold.
+    """
 
     attempt: PhaseAttempt
     answers: OperatorResponses
     cause: Reason | None
-    """The reason why the attempt has no result, or None if nothing has prevented one so far."""
+    """The reason why the attempt has no result. The value is None if nothing has prevented a result so far."""
     code: str
-    """The cause's reason code, which may come from a later release. Empty if there is no cause."""
+    """The reason code of the cause, or an empty string if there is no cause. Newer nodes may report codes unknown here.
+    """
     leading: SignedResult | None
     """The signed result with the most stake, or None if no operator has signed."""
     signed: tuple[Address, ...]
-    """The signers of the leading result. If no operator has signed, the operators that observed."""
+    """The operators that signed the result with the most stake.
+
+    If nobody has signed yet, this lists the operators that sent an observation.
+    """
     misses: tuple[UncountedOperator, ...]
     """The operators with a known problem, by descending stake."""
     aggregator_problems: tuple[Problem, ...]
@@ -102,7 +110,7 @@ class Verdict:
 
     @property
     def misses_by_code(self) -> dict[str, list[UncountedOperator]]:
-        """The misses grouped by reason code, in their original order."""
+        """The operators with a problem, grouped by the problem's reason code. Each group keeps the order of `misses`."""
         groups: dict[str, list[UncountedOperator]] = {}
         for miss in self.misses:
             groups.setdefault(miss.problem.code, []).append(miss)
@@ -234,8 +242,9 @@ def _operator_problem(
 
 
 def _signed_with_speculation_mismatch(signed: Sequence[SignedResult], leading: SignedResult | None) -> bool:
-    """Return True if the operator signed the leading result in the other mode: speculatively instead of normally, or
-    vice versa.
+    """Return True if the operator signed the leading result, but in a different kind of round than its other signers.
+
+    A round is either speculative (before the phase starts) or normal.
     """
     return leading is not None and any(
         result.result == leading.result
@@ -292,7 +301,11 @@ def _determine_cause(
 
 
 def _limiting_weight_type(attempt: PhaseAttempt, signed: Sequence[Address]) -> int:
-    """Return the stake weight type that is relatively furthest from the threshold, or the first if none falls short."""
+    """Return the index of the kind of stake weight in which the signers fall furthest short of the threshold.
+
+    Each shortfall is measured as a share of that kind's total. Returns 0 if the signers meet the threshold in every
+    kind.
+    """
     weights, totals = attempt.table.weight_of(signed), attempt.table.total_weights
 
     def lacking(column: int) -> float:
@@ -303,10 +316,10 @@ def _limiting_weight_type(attempt: PhaseAttempt, signed: Sequence[Address]) -> i
 
 
 def add_tick_verdicts(verdict: Verdict, ticks: Sequence[Verdict]) -> Verdict:
-    """Return the attempt's verdict with the verdicts of its ticks added.
+    """Return the verdict on a CONTINUOUS attempt, with the verdicts on its ticks added.
 
-    The ticks normally determine the attempt's cause. The attempt keeps its own cause once operators have moved on to
-    signing the whole series.
+    The attempt's cause is normally taken from its ticks. After the last tick, operators sign the whole series of
+    values. During that step, the attempt keeps its own cause.
     """
     attempt = verdict.attempt
     schedule = attempt.schedule

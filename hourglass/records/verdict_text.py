@@ -38,13 +38,18 @@ ENDED_PHRASES: Mapping[str, tuple[str, str]] = {
         "read chain endpoints that are behind",
     ),
 }
-"""The (singular, plural) verb phrases for reason codes whose summary does not describe what the operator did."""
+"""Phrases that say what operators did in an attempt, by reason code.
+
+Each value is a (singular, plural) pair. Other reason codes use the reason's summary.
+"""
 OPEN_PHRASES: Mapping[str, tuple[str, str]] = {
     Reason.NO_ANSWER.code: ("has not answered yet", "have not answered yet"),
     Reason.NOT_RECEIVED.code: ("has not received it", "have not received it"),
     Reason.STILL_WORKING.code: ("is still working on it", "are still working on it"),
 }
-"""The (singular, plural) verb phrases used while the attempt is still open."""
+"""Phrases that say what operators are doing in an open attempt, by reason code. Each value is a (singular, plural)
+pair.
+"""
 SOURCE_LABELS = {Source.CHAIN: "contract", Source.LOG: "own log"}
 """Display names of the sources in detail rows. Other sources use their enum value."""
 
@@ -144,7 +149,11 @@ class VerdictText:
         return f"{enough}: {inline_summary(verdict.code)}{self._format_detail(problem)}"
 
     def _reason_clause(self) -> str:
-        """Describe the missing stake grouped by reason, or the aggregator problem that prevented the request."""
+        """Return the part of the summary sentence that says why stake is missing.
+
+        It lists the operators by reason. If an aggregator's problem kept operators from being asked, it describes that
+        problem instead.
+        """
         groups = self.verdict.misses_by_code
         if self.verdict.code not in groups and self.verdict.is_aggregators_fault:
             return self._aggregator_reason_clause()

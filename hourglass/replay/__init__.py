@@ -1,6 +1,6 @@
-"""Offline replay of a recorded execution, using the same code that runs in production.
+"""Replays a recorded execution offline, using the same code that runs in production.
 
-`recording` and `recording_file` define the recording, which holds the execution's chain events and bus messages.
-`replaying` feeds a recording to the agent's and the aggregator's pure cores and compares the results. `new_code` does
-the same with new handler code. Recordings are created by `hourglass.cli.executions.recorder`.
+A recording holds an execution's chain events and bus messages, and is created by `hourglass.cli.executions.recorder`.
+The modules `recording` and `recording_file` define its format. `replaying` runs the agent's and the aggregator's logic
+on a recording, and compares the results with the recorded ones. `new_code` does the same with changed handler code.
 """

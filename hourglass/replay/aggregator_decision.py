@@ -1,9 +1,10 @@
-"""Replays the aggregator's side of a phase attempt by feeding the recorded responses to a `PhaseSession`.
+"""Replays the aggregator's side of a phase attempt, by feeding the recorded responses to a `PhaseSession`.
 
-Responses are delivered in order, with their recorded times. Chain time is inferred from aggregators' own messages: a
-request for a tick shows that the tick was due. A response that arrives before the session can use it is delivered again
-when the session requests it, just as agents resend from their journals. Millisecond differences in timing therefore do
-not affect the outcome.
+Responses are delivered in order, at their recorded times. The chain's time is inferred from the aggregators' messages.
+For example, a request for a tick shows that the tick was due.
+
+A response may arrive before the session is ready for it. The replay delivers such a response again when the session
+asks, as a real agent would. Small differences in timing therefore do not affect the outcome.
 """
 
 from collections import deque
@@ -41,7 +42,7 @@ SECOND_MS = 1_000
 NEVER = float("inf")
 AgentResponse = Observation | Attestation
 MAX_WAKES = 64
-"""Maximum number of consecutive timer wake-ups. Without new responses, further wake-ups change nothing."""
+"""The maximum number of times in a row that the replay fires the session's timer without delivering a new response."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +52,9 @@ class ReplayedDecision:
     round: Round
     result: bytes
     stake: StakeWeight
-    """The signers' total stake, in the table's first stake weight type."""
+    """The total stake of the signers. If the operator table holds several kinds of stake weight, the first kind is
+    used.
+    """
     after_s: float
     """Seconds from the attempt's first message to the decision."""
 
@@ -71,7 +74,8 @@ class _SessionReplay:
     entropy: Entropy
     decided: ReplayedDecision | None = None
     _responses: dict[AgentResponse, None] = field(default_factory=dict)
-    """The distinct responses delivered so far, which agents would resend from their journals."""
+    """The responses delivered so far, without duplicates. They are delivered again when the session repeats a request.
+    """
     _started_at: float = 0.0
     _wake_at: float = NEVER
 
@@ -127,7 +131,9 @@ class _SessionReplay:
                 effects.extend(self.session.receive(outcome, now))
 
     def _perform_effect(self, effect: Effect, now: float) -> tuple[Event, ...]:
-        """Perform an effect as `aggregator.session_driver` would, but without sending messages or transactions."""
+        """Carry out an action that the session requested. Unlike in a real aggregator, no message or transaction is
+        sent.
+        """
         match effect:
             case PublishRequest(PhaseRequest() as request):
                 return tuple(

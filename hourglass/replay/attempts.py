@@ -36,8 +36,8 @@ class RecordedAttempt:
     terms: AttemptContext
     """The attempt's parameters.
 
-    `terms.me` is the aggregator that the replay acts as: the result's submitter if it is allowlisted, or else the first
-    allowlisted aggregator.
+    `terms.me` is the aggregator whose role the replay takes. This is the account that submitted the result, if that
+    account is a listed aggregator. Otherwise it is the first listed aggregator.
     """
     messages: tuple[RecordedMessage, ...]
     """The attempt's bus messages, oldest first."""
@@ -146,14 +146,18 @@ def _is_fallback(event: PhaseFellBack, definition: WorkflowDefinition) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class DecidedSlot:
-    """A slot and the result that a quorum signed in it, for a whole phase or for one tick."""
+    """A result that a quorum signed, together with the slot that identifies its phase attempt or tick."""
 
     slot: Slot
     result: bytes
 
 
 def decided_slots(attempt: RecordedAttempt) -> tuple[DecidedSlot, ...]:
-    """Return the attempt's recorded certified ticks, then the phase's own result. Empty if there is no result."""
+    """Return the results that a quorum signed in this attempt.
+
+    The results of recorded ticks come first, and the phase's own result comes last. Returns nothing if the phase has no
+    result.
+    """
     completed, terms = attempt.completion_event, attempt.terms
     if completed is None:
         return ()

@@ -44,7 +44,7 @@ class RerunResult:
     recorded: str
     """The recorded result, decoded with the new code's types."""
     now: str
-    """The new code's result, decoded the same way, or the reason why there is none."""
+    """The result of the new code, decoded for display. If the code gave no result, this text says why."""
 
 
 async def rerun(recording: Recording, workflow: Workflow, tools: ReplayTools) -> tuple[RerunResult, ...]:

@@ -1,8 +1,8 @@
-"""Recomputes the result that an operator signs in a slot, by feeding the recorded messages to the agent's `Duty`.
+"""Recomputes the result that an operator signs, by feeding recorded messages to the agent's `Duty` class.
 
-The duty runs its checks and the handler or reducer, then requests a signature. The replay captures the result from that
-request. The duty sees the chain state as of the time the slot was decided. No journal or key is used, and nothing is
-signed.
+A `Duty` checks a request, runs the handler or reducer, and then asks for the result to be signed. The replay captures
+the result at that point, and signs nothing. No journal or key is used. The `Duty` sees the chain as it was when the
+original result was decided.
 """
 
 from collections.abc import Iterable
@@ -100,10 +100,10 @@ async def recompute_result(
 
 
 def verified_ticks(attempt: RecordedAttempt, tools: ReplayTools) -> list[DecidedSlot]:
-    """Return the recorded ticks whose certificates are valid, in order.
+    """Return the recorded ticks that have valid certificates, in order.
 
-    The certificates are needed if the chain does not list the ticks. A stream's result holds only its latest value, and
-    an open phase has no result yet.
+    Use this when the chain does not list a phase's ticks. That is the case for a stream, and for a phase that is still
+    open.
     """
     terms = attempt.terms
     scope = build_tick_scope(terms.slot, _reconstruct_chain_state(attempt, tools.workflow, terms.started_at))
@@ -120,7 +120,9 @@ def verified_ticks(attempt: RecordedAttempt, tools: ReplayTools) -> list[Decided
 
 
 def was_proposed(slot: Slot, attempt: RecordedAttempt) -> bool:
-    """Return True if the slot has a validly signed proposal, whether or not its sender was the leader."""
+    """Return True if the recording has a validly signed proposal for the slot. The sender need not be the round's
+    leader.
+    """
     return any(
         recover_signer(proposal_signing_digest(recorded_message.message), recorded_message.message.signature)
         == recorded_message.message.aggregator
@@ -192,7 +194,11 @@ class ReplayIO:
         """Return None, because a replay has no speculative results to depend on."""
 
     async def evaluate_condition(self, request: PhaseRequest, evidence: ChainSnapshot) -> ConditionMet:
-        """Treat the condition as met. A quorum has signed that it held, and its data source may have changed since."""
+        """Treat the phase's condition as met, without evaluating it.
+
+        The operators' signatures show that the condition was met at the time. The data behind the condition may have
+        changed since.
+        """
         return ConditionMet()
 
     def schedule_condition_poll(self, request: PhaseRequest, evidence: ChainSnapshot) -> bool:

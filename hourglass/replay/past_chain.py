@@ -30,10 +30,11 @@ class HistoricalChain:
     async def add_chain_context(
         self, code: Invocation, ended_at: ChainTime, me: Identity, handlers: Handlers
     ) -> Invocation:
-        """Return a copy of `code` that has the chain context of the original run.
+        """Return a copy of `code` that sees the same chain data as in the original run. Raises `ChainError` or
+        `HandlerError`.
 
-        The context consists of the data that the phase waited for, and the block at which the handler reads the chain.
-        A recording has only timestamps, so block numbers are looked up. Raises `ChainError` or `HandlerError`.
+        The copy gets the data that the phase waited for, and the block at which the handler reads the chain. A
+        recording stores only timestamps, so the block numbers are looked up on the chain.
         """
         evidence, phase = code.snapshot, code.snapshot.phase
         began, ended = (
@@ -61,9 +62,10 @@ class HistoricalChain:
 
 
 async def resolve_hashed_payload(payload: bytes, past: HistoricalChain | None) -> bytes | None:
-    """Rebuild a payload that contains only the hash of its event's data. Return None for any other payload.
+    """Return the full payload of an execution that was started with only the hash of an event's data.
 
-    Raises `ChainError` if the event's data cannot be read from the chain.
+    The event's data is read from the chain. Raises `ChainError` if that fails. Returns None for any other kind of
+    payload.
     """
     event = decode_event_payload(payload)
     if event is None or not event.is_by_hash:

@@ -55,9 +55,9 @@ class Recording:
 
 
 def sanitize_for_recording(message: Message) -> Message:
-    """Return the message without the fields that vary between resends or that may contain secrets.
+    """Return the message without the fields that may contain secrets, or that change when the message is sent again.
 
-    A refusal's detail is an error message from the operator's own code, and could contain a URL with an API key.
+    For example, a refusal includes an error message from the operator's code, which could contain an API key.
     """
     match message:
         case PhaseRequest():

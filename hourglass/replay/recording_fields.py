@@ -1,4 +1,4 @@
-"""The msgpack encoding of a recording's parts, built on the shapes in `messages.fields`."""
+"""Defines how each part of a recording is encoded in msgpack, using the field codecs in `messages.fields`."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import fields
@@ -63,7 +63,11 @@ MAX_WEIGHT_TYPES = 16
 """Maximum number of stake weight types in an operator table."""
 MAX_ERROR_CHARACTERS = 128
 MAX_CERTIFICATE_BYTES = 1_048_576
-"""Maximum certificate size: enough for a thousand non-signer witnesses of a thousand bytes each."""
+"""The maximum size of a certificate in a recording, in bytes.
+
+A certificate holds a proof for each operator that did not sign. The limit allows a thousand proofs of a thousand bytes
+each.
+"""
 
 
 def _unpack_bool(value: object) -> bool:
@@ -78,7 +82,7 @@ def _enum_shape(kind: Callable[[int], Any], maximum: int) -> FieldCodec:
 
 
 def dataclass_shape(kind: type[Any], *shapes: FieldCodec) -> FieldCodec:
-    """Build a shape that encodes a dataclass as the list of its fields, omitting fields with `compare=False`."""
+    """Build a codec that encodes a dataclass as the list of its fields. Fields with `compare=False` are left out."""
     names = [field.name for field in fields(kind) if field.compare]
     named = dict(zip(names, shapes, strict=True))
     return record_codec(kind, lambda value: tuple(getattr(value, name) for name in names), **named)

@@ -35,7 +35,7 @@ from messages.wire import unpack
 VERSION = 1
 KIND = "recording"
 MAX_CONTENT_BYTES = 64 * 1024 * 1024
-"""Maximum uncompressed size: enough for a hundred operators responding at each of 168 ticks."""
+"""The maximum uncompressed size of a recording, in bytes. It fits a week of hourly ticks with a hundred operators."""
 MAX_FILE_BYTES = MAX_CONTENT_BYTES
 MAX_MESSAGES = 262_144
 MAX_VALUES = 8 * 1024 * 1024
@@ -48,7 +48,9 @@ The limit allows four events per attempt: its start, its trigger, its end and a 
 """
 
 MESSAGE_AT = integer_codec(2**32 * 1_000 - 1)
-"""A message time in milliseconds, limited to the largest block timestamp so that floats represent it accurately."""
+"""The codec for a message's time in Unix milliseconds. The range is limited so that a float can hold the time
+accurately.
+"""
 _BYTES = bounded_bytes(wire.MAX_MESSAGE_BYTES)
 MESSAGE = FieldCodec(wire.encode, lambda value: wire.decode(_BYTES.unpack(value)), _BYTES.schema)
 RECORDING = dataclass_shape(

@@ -92,7 +92,10 @@ def replay_definition(recording: Recording) -> ReplayFinding:
 
 
 class _RecordedReducers(BuiltinReducers):
-    """The built-in reducers, also for a release's phases. Only a replay, which signs nothing, may do this."""
+    """Runs the built-in reducers, even for phases that belong to a release.
+
+    A real operator must use the release's own code. A replay may skip that rule, because it signs nothing.
+    """
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
         phase = phase_with_release(reduction.phase, None)
@@ -146,7 +149,7 @@ class _VerifiedSignatures:
     observations: int = 0
     attestations: int = 0
     invalid: list[Address] = field(default_factory=list)
-    """The operator named by each message that has an invalid signature."""
+    """The operators in whose name a message with an invalid signature was sent."""
 
 
 def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _VerifiedSignatures:
@@ -201,7 +204,10 @@ def _summarize_signatures(found: _VerifiedSignatures) -> ReplayFinding:
 
 
 async def _check_values(attempt: RecordedAttempt, tools: ReplayTools) -> list[ReplayFinding]:
-    """Recompute the values of a phase with observations. Other phases need the author's handlers and are skipped."""
+    """Recompute the results of a phase that reduces observations.
+
+    Other phases are skipped, because recomputing them would need the workflow author's handlers.
+    """
     if not attempt.terms.plan.observes:
         return []
     found = [await _check_value(decided, attempt, tools) for decided in decided_slots(attempt)]
@@ -303,7 +309,10 @@ def _check_certificate(
 
 
 def _cached_non_signers(certificate: AnyCertificate) -> frozenset[int]:
-    """Return the non-signers whose proofs the aggregator omitted. Their keys and stake are taken from the table."""
+    """Return the indices of the non-signing operators for which the certificate contains no proof.
+
+    The keys and stake of these operators must be taken from the operator table.
+    """
     witnesses = certificate.non_signer_witnesses if isinstance(certificate, Certificate) else ()
     return frozenset(
         witness.operator_index for witness in witnesses if witness.operator_info == CACHED_OPERATOR_INFO

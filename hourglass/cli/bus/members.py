@@ -46,9 +46,10 @@ class NamedMembers:
 async def find_members(
     named: NamedMembers, connect: Callable[[], Awaitable[EvmChain]]
 ) -> tuple[BusMember, ...]:
-    """Return all bus members, reading from the chain those not given explicitly. Raises ChainError or ConfigError.
+    """Return all members of the bus. Raises ChainError or ConfigError.
 
-    `connect` returns the shared chain connection. It is called only if a chain read is needed.
+    Members that the command line does not give are read from the chain. `connect` returns the chain connection, and is
+    called only if such a read is needed.
     """
     default_avs = ""
     if not (named.operators and named.aggregators and all("/" in text for text in named.operator_sets)):

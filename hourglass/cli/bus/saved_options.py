@@ -28,15 +28,20 @@ class BusOptions(StrictModel):
     hosts: tuple[str, ...] = DEFAULT_HOSTS
     port: int = PORT
     listen: str = ALL_INTERFACES
-    """The listen address. The default applies to files saved by earlier releases. New files use `LISTEN_AUTO`, which
-    selects loopback if all of the server's hosts are loopback addresses.
+    """The IP address on which the server listens.
+
+    A newly saved file has `LISTEN_AUTO`, which means loopback if all of the server's hosts are loopback addresses. The
+    field's default applies to files from earlier releases.
     """
     servers: tuple[str, ...] = ()
     leaves: tuple[str, ...] = ()
     behind: tuple[str, ...] = ()
     observers: tuple[str, ...] = ()
     observer_creators: dict[str, str] = Field(default={})
-    """The creator whose bundles an observer may also upload, by observer name. Set by `hourglass network init`."""
+    """Maps an observer's name to a workflow creator's address. The observer may upload that creator's release bundles.
+
+    `hourglass network init` sets this field.
+    """
     authors: tuple[str, ...] = ()
     bucket_mib: int = DEFAULT_BUCKET_BYTES // MIB
     installed_in: Path = Path("/etc/hourglass")
@@ -77,7 +82,10 @@ class BusOptions(StrictModel):
 
 
 def load_options(folder: Path, given: Mapping[str, Any]) -> BusOptions:
-    """Return the saved options, overridden by the given values that are not None. Raises ConfigError."""
+    """Load the saved options and apply the `given` options on top. Raises ConfigError.
+
+    A `given` value of None keeps the saved value.
+    """
     file = folder / FILE
     try:
         saved = yaml.safe_load(file.read_text("utf-8")) if file.exists() else {}

@@ -26,7 +26,7 @@ NUMBER = re.compile(
     re.VERBOSE,
 )
 UNITS = {"": 0, "wei": 0, "gwei": 9, "nano": 9, "nanoether": 9, "ether": 18}
-"""The power of ten that each unit suffix multiplies by."""
+"""Maps each unit, such as `ether`, to its number of decimals."""
 HEX = re.compile(r"0[xX](?:[0-9a-fA-F]{2})*|(?:[0-9a-fA-F]{2})+")
 
 

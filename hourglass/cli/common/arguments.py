@@ -235,7 +235,10 @@ def parse_duration_option(text: str, option: str) -> int:
 
 
 def parse_since(text: str, now: ChainTime) -> ChainTime:
-    """Parse `--since`, a duration before `now` or a date, into a timestamp. Raises ConfigError(INVALID_CONFIG)."""
+    """Convert the `--since` option to a timestamp. Raises ConfigError(INVALID_CONFIG).
+
+    The option is either a date, or a duration that is subtracted from `now`.
+    """
     # Require a unit, because a bare number could be a year, a date or a Unix time.
     if has_unit(text):
         return ChainTime(max(0, now - parse_duration_option(text, "--since")))
@@ -260,9 +263,10 @@ def resolve_phase(definition: "WorkflowDefinition", text: str) -> PhaseIndex:
 
 
 async def resolve_workflow(chain: "Chain", text: str, creator: Callable[[], Address]) -> "RegisteredWorkflow":
-    """Look up a workflow by ID, or by name as the latest version that `creator` registered.
+    """Look up a workflow by ID or by name.
 
-    Raises ConfigError(UNKNOWN_NAME) if there is no such workflow.
+    A name selects the latest version that `creator` registered. Raises ConfigError(UNKNOWN_NAME) if there is no such
+    workflow.
     """
     if text.startswith("0x"):
         raw = try_decode_hex(text)
@@ -297,7 +301,10 @@ def parse_payload(text: str, option: str = "--input") -> bytes:
 
 
 def parse_assignments(texts: Iterable[str]) -> dict[str, str]:
-    """Parse NAME=VALUE pairs. Raises ConfigError(INVALID_CONFIG), which omits the value because it may be secret."""
+    """Parse NAME=VALUE pairs. Raises ConfigError(INVALID_CONFIG) for a malformed pair.
+
+    The error message omits the value, which may be secret.
+    """
     parts = [text.partition("=") for text in texts]
     if wrong := [name for name, equals, _ in parts if not name or not equals]:
         raise invalid_config_error(f"{wrong[0]!r}: expected NAME=VALUE.")

@@ -29,7 +29,9 @@ MAX_FILE_BYTES = 1024 * 1024
 """Python files larger than this are skipped."""
 WORD = r"[\w@%+=:,./][\w@%+=:,./-]*"
 SHELL_SAFE_PATTERN = re.compile(f"{WORD}( {WORD})*")
-"""Matches text without shell metacharacters. A shell could execute `$(…)` in a candidate that it inserts or evaluates.
+"""Matches text that has no shell metacharacters, and is therefore safe to suggest.
+
+A shell could execute `$(…)` inside a suggestion.
 """
 EXECUTION_STARTED_EVENT = "WorkflowExecutionStarted(bytes32,bytes32,address,bytes)"
 
@@ -76,10 +78,12 @@ def complete_workflows(incomplete: str) -> list[str]:
 
 
 def _read_network_file(ctx: typer.Context, require_trust: bool = False) -> Mapping[str, Any]:
-    """Return the network file's raw YAML content. Its pydantic model is too slow to import during completion.
+    """Return the content of the network file as plain YAML values, without validation.
 
-    Set `require_trust` if the caller will contact the file's servers. An auto-discovered file that is not trusted then
-    yields an empty mapping.
+    Importing the validation model would make completion too slow.
+
+    Set `require_trust` before contacting the servers that the file names. With this flag, the result is empty if the
+    file was found automatically and is not trusted.
     """
     from hourglass.cli.config.yaml_text import YamlText, YamlTextError
 

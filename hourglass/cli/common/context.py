@@ -1,7 +1,7 @@
-"""The command context: a network's settings, its chain connection and the paying account.
+"""The `Context` object, which gives a command the network's settings, a chain connection and the paying account.
 
-A command that needs these declares a `Context` as its first parameter, which Typer sees as the context's options.
-Resources are opened lazily, after the command has parsed its own arguments, and are closed when the command ends.
+A command declares a `Context` as its first parameter. On the command line, this parameter appears as options such as
+`--network`. Each resource is opened on first use, and closed when the command ends.
 """
 
 import asyncio
@@ -78,9 +78,9 @@ class Context:
         return self._chain
 
     async def workflow(self, text: str, creator: str | None = None) -> "RegisteredWorkflow":
-        """Look up a workflow by ID, or by name as the latest version that `creator` registered.
+        """Look up a workflow by ID or by name. Raises ConfigError or ChainError.
 
-        `creator` defaults to the context's account. Raises ConfigError or ChainError.
+        A name selects the latest version that `creator` registered. `creator` defaults to the context's account.
         """
         return await resolve_workflow(await self.chain(), text, lambda: self.address(creator))
 
@@ -104,10 +104,10 @@ class Context:
         )
 
     async def payer(self, on_chain: int | None = None) -> "Payer":
-        """Return a `Payer` for the state machine's chain, or for the destination chain `on_chain`.
+        """Return a `Payer`, which sends transactions from the context's account. Raises ConfigError or ChainError.
 
-        On a destination chain, `RemoteDeliveries` takes the place of the state machine as the chain client's contract.
-        Raises ConfigError or ChainError.
+        By default, the payer uses the state machine's chain. With `on_chain`, the payer uses that destination chain.
+        Its chain client then points at `RemoteDeliveries` instead of the state machine.
         """
         from hourglass.cli.common.sending import create_payer
 
@@ -130,9 +130,10 @@ class AccountContext(Context):
 
 
 async def find_workflow(chain: "Chain", network: "NetworkConfig", text: str) -> "RegisteredWorkflow":
-    """Look up a workflow by ID, or by name as the latest version that the network file's account registered.
+    """Look up a workflow by ID or by name.
 
-    Raises ConfigError(UNKNOWN_NAME) if there is no such workflow.
+    A name selects the latest version registered by the account in the network file. Raises ConfigError(UNKNOWN_NAME) if
+    there is no such workflow.
     """
     return await resolve_workflow(chain, text, lambda: load_paying_account(network).address)
 

@@ -1,4 +1,4 @@
-"""The commands' exit codes, and the code for each error."""
+"""Defines the exit codes of commands, and maps errors to exit codes."""
 
 from enum import IntEnum
 
@@ -21,7 +21,11 @@ class Exit(IntEnum):
 
 
 def exit_code(error: HourglassError) -> Exit:
-    """Return UNREACHABLE for an unavailable service, or USAGE for an error that the user can fix, such as a revert."""
+    """Return the exit code for an error.
+
+    The code is UNREACHABLE if a service is unavailable. The code is USAGE if the user can fix the error, such as a
+    reverted call.
+    """
     if isinstance(error, RevertedError):
         return Exit.USAGE
     is_unreachable = isinstance(error, ChainError | BusError) or error.reason in UNREACHABLE_REASONS

@@ -1,4 +1,4 @@
-"""Command classes that correct Typer's help pages."""
+"""Typer command classes whose help text is wrapped to the width of the terminal."""
 
 import inspect
 import re

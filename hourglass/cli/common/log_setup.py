@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 
 
 def set_up_lazy_logs(min_level: int) -> None:
-    """Configure logging lazily, for commands that report errors themselves.
+    """Arrange for logging to be configured on first use.
 
-    Most commands never log, and they start faster without importing structlog.
+    Most commands print their own errors and never log. Skipping the import of structlog makes them start faster.
     """
     register_lazy_setup(partial(set_up_logs, min_level))
     _ignore_lost_connections()

@@ -62,10 +62,10 @@ def find_network(path: Path | None) -> Path:
 
 
 def load_network(path: Path | None) -> "NetworkConfig":
-    """Load the network file.
+    """Find and load the network file. Raises ConfigError if no file is found.
 
-    Raises ConfigError if no file is found, or if an auto-discovered, untrusted file references secrets outside its
-    directory.
+    A file that was found automatically may be untrusted. ConfigError is also raised if an untrusted file refers to
+    secrets outside its own directory.
     """
     return _load_file(find_network(path), was_found=path is None)
 
@@ -138,8 +138,8 @@ def _check_secrets(path: Path, given: "RawSettings", settings: "NetworkConfig") 
 def _local_network_folder(pointer: Path) -> Path | None:
     """Return the local network's directory if `pointer` is a symlink created by `hourglass dev`, otherwise None.
 
-    A symlink in a third-party project cannot pass this check, because the target directory must be private to this
-    user.
+    The link must point into a directory that only the current user can access. A link shipped in someone else's project
+    therefore fails this check.
     """
     if not pointer.is_symlink() or not pointer.readlink().is_absolute():
         return None

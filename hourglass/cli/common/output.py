@@ -44,7 +44,7 @@ ASCII_FALLBACKS = dict(zip("✓✗→≈≤–—·━│█░‖", "+x>~<----|
 """ASCII replacements for other non-ASCII symbols."""
 C0, DELETE, C1 = range(0x20), 0x7F, range(0x80, 0xA0)
 BIDI_CONTROLS, LINE_SEPARATORS = (*range(0x202A, 0x202F), *range(0x2066, 0x206A)), (0x2028, 0x2029)
-"""Unicode bidirectional controls, which reorder the following text, and Unicode line separators."""
+"""Unicode characters that can disturb terminal output: controls that change the text direction, and line separators."""
 CONTROL_CHAR_REPLACEMENTS = {
     code: "\N{REPLACEMENT CHARACTER}"
     for code in (*C0, DELETE, *C1, *BIDI_CONTROLS, *LINE_SEPARATORS)
@@ -188,7 +188,10 @@ def format_timestamp(seconds: int) -> str:
 
 
 def has_terminal_width() -> bool:
-    """Return True if stdout is a terminal or COLUMNS is set. Otherwise lines stay unwrapped, for tools such as grep."""
+    """Return True if the output width is known, because stdout is a terminal or COLUMNS is set.
+
+    Other output is not wrapped, so that tools such as grep see whole lines.
+    """
     return "COLUMNS" in os.environ or (sys.stdout is not None and sys.stdout.isatty())
 
 

@@ -28,14 +28,14 @@ err = Screen(stderr=True, highlight=False, markup=False, emoji=False)
 
 
 def print_note(text: str) -> None:
-    """Print a message on standard error. The terminal wraps it, so that ids and commands can be copied."""
+    """Print a message on standard error. No line breaks are inserted, so that IDs and commands can be copied intact."""
     err.print(text, soft_wrap=True)
 
 
 def parse_markup(text: str) -> Text:
-    """Parse Rich markup, in which user-supplied text must already be escaped.
+    """Convert Rich markup to styled text. The caller must escape any user input in the markup.
 
-    Invalid markup, as a project's demo script may contain, is shown literally.
+    Invalid markup is shown literally.
     """
     try:
         return Text.from_markup(text, emoji=False)
@@ -45,7 +45,11 @@ def parse_markup(text: str) -> Text:
 
 @contextmanager
 def open_screen(live: bool) -> Iterator[Callable[[RenderableType], None]]:
-    """Yield a draw function. It redraws in place if `live` is set and stdout is a terminal, and prints otherwise."""
+    """Yield a function that displays output.
+
+    If `live` is set and stdout is a terminal, each call replaces the previous output. Otherwise each call prints below
+    the previous output.
+    """
     if not live or not out.is_terminal:
         yield out.print
         return

@@ -1,4 +1,7 @@
-"""Sends a command's transactions. Prints each before sending, and lists the mined ones if the command later fails."""
+"""Sends a command's transactions, and prints each transaction before sending it.
+
+If the command later fails, the user is shown which transactions were already mined.
+"""
 
 import logging
 from collections.abc import AsyncIterator, Iterable, Iterator
@@ -48,9 +51,12 @@ RERUN_SAFE_FUNCTIONS = frozenset(
         *("announce", "setMirrors", "cancelExecution"),
     }
 )
-"""Contract functions that a command skips when it is run again, so that rerunning is safe."""
+"""Names of the contract functions that a command does not call a second time when the user runs it again."""
 RESUMED_CALL = "(resumed)"
-"""Replaces the function name of a mined call that its command skips when it is run again."""
+"""A marker for a mined transaction that a second run of the command will not repeat.
+
+In `mined_calls`, the marker is stored in place of the function name.
+"""
 MAX_DISPLAYED_NUMBER = 2**128
 """Numbers at or above this limit mean "unlimited" and are omitted from call descriptions."""
 
@@ -153,7 +159,10 @@ def describe_call(call: Call, chain: EvmChain) -> tuple[str, str]:
 
 
 def mark_last_call_rerun_safe() -> None:
-    """Record that a rerun skips the last mined call, although other commands would repeat its function."""
+    """Mark the last mined transaction as one that a second run of this command will not repeat.
+
+    Use this for a contract function that is not in `RERUN_SAFE_FUNCTIONS`.
+    """
     mined_calls[-1:] = [(RESUMED_CALL, text) for _, text in mined_calls[-1:]]
 
 
@@ -172,8 +181,9 @@ def mined_calls_text() -> str:
 
 
 def _format_arguments(arguments: Iterable[Any]) -> Iterator[str]:
-    """Yield the displayable arguments: strings, addresses and numbers, and the strings and addresses in structs or
-    lists.
+    """Yield the call arguments that are worth showing to the user.
+
+    These are strings, addresses and numbers. Inside structs and lists, only strings and addresses are included.
     """
     for argument in arguments:
         match argument:

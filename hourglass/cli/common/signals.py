@@ -15,14 +15,16 @@ from typing import Any
 import typer
 
 RECANCEL_INTERVAL_S = 2.0
-"""Interval between repeated cancellations. Without them, a library that swallows a cancellation would block shutdown.
+"""Seconds between repeated cancellations of tasks during shutdown.
+
+A library may ignore the first cancellation, which would block the shutdown.
 """
 
 GC_THRESHOLDS = (50_000, 20, 20)
 """Garbage collector thresholds for `gc.set_threshold`, raised so that collections are infrequent."""
 
 CLEANUP_TIMEOUT_S = 10.0
-"""Time allowed for cleanup. A node still running after this has swallowed its cancellation and is cancelled again."""
+"""Seconds that a cancelled node gets to clean up. If the node is still running afterwards, it is cancelled again."""
 
 
 @dataclass(slots=True)
@@ -31,8 +33,7 @@ class ShutdownRequest:
 
     requested: asyncio.Event = field(default_factory=asyncio.Event)
     grace_s: float = 0.0
-    """The drain timeout in seconds. It is 0 until the node has started, because there is nothing to drain before then.
-    """
+    """Seconds that the node gets to finish its current work. The value is 0 until the node has started."""
 
 
 def print_ready(port: int | None) -> None:

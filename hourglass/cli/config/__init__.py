@@ -1,5 +1,5 @@
 """Reads a node's settings from a YAML file, environment variables and defaults.
 
-The settings themselves are declared by models: `agent/config.py`, `aggregator/config.py` and others. Only `models.py`
-and `schema.py` know any of them by name.
+The settings are declared by pydantic models elsewhere, such as in `agent/config.py` and `aggregator/config.py`. In this
+package, only `models.py` and `schema.py` refer to specific models.
 """

@@ -20,9 +20,12 @@ from hourglass.cli.config.variables import NESTING_SEPARATOR, variable_name
 MAX_REPORTED_ERRORS = 10
 """Maximum number of invalid settings reported at once."""
 SAFE_NAME_PATTERN = re.compile(r"[\w-]{1,42}")
-"""Matches text that is safe to show as a setting name: an address fits, but a private key is too long."""
+"""Matches text that is safe to print as a setting's name in an error.
+
+The length limit allows an address and excludes a private key.
+"""
 PYDANTIC_SUBJECT_PATTERN = re.compile(r"^\w+ (?=should )")
-"""Matches the subject that starts a pydantic message, such as "Input", "String" or "Tuple"."""
+"""Matches the first word of a pydantic error message, such as "Input" in "Input should be a valid list"."""
 TYPE_ERROR_MESSAGES: dict[str, str] = {
     "string_type": "should be text",
     "model_type": "should be a block of settings",

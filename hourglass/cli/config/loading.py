@@ -41,8 +41,9 @@ def read_raw_node_settings(
 ) -> RawSettings:
     """Return a node's unvalidated settings from its file and the environment.
 
-    Raises ConfigError(INVALID_CONFIG) for invalid YAML, or for a variable that is clearly meant as a setting but has no
-    effect. Variables that may belong to other programs are only listed in the result.
+    Raises ConfigError(INVALID_CONFIG) for invalid YAML, or for an environment variable that is clearly a mistyped
+    setting. An unrecognized variable that could belong to another program is not an error. It is listed in
+    `ignored_variables`.
     """
     given = RawSettings(None, None) if path is None else read_raw_settings(path)
     given = given.with_overrides(environment, model)
@@ -111,6 +112,8 @@ def _settings_error(sentences: list[str]) -> ConfigError:
 
 
 def referenced_files(settings: BaseModel, names: Collection[str]) -> list[Path]:
-    """Return the distinct paths that settings with these names refer to, in any section."""
+    """Return the file paths stored in the settings with the given names. All sections are searched, and duplicates are
+    removed.
+    """
     files = ((path, value) for path, value in iter_setting_values(settings) if isinstance(value, Path))
     return sorted({file for path, file in files if setting_name(path) in names})

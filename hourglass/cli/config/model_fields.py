@@ -50,7 +50,10 @@ def section_model(annotation: Any) -> type[BaseModel] | None:
 
 
 def child_annotation(annotation: Any, name: str | int) -> Any:
-    """Return the annotation of the child with this name or index, or None if no such child can exist."""
+    """Return the type annotation of one field of a section, or of one entry of a list or map.
+
+    Returns None if `name` is not a possible field, index or key.
+    """
     if (model := section_model(annotation)) is not None:
         field = model.model_fields.get(str(name))
         return None if field is None else field.annotation

@@ -35,8 +35,9 @@ NESTING_SEPARATOR = "__"
 NULL_VALUE = "null"
 """The value that unsets an optional setting."""
 TYPO_SIMILARITY_CUTOFF = 0.85
-"""How similar (0 to 1) a variable's name must be to a setting's name to be reported as a misspelling. This applies only
-to names without a double underscore.
+"""The similarity, from 0 to 1, at which an unknown environment variable counts as a misspelled setting.
+
+The cutoff applies only to variable names without a double underscore.
 """
 
 
@@ -65,7 +66,10 @@ class IgnoredVariable:
 def read_overrides(
     environment: Mapping[str, str], model: type[BaseModel]
 ) -> tuple[list[Override], list[IgnoredVariable]]:
-    """Return the environment's overrides, sections before their children, and the variables that have no effect."""
+    """Return the environment variables that override settings, and those that look like settings but have no effect.
+
+    An override of a whole section is listed before the overrides of settings inside that section.
+    """
     valid, ignored = [], []
     for variable, text in environment.items():
         if not variable.startswith(PREFIX):
@@ -129,7 +133,10 @@ def _parse_variable(variable: str, text: str, model: type[BaseModel]) -> Overrid
 
 
 def _resolve_path(model: type[BaseModel], words: list[str]) -> tuple[SettingPath, Any]:
-    """Resolve the parts of a variable name to a setting path and its annotation (None for an unknown setting)."""
+    """Return the path and the type annotation of the setting that an environment variable refers to.
+
+    `words` are the parts of the variable's name. The annotation is None if the setting is unknown.
+    """
     annotation: Any = model
     path: SettingPath = ()
     for number, word in enumerate(words):

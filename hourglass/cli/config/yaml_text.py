@@ -104,14 +104,17 @@ class YamlText:
 
 
 class _Loader(yaml.SafeLoader):
-    """A YAML loader that rejects oversized documents, and duplicate keys, which PyYAML would silently overwrite."""
+    """A YAML loader that rejects oversized documents and duplicate keys.
+
+    By default, PyYAML silently keeps the last value of a duplicate key.
+    """
 
     depth = 0
 
     def __init__(self, text: str) -> None:
         super().__init__(text)
         self._sizes: dict[yaml.Node, int] = {}
-        """The number of values that each node expands to."""
+        """Maps each YAML node to the number of values that it contains once aliases are expanded."""
 
     def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node | None:
         if self.depth == MAX_DEPTH:

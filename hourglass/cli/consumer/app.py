@@ -78,9 +78,9 @@ async def _read_consumer(address: Address, chain: EvmChain) -> dict[str, Any]:
 
 
 async def _read_trusted_quorum(address: Address, remote: EvmRemoteDeliveries) -> dict[str, str]:
-    """Describe the stake quorum that a destination-chain consumer trusts.
+    """Describe the stake quorum whose signatures a consumer contract on a destination chain accepts.
 
-    Returns an empty dict for a contract without a `deliveries` function, such as a stream feed.
+    Returns an empty dict if the contract has no `deliveries` function. A stream feed is one such contract.
     """
     caller = await _try_view_single(remote.chain, FEED, address, "deliveries")
     if caller is None:

@@ -25,8 +25,10 @@ from hourglass.workflow.identifiers import Address, PhaseIndex
 IDENTIFYING_FUNCTIONS = {"PriceFeed": "decimals", "FixedCall": "target", "WorkflowStarter": "nextWorkflow"}
 """For each consumer contract type, a view function that the other types lack. Used to detect the type."""
 STARTER_GAS = 1_500_000
-"""The `gas_limit` for deliveries to a WorkflowStarter. Since the Amsterdam fork, starting an execution needs more gas
-than the default limit for consumers.
+"""The gas limit for delivering a result to a WorkflowStarter contract.
+
+This contract starts an execution. Since Ethereum's Amsterdam upgrade, that costs more than the default gas limit of a
+delivery.
 """
 
 
@@ -45,10 +47,12 @@ class ConsumedWorkflow:
     def from_argument(
         cls, context: Context, workflow: str, creator: str | None, *types: type
     ) -> "ConsumedWorkflow":
-        """Resolve a WORKFLOW argument, which is either a file or a workflow name.
+        """Create an instance from the WORKFLOW argument, which is either a file or a workflow name.
+
+        `types` lists the result types that the consumer accepts. An empty list accepts every type.
 
         Raises:
-            ConfigError: No phase in the file returns one of `types`. If `types` is empty, every phase qualifies.
+            ConfigError: No phase in the file returns an accepted type.
         """
         creator_address = context.address(creator)
         if ":" not in workflow and not workflow.endswith(".py"):
@@ -119,9 +123,10 @@ class ConsumerDeployer:
         )
 
     async def _find_previous_consumers(self, contract: str, deployed: Address) -> tuple[Address, ...]:
-        """Find other consumers of the same type in the workflow's latest version.
+        """Return the other consumer contracts of this type to which the workflow's latest version delivers results.
 
-        These are usually deployments by another release, whose different bytecode gives a different address.
+        Usually a different release of Hourglass Workflow deployed them, because different bytecode gives a different
+        address.
         """
         if self.chain_id is not None:
             return ()
@@ -140,7 +145,10 @@ class ConsumerDeployer:
         return tuple(dict.fromkeys(others))
 
     async def authorize_starter(self, starter: Address) -> None:
-        """Authorize a starter contract, so that consumers treat its executions as started by the paying account."""
+        """Authorize a starter contract to start executions on behalf of the paying account.
+
+        Consumer contracts then treat those executions as if the paying account had started them.
+        """
         if not await self.deliveries.is_sponsored_starter(self.payer.address, starter):
             await self.payer.send(self.deliveries.build_set_starter_call(starter))
 
@@ -184,9 +192,10 @@ class ConsumerDeployer:
 async def check_call_permission(
     chain: EvmChain, guard: Address, target: Address, data: bytes, call: str
 ) -> str:
-    """Simulate the guard's call, and return an instruction to grant the permission if the call reverts.
+    """Check by simulation whether the guard contract is permitted to make its call.
 
-    Returns an empty string if the call succeeds. `call` is the human-readable form of `data`.
+    Returns an empty string if the call succeeds. If the call reverts, returns an instruction to grant the permission.
+    `call` is the human-readable form of `data`.
     """
     simulated = {"from": str(guard), "to": str(target), "data": "0x" + data.hex()}
     try:

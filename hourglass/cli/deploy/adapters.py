@@ -40,8 +40,8 @@ async def load_pricer(
 ) -> None:
     """Deploy a dynamic pricing contract that raises prices while operators are busy or gas is expensive.
 
-    Open phases affect the price only after 10 to 20 minutes, so nobody can raise prices by starting executions and
-    cancelling them immediately. Amounts are in the fee vault's currency: ether or its token.
+    An open phase raises the price only after 10 to 20 minutes. Starting executions and cancelling them at once
+    therefore has no effect. Amounts are in the fee vault's currency, which is ether or a token.
     """
     payer = await context.payer()
     vault = await FeeVault.find_or_raise(payer.chain)

@@ -6,11 +6,17 @@ from hourglass.cli.common.arguments import parse_duration_option
 from hourglass.cli.common.usage_errors import invalid_config_error
 
 MIN_TABLE_AGE_S = 60
-"""The smallest accepted `--max-table-age`. A smaller value probably lacks its unit, such as "10" for "10d"."""
+"""The smallest accepted `--max-table-age`, in seconds.
+
+A smaller value is probably a mistake, such as typing "10" when "10d" was meant.
+"""
 
 
 def choose_min_stake(given: int | None, state: OperatorSetState, required: int = 0) -> int:
-    """Return the given minimum stake. The default is half of the operator set's stake, but at least `required`.
+    """Return the minimum stake that a contract will require of an operator table.
+
+    A value given by the user takes priority. The default is half of the operator set's stake, or `required` if that is
+    larger.
 
     Raises:
         ConfigError: The operator set's total stake is below the minimum.

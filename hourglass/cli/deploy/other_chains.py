@@ -191,12 +191,12 @@ async def resolve_destination_creator(
 ) -> Address | None:
     """Return the account that acts for the workflow creator on a destination chain.
 
-    Returns None if no account was given and the creator is an externally owned account, which has the same owner on
-    every chain.
+    Returns None if no account was given and the creator is an externally owned account. Such an account has the same
+    owner on every chain, so it can act for itself.
 
     Raises:
-        ConfigError: The creator is a contract and no account was given. Whoever controls that address on the
-            destination chain could make the consumer ignore all results.
+        ConfigError: The creator is a contract and no account was given. Someone else may control the creator's address
+            on the destination chain, and could make the consumer ignore all results.
     """
     if given is not None:
         return parse_address_argument(given)

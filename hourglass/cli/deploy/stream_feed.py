@@ -30,9 +30,10 @@ from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, PhaseIndex
 
 TABLE_OVERLAP_S = 8 * 86_400
-"""How long a feed still accepts a superseded operator table. EigenLayer transports a new table each week."""
+"""Seconds for which a feed still accepts an operator table after a newer table has replaced it."""
 TRANSPORT_DELAY_S = DAY_S
-"""A margin added to the default maximum table age, in case EigenLayer transports an operator table late."""
+"""Extra seconds added to the default of `--max-table-age`, in case EigenLayer publishes the next operator table late.
+"""
 
 
 async def stream_feed(
@@ -162,9 +163,10 @@ def expiry_warning(age_s: int, phase: PhaseDefinition, state: OperatorSetState, 
 
 
 def select_stream_phase(definition: WorkflowDefinition, phase_name: str | None) -> PhaseIndex:
-    """Return the index of the stream phase (`keep="latest"`) with this name, or of the workflow's only stream.
+    """Return the index of the stream phase with this name. A stream is a phase with `keep="latest"`.
 
-    Raises ConfigError if no stream matches, or if there are several and no name was given.
+    The name may be omitted if the workflow has exactly one stream. Raises ConfigError if no stream matches, or if the
+    choice is ambiguous.
     """
     streams = [PhaseIndex(index) for index, phase in enumerate(definition.phases) if phase.is_stream]
     if phase_name is not None:

@@ -10,16 +10,20 @@ from hourglass.cli.common.usage_errors import invalid_config_error
 
 @dataclass(frozen=True, slots=True)
 class CommandMapping:
-    """Maps one value of `workflow=…` to a `hourglass` command, with its required keys and options."""
+    """Describes how the key=value pairs of `devkit avs call` translate to one `hourglass` command.
+
+    The value of the `workflow` key selects the command.
+    """
 
     command: tuple[str, ...]
     arguments: tuple[str, ...]
-    """The required keys, in the order of the command's arguments. For `register`, `module` and `name` are joined into
-    one argument.
+    """The keys that the user must give, in the order of the command's positional arguments.
+
+    The `register` command combines the keys `module` and `name` into one argument.
     """
     options: Mapping[str, str] = field(default_factory=dict)
     flags: Mapping[str, tuple[str, str]] = field(default_factory=dict)
-    """Maps each boolean key to its CLI flags for true and for false."""
+    """Maps each boolean key to two command-line flags. The first is passed for true, and the second for false."""
 
 
 VERBS: Mapping[str, CommandMapping] = {
@@ -49,7 +53,7 @@ VERBS: Mapping[str, CommandMapping] = {
     ),
 }
 REPEATABLE_KEYS = frozenset({"trigger_source"})
-"""Options that may be repeated: DevKit passes several values as one, separated by commas."""
+"""The keys that accept several comma-separated values. The command receives its option once per value."""
 TASK_KEYS = frozenset({"signature", "args"})
 
 

@@ -1,4 +1,4 @@
-"""Models for the fields of DevKit's context that Hourglass Workflow uses, and for the project's settings."""
+"""Data models for DevKit's context (its JSON description of a network) and for a DevKit project's settings."""
 
 import json
 from pathlib import Path
@@ -186,7 +186,10 @@ class WorkflowSettings(StrictModel):
     """Settings specific to Hourglass Workflow, which DevKit does not read."""
 
     verifier: Literal["eigenlayer", "local"] = "eigenlayer"
-    """The certificate verifier: EigenLayer's, from the context, or a local operator table for a devnet without a fork.
+    """Which contracts verify certificates.
+
+    `eigenlayer` uses the EigenLayer contracts listed in DevKit's context. `local` deploys a local operator table, for a
+    devnet that is not forked from a real chain.
     """
     modules: tuple[str, ...] = ("workflow.py:oracle",)
     """The workflows that agents serve: FILE.py:NAME."""

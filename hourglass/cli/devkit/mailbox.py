@@ -1,4 +1,7 @@
-"""Sets up the TaskMailbox: EigenLayer's deployment, or a local one for a devnet without a fork."""
+"""Sets up the TaskMailbox contract for a DevKit project.
+
+A chain with EigenLayer already has the contract. A devnet that is not forked from such a chain gets a local copy.
+"""
 
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.codec import load_contract
@@ -26,10 +29,11 @@ async def deploy_local_mailbox(
 async def configure_eigenlayer_mailbox(
     wallet: Wallet, context: DevkitContext, project: ProjectSettings
 ) -> Address | None:
-    """Return the address of EigenLayer's TaskMailbox, or None if it is unavailable.
+    """Configure the AVS in EigenLayer's TaskMailbox, and return the mailbox's address. Raises ConfigError or
+    ChainError.
 
-    Sets the task configuration from the project's settings if the AVS has none yet. An AVS that migrates to Hourglass
-    Workflow keeps its existing configuration and hook. Raises ConfigError or ChainError.
+    Returns None if the mailbox is unavailable. The task configuration comes from the project's settings. If the AVS
+    already has a configuration in the mailbox, that configuration and its hook are kept.
     """
     if context.eigenlayer.l2.get("task_mailbox") is None:
         return None

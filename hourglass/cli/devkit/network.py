@@ -18,9 +18,12 @@ RUN_FOLDER = Path(".hourglass/run")
 """The folder for running nodes' settings, keys, journals and logs. Never included in a release."""
 DEVNET_POLL_S = 0.2
 EXTENSION_CONTRACTS = {"task_mailbox": TASK_MAILBOX, "deliveries": DELIVERIES, "schedules": SCHEDULES}
-"""Maps each `chain` setting for an extension contract to that contract's name in DevKit's context."""
+"""Maps keys of the `chain` settings, such as `deliveries`, to the names of those contracts in DevKit's context."""
 EIGENLAYER_CONTRACTS = ("key_registrar", "cross_chain_registry")
-"""EigenLayer's contracts from which nodes read operator tables. The settings and the context use the same names."""
+"""The names of the EigenLayer contracts from which nodes read operator tables.
+
+Each name is used both in a node's settings and in DevKit's context.
+"""
 
 
 def write_network(context: DevkitContext, project: ProjectSettings) -> Path:

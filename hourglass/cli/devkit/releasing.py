@@ -21,14 +21,16 @@ from hourglass.project.workflow_files import load_workflow
 
 PLATFORMS = "linux/amd64,linux/arm64"
 BUILDER = "multiarch"
-"""The buildx builder, named as in the original Hourglass template. Docker's default builder supports only the host's
-platform.
+"""The name of the Docker buildx builder that builds images for several platforms.
+
+Docker's default builder supports only the host's platform.
 """
 SPEC_VERSION, SPEC_KIND = "eigenruntime.io/v1alpha1", "Hourglass"
 ENGINE_TIMEOUT_S = 10.0
 UPSTREAM_IMAGE_SUFFIX = "/eigenlayer-hourglass"
-"""The suffix of the original Hourglass image, which the original template uses for both roles. That image lacks this
-project's commands.
+"""The end of the name of the original Hourglass container image.
+
+That image cannot run this project's nodes, because it lacks this project's commands.
 """
 
 
@@ -56,7 +58,8 @@ def build(project: ProjectSettings, image: str, tag: str, chain_id: int | None =
 def release(project: ProjectSettings, version: str, registry: str) -> dict[str, Any]:
     """Build and push the image for all platforms, and return each operator set's runtime specification.
 
-    Raises ConfigError if Docker fails, or, before building, if a role refers to the original Hourglass image.
+    Raises ConfigError if Docker fails. Also raises ConfigError, before building, if the aggregator or executor is
+    configured to use the original Hourglass image.
     """
     roles = {"aggregator": project.aggregator, "executor": project.executor}
     for name, role in roles.items():

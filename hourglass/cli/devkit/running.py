@@ -45,9 +45,10 @@ async def run(context: DevkitContext, project: ProjectSettings) -> None:
 
 
 async def _state_folder(network_file: Path) -> Path:
-    """Return a state folder that is unique to this deployment, named after the hash of the deployment block.
+    """Return the folder for the nodes' state. Its name comes from the hash of the block that deployed the contracts.
 
-    A new devnet reuses contract addresses, so a journal from an earlier devnet would prevent an operator from signing.
+    Each new devnet needs its own folder, because it reuses the previous devnet's contract addresses. With the old
+    journal, an operator would appear to have signed already, and would refuse to sign.
     """
     async with EvmChain.connect(load_network(network_file).chain) as chain:
         block = await chain.block(await chain.start_block())

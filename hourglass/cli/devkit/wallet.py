@@ -28,7 +28,7 @@ class Wallet:
     """An account that sends transactions sequentially."""
 
     chain: EvmChain
-    """A connection without a state machine address, usable only for calls to other contracts."""
+    """The chain connection. It cannot call the state machine, because it does not have that contract's address."""
     sender: TransactionSender
 
     @classmethod

@@ -37,9 +37,9 @@ async def cost_of_result(chain: EvmChain) -> tuple[FeeQuote, int]:
 
 
 def check_third_party_budget(quote: FeeQuote, gas: int, limit_ether: float | None) -> CheckResult | None:
-    """Warn if the daily budget for third-party executions is too low to submit one result that pays no fee.
+    """Warn if the aggregator's daily budget for third-party executions is too small to submit even one result.
 
-    Returns None if the budget suffices or is unlimited.
+    The check assumes that the execution pays no fee. Returns None if the budget is large enough or unlimited.
     """
     cost = gas * (quote.base_fee_wei + quote.priority_fee_wei)
     if limit_ether is None or cost <= limit_ether * WEI_PER_ETHER * UNPAID_PERCENT / 100:

@@ -36,9 +36,9 @@ async def check_source_endpoints(resources: NodeResources) -> AsyncIterator[Chec
 async def check_endpoints(
     resources: NodeResources, chain: ConnectionConfig, follows_blocks: bool = False
 ) -> list[CheckResult]:
-    """Check that each endpoint of a chain is reachable, on that chain, up to date and fast.
+    """Check that each RPC endpoint is reachable, serves the expected chain, is up to date, and responds quickly.
 
-    A faulty endpoint is only a warning while enough others remain for the quorum.
+    A faulty endpoint causes only a warning if enough other endpoints work.
     """
     # If the local clock is ahead, every endpoint would appear to lag, so prefer the bus server's time if earlier.
     now = min(time.time(), await read_bus_time(resources) or float("inf"))
@@ -84,7 +84,11 @@ async def check_endpoints(
 
 
 def _reference_head(seen: Sequence[ProbeResult]) -> Block:
-    """Return the highest head block. With three or more endpoints, return the second highest, to ignore an outlier."""
+    """Return the head block against which all endpoints are compared.
+
+    This is the highest head that any endpoint reports. With three or more endpoints, the second highest is used, so
+    that one wrong endpoint is ignored.
+    """
     heads = sorted((endpoint.head for endpoint in seen), key=lambda head: -head.number)
     return heads[1 if len(heads) > 2 else 0]
 

@@ -45,7 +45,7 @@ from hourglass.cli.doctor.sandbox import check_sandbox
 from hourglass.errors import HourglassError
 
 CHECK_TIMEOUT_S = 30.0
-"""The timeout for each check. Matches the time that a worker process gets to load workflows."""
+"""The timeout for each check, in seconds. It is long enough for a worker process to load the workflows."""
 
 RUNNING_CHECK_NAME = "running"
 OPERATOR_NODES = frozenset({NodeType.agent, NodeType.signer})
@@ -128,10 +128,10 @@ async def run_checks(node: NodeType, settings: Settings) -> list[CheckResult]:
 def unreported_failures(
     used: Sequence[OpenedResource[Any]], results: Sequence[CheckResult]
 ) -> list[CheckResult]:
-    """Return failures for resources that could not be opened, unless another check has already failed.
+    """Return a failure for each resource that could not be opened, such as the chain connection.
 
-    For example, an endpoint may pass its own check and then reject the next request. Without this function, the
-    dependent checks would only be reported as unknown.
+    The list is empty if any check has already failed. The function covers cases in which no check noticed the problem.
+    For example, an endpoint may pass its own check and then reject the next request.
     """
     if any(result.verdict in FAILED_STATUSES for result in results):
         return []

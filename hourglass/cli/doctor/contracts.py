@@ -66,9 +66,10 @@ async def check_contracts(
     destinations: Sequence[WatchedChainConfig],
     extra: Iterable[Location] = (),
 ) -> AsyncIterator[CheckResult]:
-    """Yield one result per outdated contract, then one summary each for unrecognized and up-to-date contracts.
+    """Check the version of each contract, and yield a result for each outdated contract.
 
-    Configured contracts are checked first, because finding the consumers scans all past events and may time out.
+    Two summaries follow: one for unrecognized contracts, and one for up-to-date contracts. Consumer contracts are
+    checked last, because the search for them scans all past events and may time out.
     """
     yield await _check_state_machine(source_chain, config)
     configured = [
@@ -111,7 +112,9 @@ async def _check_state_machine(source_chain: EvmChain, config: ChainConfig) -> C
 
 
 def _outdated_warning(flaw: Flaw, about: str) -> CheckResult:
-    """Report a known flaw as a warning, because the contract still works for honest users."""
+    """Return a warning about a contract's known flaw. It is not a failure, because the contract still works in normal
+    use.
+    """
     return warns(flaw.description, advice=flaw.remedy, about=about)
 
 
@@ -165,10 +168,10 @@ class _ContractScanner:
         return results
 
     async def _read_identifying_code(self, chain: EvmChain, address: Address) -> bytes:
-        """Read the bytecode that identifies a contract's release.
+        """Read the bytecode that shows which release a contract comes from.
 
-        For `Schedules`, this is the code of the contract that `eventSchedule()` returns, because releases differ only
-        there.
+        This is normally the contract's own bytecode. The bytecode of `Schedules` does not distinguish releases, so the
+        contract returned by its `eventSchedule()` is read instead.
         """
         schedules = self.config.schedules
         if chain is self.source_chain and schedules is not None and address == Address.parse(schedules):
@@ -218,9 +221,7 @@ async def _consumer_events(
     first: BlockNumber,
     last: BlockNumber,
 ) -> tuple[decoding.Json, ...]:
-    """Return the fields of one event type in a block range. The topic filter skips the far more numerous delivery
-    events.
-    """
+    """Return the decoded fields of all events of one type in a block range."""
 
     def decode(logs: list[decoding.Json]) -> tuple[decoding.Json, ...]:
         return tuple(event[1] for log in logs if (event := decoding.decode_log(contract, log)))

@@ -24,9 +24,9 @@ from hourglass.reasons import Reason
 
 
 async def check_destination_chains(resources: NodeResources) -> AsyncIterator[CheckResult]:
-    """Check each destination chain in `chains`.
+    """Check each destination chain in the `chains` setting.
 
-    A fault on a destination chain affects only part of the node's work, so `STOPS` is downgraded to `FAILS`.
+    The worst possible status is `FAILS`, never `STOPS`, because the node can still work on other chains.
     """
     destinations = resources.network_settings.chains
     if not destinations:

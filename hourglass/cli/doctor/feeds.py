@@ -1,4 +1,4 @@
-"""Checks the stream feeds that an aggregator updates. Each feed verifies against its own operator set and chain."""
+"""Checks the stream feed contracts that an aggregator updates."""
 
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
@@ -18,9 +18,10 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 
 
 async def check_stream_feeds(resources: NodeResources) -> AsyncIterator[CheckResult]:
-    """Check the operator table of each stream feed whose workflow creator is in the `feeds_of` allowlist.
+    """Check that the aggregator's stream feeds have valid operator tables.
 
-    Feeds on chains that are not configured are skipped.
+    Only feeds of the workflow creators listed in the `feeds_of` setting are checked. Feeds on chains that are not
+    configured are skipped.
     """
     settings = resources.settings
     if not isinstance(settings, AggregatorConfig) or not settings.feeds_of:

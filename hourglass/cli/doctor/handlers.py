@@ -89,10 +89,10 @@ async def _load_workflows(settings: AgentConfig) -> tuple[frozenset[bytes], tupl
 def _changed_files(
     settings: AgentConfig, keys: OpenedResource[NodeKeys], files: tuple[str, ...]
 ) -> list[str]:
-    """Return the source files that changed since the running agent loaded them.
+    """Return the source files that changed after the running agent loaded them.
 
-    Uses the agent's status API if it is available. Otherwise compares file modification times with the time at which
-    the agent locked its key.
+    The agent's status API provides this information, if it is available. Otherwise a file counts as changed if it was
+    modified after the agent locked its key at startup.
     """
     if settings.api is not None and settings.api.port:
         status = fetch_status(f"http://{settings.api.host}:{settings.api.port}")
@@ -111,9 +111,10 @@ def _first_error(error: Exception) -> Exception:
 async def _find_registered_hashes(
     chain: EvmChain, wanted: frozenset[bytes]
 ) -> tuple[frozenset[bytes], BlockNumber | None]:
-    """Scan `WorkflowRegistered` events backwards from the head until all `wanted` definition hashes are found.
+    """Search the `WorkflowRegistered` events, newest first, until all `wanted` definition hashes are found.
 
-    Returns the hashes found, and the oldest block scanned if the scan timed out (otherwise None). Raises ChainError.
+    Returns a pair. The first item is the set of hashes found. The second is the oldest block searched if the search
+    timed out, and otherwise None. Raises ChainError.
     """
     topics = (chain.machine.event_topic("WorkflowRegistered"),)
     first, head = await chain.start_block(), (await chain.head()).number

@@ -18,8 +18,10 @@ MEBIBYTE = 1024 * 1024
 LOW_SPACE_BYTES = 500 * MEBIBYTE
 """The free space below which the check warns. Each phase needs about 1 KB, or up to 32 KB with the largest results."""
 DISK_FULL_BYTES = 10 * MEBIBYTE
-"""The free space below which the disk counts as full. It is above zero because other programs may quickly use the rest,
-and because each write needs room for a rollback.
+"""The free disk space, in bytes, below which the disk counts as full.
+
+Some space must remain, because each database write needs temporary room. Other programs may also use up the last
+megabytes quickly.
 """
 CLOCK_SKEW_S = 60
 """The tolerated skew between the local clock and chain time, which may be a few blocks behind."""

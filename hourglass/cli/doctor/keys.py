@@ -23,7 +23,7 @@ CERTIFICATE_SETTINGS = ("certificate_file", "client_certificate_file")
 """The settings that hold the paths of this node's TLS certificates."""
 DAY_S = 86_400
 EXPIRY_WARNING_S = 14 * DAY_S
-"""The remaining validity below which the check warns. Automatic renewal normally happens earlier."""
+"""The check warns if a TLS certificate expires within this many seconds. Automatic renewal normally happens earlier."""
 
 
 async def check_keys(resources: NodeResources) -> AsyncIterator[CheckResult]:
@@ -111,6 +111,6 @@ def _token_readers(settings: NetworkNodeConfig) -> Iterator[tuple[str, Callable[
 
 
 async def check_bls_backend(_: NodeResources) -> AsyncIterator[CheckResult]:
-    """Warn if the pure-Python fallback is in use."""
+    """Warn if BLS signatures use the slow pure-Python implementation instead of the native library."""
     if (warning := slow_backend_warning()) is not None:
         yield warns(warning, advice=SLOW_BACKEND_ADVICE)

@@ -1,8 +1,10 @@
-"""Warns if an agent's settings omit a `Deliveries` or `Schedules` contract that is deployed on its network.
+"""Warns if the network has a `Deliveries` or `Schedules` contract that an agent's settings do not list.
 
-The state machine does not store these addresses, so the check probes the addresses at which this project's tools deploy
-them, and may miss a deployment. Anyone can deploy such a contract, so the advice points to the network file rather than
-to the address that was found.
+The state machine does not store the addresses of these contracts. The check therefore tries the addresses that this
+project's tools would use, and may miss a contract.
+
+Anyone can deploy such a contract, so a contract found this way may be untrusted. The warning tells the operator to take
+the address from the network file.
 """
 
 from collections.abc import AsyncIterator
@@ -19,8 +21,10 @@ from hourglass.errors import ChainError
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 NEXT_NONCES = 16
-"""The number of deployer nonces to probe after the state machine's deployment. The deployment scripts create
-`Deliveries` and `Schedules` within this range.
+"""How many nonces of the deploying account to try when searching for `Deliveries` and `Schedules`.
+
+A contract's address depends on the deployer's nonce. The deployment scripts create both contracts within this many
+transactions after the state machine.
 """
 IDENTIFYING_CALLS = {"Deliveries": ("startsFor", ZERO_ADDRESS, ZERO_ADDRESS), "Schedules": ("timedSchedule",)}
 """For each contract, a view call that no other extension contract supports. Used to detect the contract's type."""

@@ -20,8 +20,9 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 RECENT_BLOCKS = BlockSpan(2_000, 1_000)
 """The block range to search for recent phases. Most endpoints serve this range in a single request."""
 STALE_WARNING_S = 6 * 3_600
-"""The check warns if an operator table expires within this time. The threshold matches the corresponding alert, and is
-capped at a quarter of the table's lifetime.
+"""The check warns if an operator table expires within this many seconds.
+
+For a short-lived table, a quarter of the table's lifetime is used if that is less.
 """
 ALLOCATE_ADVICE = "Allocate stake to the operator set, and wait for its next table."
 JOIN_ECDSA_ADVICE = "Join the replacement operator set, which uses ECDSA keys: docs/operators/leave-bn254.md."

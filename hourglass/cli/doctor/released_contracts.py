@@ -103,8 +103,9 @@ RELEASED_BUILDS = {
     "468b8eb2c9a4decf20030be180c53019": Build("Freezer"),
     "a54205253de37803922852267e55f860": Build("Governor"),
 }
-"""Released builds, keyed by bytecode fingerprint. `Schedules` is keyed by the fingerprint of its `eventSchedule()`
-implementation.
+"""Maps bytecode fingerprints to the released builds of contracts.
+
+For `Schedules`, the fingerprint is taken from the contract that its `eventSchedule()` function returns.
 """
 CURRENT_CONTRACTS = (
     *dict.fromkeys(build.name for build in RELEASED_BUILDS.values()),

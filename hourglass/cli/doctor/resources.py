@@ -21,7 +21,10 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 CONNECT_TIMEOUT_S = 30.0
-"""The overall timeout for opening a connection. Each attempt has its own shorter timeout with a more specific error."""
+"""The total time allowed for opening a connection, in seconds.
+
+A single connection attempt times out sooner, and gives a more specific error.
+"""
 KEYS_TIMEOUT_S = 600.0
 """The overall timeout for opening keys. Decrypting one keystore can take a minute."""
 
@@ -48,8 +51,9 @@ class OpenedResource(Generic[T]):
         return self.outcome
 
     def get_or_raise_cause(self) -> T:
-        """Return the resource, or raise the HourglassError that occurred when opening it. Use this in the check that
-        reports that error.
+        """Return the resource, or raise the HourglassError that prevented it from being opened.
+
+        Only the check that is responsible for reporting this error should call this method.
         """
         if isinstance(self.outcome, HourglassError):
             raise self.outcome

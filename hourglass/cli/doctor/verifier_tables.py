@@ -17,7 +17,7 @@ TRANSPORT_ADVICE = "Request that a new operator table be transported to that cha
 
 @dataclass(frozen=True, slots=True)
 class TrustedSet:
-    """The operator set that a contract trusts, and the contract's limits on that set's operator tables."""
+    """The operator set whose signatures a contract accepts, and the contract's requirements for operator tables."""
 
     chain: EvmChain
     verifier: Address
@@ -27,9 +27,10 @@ class TrustedSet:
 
 
 async def check_trusted_set(source: EvmChain, trusted: TrustedSet) -> CheckResult:
-    """Check that the set's latest table is valid on the contract's chain and available on the source chain.
+    """Check the latest operator table of the operator set that a contract trusts. Raises ChainError.
 
-    Disabled roots and staleness limits are tracked separately on each chain. Raises ChainError.
+    The table must be valid on the contract's chain, and readable on the source chain. Each chain decides separately
+    whether a table is disabled or too old.
     """
     chain, verifier, operator_set = trusted.chain, trusted.verifier, trusted.operator_set
     abi, limits = load_contract("OperatorTable"), trusted.limits or RemoteLimits(0, 0)

@@ -28,8 +28,10 @@ UNTRUSTED_INITIATOR_ERRORS = ("InitiatorNotTrusted", "StartedByStranger")
 """The errors with which consumer contracts reject an execution from an untrusted initiator."""
 UP_TO_DATE = "up to date"
 FEED_STATE_PRIORITY = {"declined": 0, "due": 1, "failing": 2, UP_TO_DATE: 3}
-"""The priority of each feed state. If aggregators report different states, the highest is shown, because an aggregator
-that has already tried to update the feed has more information.
+"""Ranks the states that aggregators can report for a stream feed.
+
+If aggregators disagree, the state with the highest number is shown. A higher state means that the aggregator got
+further with updating the feed.
 """
 
 
@@ -52,12 +54,18 @@ class DeliveryState:
 
     @property
     def has_failed(self) -> bool:
-        """True if delivery failed with an error, other than the consumer declining a result that it does not need."""
+        """True if the delivery failed with an error. A consumer that declines an unneeded result does not count as a
+        failure.
+        """
         return not self.is_delivered and bool(self.error) and self.next_step != DECLINED
 
     @property
     def failure_reason(self) -> Reason:
-        """The failure reason: the aggregator's own reason if its error starts with one, otherwise CONSUMER_FAILED."""
+        """The reason why the delivery failed.
+
+        This is the `Reason` whose summary appears at the start of the aggregator's error text. The default is
+        CONSUMER_FAILED.
+        """
         matches = (reason for reason in Reason if self.error.startswith(reason.summary))
         return next(matches, Reason.CONSUMER_FAILED)
 
@@ -222,7 +230,10 @@ def _with_aggregator_report(state: DeliveryState, report: dict[str, Any]) -> Del
 
 
 def fetch_delivery_reports(network: NetworkConfig, execution_id: ExecutionId) -> list[dict[str, Any]]:
-    """Return the delivery reports of the first aggregator with a failure, or else the first non-empty reports."""
+    """Ask the aggregators about an execution's deliveries, and return the reports of one aggregator.
+
+    The first aggregator that reports an error is chosen. If none does, the first aggregator with any reports is chosen.
+    """
     token = read_access_token(network)
     fallback: list[dict[str, Any]] = []
     for url in network.aggregators:
@@ -236,8 +247,9 @@ def fetch_delivery_reports(network: NetworkConfig, execution_id: ExecutionId) ->
 def _fetch_cross_chain_reports(
     network: NetworkConfig, execution_id: ExecutionId
 ) -> dict[tuple[int, int], dict[str, Any]]:
-    """Query the aggregators for cross-chain deliveries, keyed by phase and chain ID. Reports with an error take
-    priority.
+    """Ask the aggregators about an execution's cross-chain deliveries, and return the reports by phase and chain ID.
+
+    If several aggregators report on the same delivery, a report with an error is preferred.
     """
     token, found = read_access_token(network), dict[tuple[int, int], dict[str, Any]]()
     for url in network.aggregators:

@@ -20,7 +20,7 @@ from hourglass.records.verdict_text import VerdictText
 from hourglass.workflow.identifiers import PhaseIndex
 
 ADDRESS_PATTERN = re.compile(r"0x[0-9a-fA-F]{40}")
-"""Matches a schedule's address. A 40-digit execution ID prefix would also match, but users are unlikely to type one."""
+"""Matches an Ethereum address. `hourglass why` treats such an argument as a schedule's address."""
 EMPTY_EXECUTION_FIELDS = {"execution": None, "phase": None, "attempt": None, "ticks": (), "proofs": ()}
 
 
@@ -65,7 +65,7 @@ def _add_delivery_state(
     states: Mapping[int, tuple[DeliveryState, ...]],
     requested_phase: PhaseIndex | None,
 ) -> Explanation:
-    """Add a failed or pending delivery to the explanation, because a consumer can reject a completed phase's result.
+    """Extend the explanation with a sentence about a result whose delivery has failed or is still pending.
 
     If `requested_phase` is None, the deliveries of all phases are considered.
     """

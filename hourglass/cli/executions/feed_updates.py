@@ -1,6 +1,6 @@
-"""Pushes a stream's values to a `StreamFeed` when the price deviates or the heartbeat expires.
+"""Sends a stream's values to a `StreamFeed` contract when the price has moved enough or the last update is too old.
 
-This serves contracts that read the feed without submitting a signed value themselves.
+Other contracts can then read the feed without first submitting a signed value.
 """
 
 from dataclasses import dataclass

@@ -67,10 +67,10 @@ async def find_task_attempt(
 async def open_optional_bus(
     network: NetworkConfig, consequence: str = ""
 ) -> AsyncIterator[StreamReader | None]:
-    """Yield a connection to the network's bus, or None if it is unavailable. A connection error prints a warning.
+    """Yield a connection to the network's bus, or None if the bus is unavailable.
 
-    `consequence` describes what the command's output lacks without the bus. If it is given, a network file without a
-    bus also causes a warning.
+    A connection error prints a warning. `consequence` tells the user what the output will lack without the bus. If
+    `consequence` is given, a warning is also printed when the network file has no bus.
     """
     set_up_lazy_logs(logging.ERROR)
     if network.bus is None:

@@ -186,10 +186,10 @@ async def _rerun_with_new_code(recording: Recording, spec: str, context: Context
 
 
 async def _open_historical_chain(recording: Recording, context: Context) -> HistoricalChain | None:
-    """Connect to the chain that handlers may read. Return None if no network file is found or it is a different
-    network.
+    """Connect to the chain on which the execution was recorded, so that replayed handlers can read from it.
 
-    Raises ChainError if an explicitly given network is unreachable.
+    Returns None if no network file describes that chain. An unreachable chain raises ChainError if the user named the
+    network file, and otherwise gives None.
     """
     network = load_network_if_any(None if context.explicit_file is None else str(context.explicit_file))
     if network is None:

@@ -303,9 +303,10 @@ def fetch_network_approvals(network: "NetworkConfig", execution_id: "ExecutionId
 
 
 def fetch_phase_reports(network: "NetworkConfig", execution_id: "ExecutionId") -> list[dict[str, Any]]:
-    """Fetch the execution's phase reports from all aggregators, because each phase may have a different leader.
+    """Fetch the reports on an execution's phases from all aggregators.
 
-    The first configured aggregator's reports come last in the result.
+    Every aggregator is asked, because each phase may be led by a different one. The result lists the aggregators in the
+    reverse of their configured order.
     """
     from concurrent.futures import ThreadPoolExecutor
 

@@ -235,8 +235,9 @@ async def _allowance_fields(vault: FeeVault, account: Address, deliveries: str |
 
 
 async def _find_vault(chain: EvmChain, address: str | None) -> FeeVault:
-    """Return the vault at the given address, or else the state machine's. Raises ConfigError(NO_FEE_VAULT) if it has
-    none.
+    """Return the fee vault at the given address. Without an address, return the state machine's fee vault.
+
+    Raises ConfigError(NO_FEE_VAULT) if no address is given and the state machine has no vault.
     """
     return (
         await FeeVault.find_or_raise(chain)

@@ -11,7 +11,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 PER_PHASE_ERRORS = frozenset({Reason.TABLE_UNAVAILABLE, Reason.TABLE_MISMATCH, Reason.CALL_REFUSED})
-"""Error reasons that affect only one phase's claim, so the remaining phases are still claimed."""
+"""The errors that affect the fee claim of only one phase. After such an error, the other phases are still claimed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +25,7 @@ class ClaimResult:
 
 @dataclass(frozen=True, slots=True)
 class FeeClaimer:
-    """One operator's claims for one execution."""
+    """Claims one operator's share of the fees of one execution."""
 
     payer: Payer
     vault: FeeVault

@@ -48,9 +48,10 @@ async def start_insured_execution(
 
 
 async def _authorize_insurance_account(payer: Payer, creator: Address, account: Address) -> None:
-    """Authorize the payer's insurance account as a starter, so that consumers accept its executions.
+    """Authorize the payer's insurance account to start executions, so that consumer contracts accept their results.
 
-    Only the workflow creator can do this. If the payer is another authorized starter, print a note instead.
+    Only the workflow's creator can grant this authorization. If the payer is only authorized to start executions, a
+    note is printed instead.
     """
     deliveries = await open_deliveries(payer.chain, payer.network.chain)
     if deliveries is None or await deliveries.is_sponsored_starter(creator, account):

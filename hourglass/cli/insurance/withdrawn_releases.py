@@ -1,7 +1,7 @@
-"""Keeps insurance and withdrawn releases apart.
+"""Checks that prevent insuring executions of a withdrawn release.
 
-Agents refuse a withdrawn release, so its executions are certain to fail. `ExecutionCover` does not read announcements,
-and would still insure them.
+Agents refuse to run a withdrawn release, so every execution of that release fails. The `ExecutionCover` contract does
+not know about withdrawals, and would still insure those executions.
 """
 
 from collections.abc import Sequence
@@ -18,7 +18,7 @@ from hourglass.workflow.release import release_of
 
 
 async def require_uninsured(payer: Payer, versions: Sequence[RegisteredWorkflow]) -> None:
-    """Raise ConfigError if an offer can insure, or is insuring, an execution of one of these versions."""
+    """Raise ConfigError if any of these workflow versions has an open insurance offer or an insured execution."""
     try:
         cover = await EvmCover.find(payer.chain)
     except ConfigError:
@@ -33,7 +33,7 @@ async def require_uninsured(payer: Payer, versions: Sequence[RegisteredWorkflow]
 
 
 async def require_announced(payer: Payer, workflow_id: WorkflowId) -> None:
-    """Raise ConfigError if the version runs a release that is not announced."""
+    """Raise ConfigError if this workflow version runs a release that has been withdrawn."""
     if await _is_withdrawn(payer, workflow_id):
         raise invalid_config_error(
             f"The release of workflow 0x{workflow_id.hex()} is withdrawn, so every insured execution would be paid "
@@ -42,7 +42,7 @@ async def require_announced(payer: Payer, workflow_id: WorkflowId) -> None:
 
 
 async def warn_about_withdrawn(payer: Payer, offers: Sequence[CoverOffer]) -> None:
-    """Print a warning for each open offer whose version runs a release that is not announced."""
+    """Print a warning for each open insurance offer on a workflow version whose release has been withdrawn."""
     open_offers = [offer for offer in offers if offer.available_wei]
     ids = {offer.workflow_id for offer in open_offers}
     withdrawn = {workflow_id for workflow_id in ids if await _is_withdrawn(payer, workflow_id)}

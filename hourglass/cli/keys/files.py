@@ -74,9 +74,10 @@ def new_key(kind: KeyType) -> KeyPair:
 
 
 def detect_format(data: bytes, kind: KeyType | None = None) -> KeystoreFormat:
-    """Detect a keystore's format. `kind` resolves ambiguous files that have no public key, as eigensdk-rs writes them.
+    """Detect the format of a keystore.
 
-    Raises ConfigError(KEY_UNUSABLE) if the data is not a keystore or holds another type of key.
+    Some files, such as those from eigensdk-rs, do not show which type of key they hold. `kind` then decides. Raises
+    ConfigError(KEY_UNUSABLE) if the data is not a keystore, or if the key is not of type `kind`.
     """
     keystore = parse_keystore_json(data)
     is_account_keystore = is_ethereum_keystore(keystore) and "pubKey" not in keystore

@@ -1,4 +1,8 @@
-"""Follows the agents' logs under `hourglass dev`, and reports and applies the effects of edits to workflow code."""
+"""Reacts to edits of workflow code while `hourglass dev` is running.
+
+The agents' logs show when the code was reloaded. This module reports each reload and updates the local network to
+match.
+"""
 
 import asyncio
 import json
@@ -33,19 +37,22 @@ class ReloadWatcher:
     network: "LocalNetwork"
     served: Collection[str]
     schedules: Mapping[str, set[str]]
-    """The addresses of the schedules that `hourglass dev` created, by workflow. After an edit, these workflows are
-    registered again and their changed schedules are replaced.
+    """Maps each workflow to the addresses of the schedules that `hourglass dev` created for it.
+
+    When such a workflow is edited, it is registered again, and any schedule that changed is replaced.
     """
     deposit: str
     """The deposit of each schedule, in ether."""
     _consumers: dict[str, list[str | None]] = field(default_factory=dict)
     """The consumer address of each phase at the last check, by workflow."""
     _names: dict[str, str] = field(default_factory=dict)
-    """Each workflow's name when the network started, by spec."""
+    """Maps each workflow's spec (FILE.py:NAME) to the name that the workflow had when the network started."""
     _running_versions: dict[str, set[str]] = field(default_factory=dict)
     """The names of the operators that have loaded each version of the code."""
     _failed_versions: set[str] = field(default_factory=set)
-    """Code versions whose load errors were already printed. Every operator logs the same errors."""
+    """The code versions that failed to load and were already reported. This avoids printing the error once per
+    operator.
+    """
 
     async def watch(self) -> None:
         """Follow the agents' logs and report reloads until cancelled."""
@@ -115,7 +122,9 @@ class ReloadWatcher:
                 _print_register_command(spec)
 
     async def _released(self) -> dict[str, str]:
-        """Return the names of the workflows whose latest version is bound to a release, by spec."""
+        """Return the workflows whose latest version runs a published release, as a map from spec (FILE.py:NAME) to
+        name.
+        """
         from hourglass.chain.client import EvmChain
         from hourglass.cli.common.network import load_network
         from hourglass.workflow.release import release_of

@@ -33,7 +33,7 @@ WEIGHTS = (400, 250, 150, 120, 80)
 Larger networks repeat the weights.
 """
 MAX_OPERATORS = 25
-"""Each operator runs an agent and a handler process, so larger networks outgrow a laptop."""
+"""Maximum number of operators on a local network. Each runs two processes, so more would overload a laptop."""
 SHUTDOWN_GRACE_S = 10.0
 """The time that a local network's nodes are given to shut down."""
 FEED_SEED = 7
@@ -223,7 +223,10 @@ async def _run_dev_network(
 async def _create_schedules(
     network: "LocalNetwork", served: tuple[str, ...]
 ) -> tuple[dict[str, set[str]], list[str]]:
-    """Create the schedules that the workflow files define. Returns their addresses by workflow, and descriptions."""
+    """Create the schedules that the workflow files define.
+
+    Returns the schedules' addresses by workflow, and a sentence for the user about each schedule.
+    """
     from hourglass.cli.schedule.declared import start_declared_schedules
 
     schedules: dict[str, set[str]] = {}
@@ -243,7 +246,7 @@ async def _create_schedules(
 
 
 def _describe_timing(every: str) -> str:
-    """Describe a schedule's timing as a phrase. `every` is the column of that name in `hourglass schedule list`."""
+    """Describe in words when a schedule runs. `every` is the text in the `every` column of `hourglass schedule list`."""
     from hourglass.records.verdict_text import format_duration
     from hourglass.workflow.schedules import parse_uint32_seconds
 

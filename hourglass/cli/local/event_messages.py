@@ -30,7 +30,7 @@ class EventMessages:
     contracts: Mapping[Address, str]
     """The project's contract names, by address."""
     _running: dict[ExecutionId, tuple[WorkflowId, WorkflowDefinition]] = field(default_factory=dict)
-    """The registered workflow of each execution. Read from the chain, because the workflow file may have changed since.
+    """Maps each execution to its workflow as registered on-chain. The local workflow file may have been edited since.
     """
     _consumers: dict[tuple[WorkflowId, PhaseIndex], Consumer | None] = field(default_factory=dict)
     _results: dict[tuple[ExecutionId, PhaseIndex], bytes] = field(default_factory=dict)

@@ -1,7 +1,7 @@
-"""Deploys a project's contracts on anvil at the addresses that `contract_address` already returns.
+"""Deploys a project's contracts on anvil at predetermined addresses.
 
-A test imports its workflow before any chain runs, so the addresses are fixed first. Like Foundry's `deployCodeTo`, this
-module runs each constructor at the wanted address. It writes nothing into the project.
+A test imports its workflow before any chain is running, so `contract_address` must return addresses in advance. This
+module later runs each constructor at the promised address, like Foundry's `deployCodeTo`.
 """
 
 import shutil

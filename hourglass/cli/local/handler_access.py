@@ -1,4 +1,4 @@
-"""Turns a developer's secrets, mock servers and sandbox choice into the settings of local operators."""
+"""Configures what handlers on a local network can access: secrets, mock servers and files."""
 
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -16,7 +16,8 @@ if TYPE_CHECKING:
     from hourglass.testing.local_network import NetworkPlan
 
 PRICE_FEED_URL = "PRICE_FEED_URL"
-"""The variable through which unconfined handlers find the mock price source."""
+"""The name of the environment variable that holds the URL of the mock price source. Sandboxed handlers do not get it.
+"""
 
 
 def parse_secrets(options: Iterable[str]) -> dict[str, str]:
@@ -81,7 +82,10 @@ def _binding(name: str, declared: Sequence[Permissions], settings: "DevConfig") 
 async def with_sandbox(
     plan: "NetworkPlan", folder: Path | None, warn: Callable[[str], None]
 ) -> "NetworkPlan":
-    """Confine the handlers to the project's folder. If this system cannot, call `warn` and return the plan as it is."""
+    """Return the network plan with the handlers in a sandbox that lets them read the project's folder.
+
+    If this system does not support the sandbox, call `warn` and return the plan unchanged.
+    """
     from agent.sandbox.support import probe_sandbox
 
     try:
@@ -107,7 +111,7 @@ async def with_sandbox(
 
 
 def _key_files(folder: Path) -> Iterator[str]:
-    """Yield the project's key files, which a release does not contain either."""
+    """Yield the paths of the key files in the project's folder, which must be hidden from sandboxed handlers."""
     from agent.performers.source_files import SKIPPED_FOLDERS
     from hourglass.releases.key_detection import KEY_FILES
     from hourglass.releases.patterns import Patterns

@@ -32,7 +32,10 @@ from hourglass.releases.text import escaped
 from hourglass.workflow.identifiers import Address
 
 BASELINE_TIMEOUT_S = 10.0
-"""The time limit for downloading the release to compare with. The review is possible without it."""
+"""Seconds allowed for downloading the previous release, against which `review` compares.
+
+If the download times out, the review continues without the previous release.
+"""
 
 DigestArgument = Annotated[
     str, typer.Argument(metavar="DIGEST", help="The release's full digest, from `hourglass agent releases`.")
@@ -45,8 +48,8 @@ CreatorOption = Annotated[
 async def releases(config: ConfigFile = None, output: Output = Format.table) -> None:
     """List the accepted creators' releases with their state, and the new permissions of those that await review.
 
-    The agent need not be running. `ready` and `failed` are the outcomes that it last recorded. Nothing is
-    downloaded, so new permissions are shown once the agent has the bundle.
+    The agent need not be running. The states `ready` and `failed` show what the agent last recorded. This command
+    downloads nothing, so it shows new permissions only after the agent has downloaded the bundle.
     """
     settings = _load(config)
     with show_progress("Reading the releases"):
@@ -128,7 +131,11 @@ async def _read(settings: AgentConfig) -> list[KnownRelease]:
 async def _compare(
     settings: AgentConfig, digest: str, creator: str | None
 ) -> tuple[KnownRelease, Bundle | None, Bundle]:
-    """Return the release, its baseline's bundle if that is available, and its own bundle."""
+    """Load what is needed to review a release.
+
+    Returns the release, the bundle of the previous accepted release (None if unavailable), and the release's own
+    bundle.
+    """
     wanted, address = parse_digest(digest), None if creator is None else parse_address_argument(creator)
     with show_progress("Reading the release"):
         found = [
@@ -199,7 +206,7 @@ def _identity(release: KnownRelease) -> dict[str, Any]:
 
 
 def _row(release: KnownRelease) -> dict[str, Any]:
-    """Describe a release from local files only, so that no creator's mirrors can hold up the list."""
+    """Return the table row for a release. Only local files are read, so that a slow download cannot delay the list."""
     row, read = _identity(release) | {"new_permissions": None}, release.folder.read_bundle
     if release.state.status in WAITING:
         if (new := read(release.announcement.digest)) is None:

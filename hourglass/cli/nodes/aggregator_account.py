@@ -28,7 +28,11 @@ NEXT_STEP_AFTER_MOVE = "Start the aggregator with the new account."
 async def change_account(
     context: Context, former: SigningAccount, new: Address, yes: bool, output: Format
 ) -> None:
-    """Run the next rotation step: allowlist the new account, or else move the funds and remove the old account."""
+    """Perform the next step of moving an aggregator to a new account.
+
+    The first step adds the new account to the aggregator list. The second step transfers the funds and removes the old
+    account from the list.
+    """
     if new == former.address:
         raise unusable_key_error(
             f"Both files contain the key of {new}: create a new key with `hourglass keys new`."

@@ -35,7 +35,9 @@ SECRET_FILE_SETTINGS = frozenset(
 )
 """Settings that name a file with an unencrypted secret."""
 TLS_KEY_SETTINGS = frozenset({"client_key_file", "key_file"})
-"""Settings that name TLS key files. OpenSSL reads these files directly, so they must be registered for redaction here.
+"""The names of the settings that hold the path of a TLS private key.
+
+OpenSSL reads these files itself. This module must therefore read them too, in order to hide their contents in logs.
 """
 PR_SET_DUMPABLE = 4
 """The prctl option number from linux/prctl.h."""
@@ -87,9 +89,9 @@ def protect_process_memory() -> None:
 
 
 def warn_of_exposed_secrets(settings: BaseModel) -> None:
-    """Log a warning for each secret file that is accessible to all users of the machine.
+    """Log a warning for each secret file that all users of the machine can access.
 
-    This is not an error, because Docker mounts secrets with mode 0444 in single-user containers.
+    Such a file is allowed, because Docker mounts secrets as world-readable (mode 0444).
     """
     for path in exposed_secrets(settings):
         log.warning(

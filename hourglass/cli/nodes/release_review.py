@@ -32,11 +32,21 @@ class KnownRelease:
     creator: CreatorConfig
     folder: CreatorFolder
     state: ReleaseState
-    """The state under the current settings and decisions, with the outcome that the agent last recorded."""
+    """The release's current state for this operator.
+
+    The state combines the settings, the operator's approval or rejection, and the outcome that the agent last recorded.
+    """
     secret_problems: dict[str, str]
-    """The cause for each declared secret that cannot be used. Empty until the agent has downloaded the bundle."""
+    """Explains why any of the release's declared secrets cannot be used.
+
+    Empty until the agent has downloaded the release's bundle.
+    """
     baseline: Announcement | None
-    """The project's latest earlier release that is accepted, and that the operator approved or the agent has run."""
+    """The earlier release of the same project against which this release is compared.
+
+    This is the latest earlier release that is still accepted. The operator must have approved it, or the agent must
+    have run it.
+    """
 
 
 def releases_setting(config: AgentConfig) -> ReleasesConfig:
@@ -47,7 +57,10 @@ def releases_setting(config: AgentConfig) -> ReleasesConfig:
 
 
 async def read_releases(config: AgentConfig, chain: EvmChain) -> list[KnownRelease]:
-    """Return the releases of all accepted creators, each creator's oldest first. Raises ChainError or ConfigError."""
+    """Return the releases of all creators that the operator accepts. Raises ChainError or ConfigError.
+
+    Each creator's releases are listed oldest first.
+    """
     setting, contract = releases_setting(config), await open_releases(chain, config.chain)
     assert contract is not None, "AgentConfig requires chain.releases together with releases"
     now, known = (await chain.head()).timestamp, []
@@ -94,7 +107,9 @@ def new_permissions(old: Bundle | None, new: Bundle) -> list[str]:
 
 
 class Bundles:
-    """Reads bundles from the agent's folder, and downloads those that it lacks. Nothing is written or executed."""
+    """Provides release bundles from the agent's folder, or by download if they are not there. Nothing is saved or
+    executed.
+    """
 
     def __init__(self, config: AgentConfig, stack: AsyncExitStack) -> None:
         self._config, self._stack = config, stack

@@ -19,7 +19,10 @@ class SettingsFile:
     _applied: bytes | None = None
 
     def changed_releases(self) -> ReleasesConfig | None:
-        """Return the setting once after each change of the file. Raises ConfigError for invalid settings."""
+        """Return the new `releases` setting if the settings file has changed, and otherwise None.
+
+        Each change is returned only once. Raises ConfigError if the new settings are invalid.
+        """
         if self.path is None or self.latest is None or not self.path.is_file():
             return None
         try:

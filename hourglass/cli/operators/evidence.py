@@ -44,10 +44,11 @@ def show_(file: EvidenceFile, output: Output = Format.table) -> None:
 def verify(file: EvidenceFile, output: Output = Format.table) -> None:
     """Verify an evidence file offline.
 
-    Offline verification cannot confirm that the signing key belongs to the named operator; `submit` checks that
-    on-chain. For BN254 keys, the command prints the root of the operator table that contains the key. Cross-round
-    evidence also requires the operator's commitment, which only `submit` checks. Exits with 2 if the evidence is
-    invalid.
+    Exits with 2 if the evidence is invalid. For BN254 keys, the command prints the root of the operator table that
+    contains the key.
+
+    Two checks need the chain, so only `submit` makes them. First, the signing key must belong to the named operator.
+    Second, evidence that spans rounds is valid only if the operator has opted in with `evidence commit`.
     """
     evidence = _read_evidence(file)
     evidence.check(default_backend())
@@ -134,7 +135,8 @@ async def commitments(
 ) -> None:
     """List the operators in a set's latest operator table, and whether each can be slashed for cross-round conflicts.
 
-    Exits with 1 unless every operator committed before that table's reference timestamp.
+    An operator can be slashed if it ran `evidence commit` before the table's reference timestamp. Exits with 0 if this
+    holds for every operator, and with 1 otherwise.
     """
     set_id, address, chain = (
         parse_operator_set(operator_set),

@@ -80,9 +80,9 @@ async def score(
     """Show each operator's SLA tier per operator set, and how many of its responses were on time, late, wrong or
     missing.
 
-    The chain proves which operators signed a phase's certificate. Only the bus, which keeps messages for a day, or a
-    saved record shows whether the other operators were late, wrong or silent. Without either, those operators count as
-    absent.
+    The chain proves which operators signed a phase's certificate. Bus messages show whether the other operators were
+    late, wrong or silent. The bus keeps messages for one day, and a saved participation record keeps them for longer.
+    If the messages are unavailable, the other operators count as absent.
     """
     set_up_lazy_logs(logging.ERROR)
     network = context.network

@@ -7,7 +7,7 @@ from hourglass.settings.types import StrictModel
 
 
 class SecretPlacement(SecretBinding):
-    """Where local operators allow a secret in a request."""
+    """Where in an HTTP request the operators of a local network allow a secret to be sent."""
 
     hosts: tuple[str, ...] = ()
     """The hosts that receive the secret. Default: all hosts of the workflows that declare it."""
@@ -17,8 +17,10 @@ class DevConfig(StrictModel):
     """How local networks run the project's handlers. Real operators ignore these settings."""
 
     sandbox: bool = False
-    """Confine the handlers as operators confine a release, if this system can. `hourglass new` turns it on."""
+    """Whether to run the handlers in the sandbox that operators use for releases, if this system supports the sandbox.
+    `hourglass new` turns this setting on.
+    """
     secrets: dict[str, SecretPlacement] = Field(default={})
-    """The placement of secrets that are not sent in a usual header such as `Authorization`, by name. Pass the values
-    with `hourglass dev --secret`.
+    """Maps a secret's name to the part of an HTTP request in which it may be sent. Secrets sent in a common header such
+    as `Authorization` need no entry. Pass the values with `hourglass dev --secret`.
     """

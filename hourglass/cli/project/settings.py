@@ -75,9 +75,10 @@ def load_project(folder: Path) -> ProjectConfig:
 
 
 def unknown_contracts() -> Iterator[str]:
-    """Yield a message for each contract name that the last loaded workflow uses but the project does not define.
+    """Yield a message for each contract name that the most recently loaded workflow uses but the project does not
+    define.
 
-    Loading does not catch such typos, because on a local chain every name resolves to an address.
+    Such a typo would otherwise go unnoticed, because on a local chain every name gets an address.
     """
     for folder, name in sorted(requested_contracts):
         if not (folder / PROJECT).is_file():

@@ -127,9 +127,9 @@ async def publish(
 ) -> None:
     """Publish the project's code to operators, and switch its workflows to it once a stake quorum is ready.
 
-    Builds the bundle, uploads it to the bus, announces it on-chain, waits for a quorum of every phase, and registers
-    each workflow's next version. Schedules then run that version, running streams are handed over without a gap, and
-    other executions finish on their own code.
+    The command builds the bundle, uploads it to the bus and announces it on-chain. Once enough operators are ready for
+    every phase, it registers each workflow's next version. Schedules then run the new version, and running streams move
+    to it without a gap. Other running executions finish on their old code.
 
     Run the command again to resume after an interruption, or to restore the bundle on a wiped bus. Exits with 4 if a
     wait times out, and with 1 if the replacement of a stream cannot start.
@@ -212,9 +212,11 @@ async def withdraw(
 ) -> None:
     """Withdraw an announcement, so that operators stop serving the release. An account can have 64 announcements.
 
-    Executions that still run the release may fail, and you can no longer roll back to it. The release of a workflow's
-    latest version cannot be withdrawn. While an insurance offer for one of its versions is open, --force is required,
-    because any buyer could then collect the insured amount.
+    Executions that still run the release may fail, and you can no longer roll back to it. You cannot withdraw the
+    release that a workflow's latest version runs.
+
+    If a version of the release has an open insurance offer, --force is required. After the withdrawal, anyone could buy
+    the insurance, let the execution fail, and collect the payout.
     """
     from hourglass.cli.insurance.withdrawn_releases import require_uninsured
     from hourglass.cli.release.history import require_releases, short_digest

@@ -1,7 +1,8 @@
-"""Moves running streams to a workflow's latest version without a gap.
+"""Moves running streams to a workflow's latest version, without a gap in their values.
 
-An old execution is cancelled only after its replacement has a certified value. Every step is derived from the chain,
-so an interrupted handover resumes without starting a second replacement.
+Each old execution gets a new execution as its replacement. The old execution is cancelled only after the replacement
+has produced a certified value. Progress is read from the chain, so an interrupted run can resume without starting a
+second replacement.
 """
 
 import asyncio
@@ -34,12 +35,17 @@ from hourglass.workflow.series import decode_continuous_metadata
 MAX_VERSIONS = 64
 """The number of recent versions that are searched for running streams."""
 OVERLAP_S = 5.0
-"""How long both executions produce values. Readers poll for a new version, and then for its first value, once a second.
+"""Seconds for which a stream's old execution keeps running after its replacement has produced a value.
+
+Readers of the stream need this time to notice the new version and switch to it.
 """
 POLL_S = 0.5
 
 Starter = Literal["creator", "timed schedule", "other"]
-"""An initiator whose streams aggregators run. The creator can restart and cancel only those of the first two kinds."""
+"""The kind of account that started a stream's execution.
+
+"other" is any other starter that the workflow's creator trusts. The creator cannot restart or cancel such an execution.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +59,7 @@ class RunningStream:
 
 @dataclass(frozen=True, slots=True)
 class Handover:
-    """The outcome for one execution of an earlier version."""
+    """The outcome of moving one running execution to the workflow's latest version."""
 
     old: ExecutionId
     state: Literal["replaced", "kept", "waiting", "failed"]
@@ -136,7 +142,10 @@ class StreamMover:
                 yield RunningStream(event, versions[event.workflow_id], starter)
 
     async def _classify(self, initiator: Address) -> Starter | None:
-        """Return None for a third party, whose executions neither get a replacement nor count as one."""
+        """Return the kind of account that `initiator` is, or None if the workflow's creator does not trust it.
+
+        The handover ignores executions that untrusted accounts started.
+        """
         chain, config, creator = self.payer.chain, self.payer.network.chain, self.latest.creator
         if initiator == creator:
             return "creator"
@@ -180,7 +189,11 @@ class StreamMover:
         return next(event.execution_id for event in events if isinstance(event, WorkflowExecutionStarted))
 
     async def _live_payloads(self, payloads: set[bytes], timeout_s: float) -> set[bytes]:
-        """Return the payloads for which every stream of the latest version certifies a current value in time."""
+        """Wait up to `timeout_s` for the latest version's streams to produce values, and return the payloads that
+        succeeded.
+
+        A payload succeeds when every stream has a recent certified value for that payload.
+        """
         network, chain, definition = self.payer.network, self.payer.chain, self.latest.definition
         sources = Sources(network.aggregators, read_access_token(network), network.names)
         connection, live = Connection(chain, None, POLL_S, sources=sources), set()

@@ -1,4 +1,4 @@
-"""A creator's releases and the workflow versions that name them, read from the chain alone."""
+"""Reads from the chain which releases a creator has announced, and which workflow versions run each release."""
 
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
@@ -26,14 +26,17 @@ SHORT_DIGEST_BYTES = 6
 
 @dataclass(frozen=True, slots=True)
 class ReleaseHistory:
-    """One creator's announcements, and the versions registered since the first of them. Both are oldest first."""
+    """One creator's release announcements and workflow versions, each listed oldest first.
+
+    Versions registered before the first announcement are left out.
+    """
 
     creator: Address
     announcements: tuple[Announcement, ...]
     versions: tuple[RegisteredWorkflow, ...]
 
     def versions_of(self, digest: bytes) -> list[RegisteredWorkflow]:
-        """Return the versions that name this release."""
+        """Return the workflow versions that run the release with this digest."""
         return [version for version in self.versions if release_of(version.definition) == digest]
 
     def is_latest(self, version: RegisteredWorkflow) -> bool:
@@ -69,11 +72,13 @@ class ReleaseHistory:
         return matches[0]
 
     def rollback_target(self, project: str | None) -> Announcement:
-        """Return the release that was last registered, other than the project's newest one. Raises ConfigError.
+        """Return the release that a rollback selects by default. Raises ConfigError.
 
-        The newest release is the last to have been registered for the first time. A rollback does not change that, so
-        repeating an interrupted rollback resumes it, and neither goes further back nor returns to the faulty release.
-        Withdrawn releases count too, so that a withdrawal cannot redirect a rollback.
+        Releases are ordered by their first registration, and the newest is assumed to be faulty. Among the others, the
+        most recently registered release is selected.
+
+        A rollback does not change which release is newest. Running an interrupted rollback again therefore selects the
+        same release. Withdrawn releases keep their place in the order, so a withdrawal cannot change the selection.
         """
         announced = {entry.digest: entry for entry in self.announcements}
         released = [
@@ -152,5 +157,5 @@ async def events_since(
 
 
 def short_digest(digest: bytes) -> str:
-    """Return a prefix of the digest that the release commands accept in its place."""
+    """Return a shortened digest for display. The `hourglass release` commands accept this short form as an argument."""
     return f"0x{digest[:SHORT_DIGEST_BYTES].hex()}"

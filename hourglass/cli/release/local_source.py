@@ -1,4 +1,4 @@
-"""Decides which definition a local workflow file stands for on a network where the workflow may run as a release."""
+"""Adds a release's digest to the definition from a local workflow file, if the network runs that workflow as a release."""
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.client import EvmChain
@@ -16,10 +16,12 @@ from hourglass.workflow.release import release_of, with_release
 async def definition_on_network(
     chain: EvmChain, config: ChainConfig, creator: Address | None, definition: WorkflowDefinition
 ) -> WorkflowDefinition:
-    """Bind the definition to the digest of the current project's source, if the workflow is distributed as a release.
+    """Return the definition as it would be registered on this network.
 
-    That is the case if its latest version is a release, or if the creator has announced exactly this source. Raises
-    ChainError, or ReleaseError if the latest version is a release and the project cannot be bundled.
+    The digest of the current project's bundle is added in two cases. Either the workflow's latest version runs a
+    release, or the creator has announced exactly this bundle.
+
+    Raises ChainError. Raises ReleaseError if the latest version runs a release and the project cannot be bundled.
     """
     if creator is None:
         return definition
@@ -45,9 +47,10 @@ async def definition_on_network(
 async def definition_to_register(
     chain: EvmChain, config: ChainConfig, creator: Address, definition: WorkflowDefinition
 ) -> WorkflowDefinition:
-    """Return the definition for `workflow register`: with the latest version's release, if it has one.
+    """Return the definition that `workflow register` should register.
 
-    Raises ConfigError(RELEASE_DIFFERS) if the current project does not build that release.
+    If the workflow's latest version runs a release, the definition keeps that release. Raises
+    ConfigError(RELEASE_DIFFERS) if the current project does not build the same release.
     """
     latest = await chain.latest_workflow(creator, definition.name)
     if latest is None or (released := release_of(latest.definition)) is None:

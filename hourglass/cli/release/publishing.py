@@ -121,7 +121,10 @@ def load_workflows(folder: Path) -> list[Workflow]:
 async def _current_label(
     payer: Payer, workflows: Sequence[Workflow], announced: Sequence[Announcement]
 ) -> str | None:
-    """Return the label of the newest release that the latest version of one of these workflows runs."""
+    """Return the project label of the release that these workflows currently run, or None if they run no release.
+
+    If the workflows run different releases, the newest release decides.
+    """
     versions = [await payer.chain.latest_workflow(payer.address, workflow.name) for workflow in workflows]
     current = {release_of(version.definition) for version in versions if version is not None}
     return next((entry.project for entry in reversed(announced) if entry.digest in current), None)
@@ -139,7 +142,11 @@ def project_label(given: str | None, first_workflow: str) -> str:
 
 
 def check_mirrors(mirrors: Sequence[str]) -> None:
-    """Raise ConfigError if the contract or agents would reject a mirror, or if its URL would publish a password."""
+    """Validate the mirror URLs from which operators can download a bundle.
+
+    Raises ConfigError if the contract or agents would reject a URL. A URL with a password is also rejected, because
+    mirror URLs become public.
+    """
     if len(mirrors) > MAX_MIRRORS:
         raise invalid_config_error(f"There are {len(mirrors)} mirrors, and the limit is {MAX_MIRRORS}.")
     for number, url in enumerate(mirrors, 1):
@@ -158,7 +165,10 @@ def check_mirrors(mirrors: Sequence[str]) -> None:
 
 @asynccontextmanager
 async def open_bus(network: NetworkConfig, options: SwitchOptions) -> AsyncIterator[NatsBus | None]:
-    """Connect to the bus. With `force`, yield None if that is impossible. Raises ConfigError or BusError otherwise."""
+    """Yield a connection to the bus. Raises ConfigError or BusError if the bus is unavailable.
+
+    With `options.force`, an unavailable bus yields None instead of an error.
+    """
     set_up_lazy_logs(logging.ERROR)
     if options.force:
         async with open_optional_bus(network) as optional:
@@ -176,9 +186,10 @@ async def open_bus(network: NetworkConfig, options: SwitchOptions) -> AsyncItera
 async def _review(
     payer: Payer, workflow: Workflow, digest: bytes, options: SwitchOptions
 ) -> WorkflowDefinition:
-    """Return the definition to register, and print its warnings and fee. Raises ConfigError if it would be rejected.
+    """Check a workflow, print its warnings and fee, and return the definition to register.
 
-    This precedes the announcement, so that an author does not wait out operators' delays for an unusable release.
+    Raises ConfigError if the registration would be rejected. The check runs before the release is announced, so the
+    author learns of a problem without waiting for operators.
     """
     chain, config, plain = payer.chain, payer.network.chain, workflow.compile()
     definition, latest = with_release(plain, digest), await chain.latest_workflow(payer.address, plain.name)

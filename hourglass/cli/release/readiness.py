@@ -1,6 +1,7 @@
-"""Measures how much stake has a release ready, from agents' reports on the bus and the current operator tables.
+"""Measures how much stake belongs to operators that are ready to run a release.
 
-The reports are unsigned hints. A false one can make an author register too early, but cannot change what code runs.
+Agents report their readiness on the bus, without signatures. A false report can make an author register a workflow too
+early. It cannot change which code runs.
 """
 
 import asyncio
@@ -22,11 +23,14 @@ from messages.releases import ReleaseState, ReleaseStatus, decode_release_state
 from messages.subjects import PHASES, agent_consumer_name
 
 AgentNotes = Mapping[Address, Mapping[str, str] | None]
-"""The consumer metadata of each operator's agent, or None if the agent is offline."""
+"""Maps each operator to the metadata that its agent publishes on the bus. The value is None if the agent is offline."""
 
 MAX_CONCURRENT_QUERIES = 16
 RECHECK_DELAY_S = 0.5
-"""The delay before checking an agent again. An agent briefly appears offline between two pull requests to the bus."""
+"""Seconds to wait before checking again on an agent that appears offline.
+
+A running agent can appear offline for a moment between two fetches of bus messages.
+"""
 MAX_LISTED_OPERATORS = 10
 OFFLINE = "offline"
 DESCRIPTIONS = {
@@ -45,7 +49,10 @@ DESCRIPTIONS = {
 
 @dataclass(frozen=True, slots=True)
 class Quorum:
-    """An operator set, and the highest threshold of the phases that it executes."""
+    """The share of one operator set's stake that must be ready to run a release.
+
+    `threshold` is the highest threshold among the phases that this set executes.
+    """
 
     operator_set: OperatorSetId
     table: AnyTable | None
@@ -66,7 +73,10 @@ class Quorum:
         return any(weights) and quorum_reached(weights, self.table.total_weights, self.threshold)
 
     def share_bps(self, operators: Iterable[Address]) -> int:
-        """Return these operators' share of the first stake weight type, rounded down."""
+        """Return these operators' share of the set's stake, in basis points and rounded down.
+
+        If the table has several kinds of stake weight, the first kind is used.
+        """
         if self.table is None or not any(self.table.total_weights[:1]):
             return 0
         return 10_000 * self.table.weight_of(operators)[0] // self.table.total_weights[0]
@@ -74,11 +84,11 @@ class Quorum:
 
 @dataclass(frozen=True, slots=True)
 class Readiness:
-    """The state of one release on every agent that its workflows need."""
+    """How ready the operators are to run one release."""
 
     quorums: tuple[Quorum, ...]
     states: Mapping[Address, ReleaseState | None]
-    """None for an agent that is offline."""
+    """Maps each operator to the release's state on its agent. The value is None if the agent is offline."""
 
     @classmethod
     def of(

@@ -64,10 +64,11 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
 
 
 async def _with_settings(payer: Payer, versions: Sequence[RegisteredWorkflow]) -> WorkflowDefinition:
-    """Return a workflow's definition with the settings that are stored outside it: consumers and hash-only storage.
+    """Return a workflow's definition, completed with its consumer contracts and its hash-only storage settings.
 
-    `versions` are the workflow's versions of one release, oldest first. Each setting takes its own transaction, so an
-    interrupted switch leaves a version without some. Each therefore comes from the newest version that has it.
+    `versions` are the workflow's versions that run one release, oldest first. The settings are stored by separate
+    transactions after a registration, so an interrupted run can leave some unset. Each setting is therefore read from
+    the newest version in which it is set.
     """
     chain, network, definition = payer.chain, payer.network, versions[-1].definition
     deliveries, reports = (

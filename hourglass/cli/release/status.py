@@ -81,7 +81,11 @@ async def show_status(context: Context, history: ReleaseHistory, digest: str | N
 
 
 def _definitions(history: ReleaseHistory, entry: Announcement) -> Sequence[WorkflowDefinition]:
-    """Return the release's definitions. Until it is registered, use the project's previous ones or the local files."""
+    """Return the workflow definitions that a release runs.
+
+    A release that is not registered yet has no definitions on-chain. The definitions of another release of the project
+    are then used, or else the local workflow files.
+    """
     same_project = [other for other in history.announcements[::-1] if other.project == entry.project]
     for candidate in (entry, *same_project):
         if versions := history.versions_of(candidate.digest):

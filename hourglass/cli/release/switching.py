@@ -1,4 +1,8 @@
-"""Switches workflows to an announced release: waits for a ready quorum, registers them, and hands over streams."""
+"""Switches workflows to an announced release.
+
+The steps are: wait until enough operators are ready, register the new workflow versions, and move running streams to
+those versions.
+"""
 
 import asyncio
 import json
@@ -37,9 +41,11 @@ class SwitchOptions:
     timeout_s: float = 600.0
     """The time limit for a quorum to become ready."""
     force: bool = False
-    """Register even if no quorum reports the release ready."""
+    """Whether to register the workflows even if too few operators report that they are ready."""
     trigger_sources: tuple[Address, ...] | None = None
-    """None keeps the trigger sources of each workflow's latest version."""
+    """The addresses that may trigger conditional phases. With None, each workflow keeps the addresses of its latest
+    version.
+    """
     max_fee: str | None = None
 
 
@@ -50,9 +56,9 @@ class Switch:
     project: str
     digest: bytes
     readiness: Readiness | None = None
-    """None if the bus was not read."""
+    """How ready the operators were to run the release. The value is None if the bus was not read."""
     registrations: dict[str, Registration] = field(default_factory=dict)
-    """By workflow name. Empty if no quorum was ready."""
+    """The outcome of each workflow's registration, by workflow name. Empty if too few operators were ready."""
     handovers: list[Handover] = field(default_factory=list)
     schedules: list[dict[str, Any]] = field(default_factory=list)
 

@@ -1,4 +1,7 @@
-"""Creates a workflow's schedules idempotently, and authorizes them to start executions for its consumers."""
+"""Creates a workflow's schedules, reusing identical schedules that already exist.
+
+Each schedule is also authorized, so that the workflow's consumer contracts accept the executions that it starts.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -37,7 +40,7 @@ DEFAULT_DEPOSIT_DAYS = 10
 
 @dataclass(frozen=True, slots=True)
 class WorkflowStartRules:
-    """The timed schedules, chain events and other workflows' results that start a workflow."""
+    """Everything that starts a workflow automatically: timed schedules, chain events and results of other workflows."""
 
     times: tuple[Schedule, ...]
     events: tuple[ChainEvent, ...] = ()
@@ -61,7 +64,7 @@ class _PlannedSchedule:
     schedule: Schedule | None = None
     """The timing of a timed schedule, or None for an event-driven schedule."""
     name: str = ""
-    """A display name for the trigger, for cases in which it cannot be derived from the chain."""
+    """A name for the schedule's trigger, to show to the user if no name can be read from the chain."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ from hourglass.workflow.identifiers import Address, OperatorSetId, WorkflowId
 
 GAS_RULE = "gas_cap"
 EMPTY_PAYLOAD = b""
-"""Prices and gas are estimated for an empty payload."""
+"""The payload that is assumed when estimating prices and gas."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,7 +197,10 @@ class _Simulation:
         return self._check_gas_cap(registered.gas_used), replace(costs, execute_gas=executed.gas_used)
 
     async def _hash_only_calls(self, workflow: WorkflowId) -> tuple[Call, ...]:
-        """Return the calls that enable hash-only result storage. Empty if no phase uses it or the contract lacks it."""
+        """Return the contract calls that make phases store only the hash of their result.
+
+        The list is empty if no phase asks for this, or if the contract does not support it.
+        """
         phases = self.registration.definition.hash_only_phases
         if not phases or await self.registration.chain.hash_only_phases(NO_WORKFLOW) is None:
             return ()

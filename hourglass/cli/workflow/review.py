@@ -54,7 +54,7 @@ class WorkflowReview:
     starts: int = 0
     """The number of schedules that the workflow's code declares, including event-driven ones."""
     tolerances: Mapping[int, StakeTolerance] = field(default_factory=dict)
-    """The tolerated Byzantine stake of each phase that has a reducer, by phase index."""
+    """For each phase with a reducer, how much dishonest stake the reducer tolerates. The keys are phase indices."""
     value_types: Sequence[ValueType[Any]] = ()
     """The type that each phase's handler returns."""
 
@@ -64,7 +64,7 @@ class WorkflowReview:
         return list(dict.fromkeys(struct for kind in self.value_types for struct in kind.structs))
 
     def solidity_type(self, index: int) -> str | None:
-        """Return the Solidity type of a phase's values, or None unless they contain a dataclass."""
+        """Return the Solidity type of a phase's result if the result contains a dataclass. Otherwise return None."""
         kind = self.value_types[index] if self.value_types else None
         return kind.layout.solidity if kind is not None and kind.layout is not None and kind.structs else None
 

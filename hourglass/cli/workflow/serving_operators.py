@@ -33,10 +33,10 @@ async def check_serving_operators(
     creator: Address | None = None,
     without: str = NO_BUS_ADVICE,
 ) -> tuple[Finding, ...]:
-    """Return findings about how much stake serves the workflow. Empty if the bus cannot be read.
+    """Check whether enough stake serves the workflow, and return the findings. Raises ChainError.
 
-    A released definition is served only by agents that have exactly that release of `creator` ready.
-    `without` is the advice shown to users who have no access to the bus. Raises ChainError.
+    There are no findings if the bus cannot be read. `without` is the advice for users who have no access to the bus. If
+    the definition belongs to a release, an agent counts only if it is ready to run that release from `creator`.
     """
     sets = await operator_sets_of(chain, definition)
     tables = {
