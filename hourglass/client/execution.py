@@ -220,7 +220,7 @@ class Execution:
         return view
 
     async def _is_release_of(self, definition: WorkflowDefinition, view: PhaseView) -> bool:
-        """Return True if the execution runs this definition, ignoring which release the registered workflow belongs to."""
+        """Return True if the execution runs this definition, ignoring the release that it was registered with."""
         registered = await self._connection.chain.workflow(view.workflow_id)
         if registered is None:
             raise ChainError(

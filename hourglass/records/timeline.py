@@ -376,7 +376,7 @@ class _PositionedEntry:
 
     @property
     def key(self) -> bytes:
-        """A key that identifies the entry in a cursor. The key stays the same after a reorg or a software upgrade."""
+        """A hash that identifies the entry in a cursor. It omits values that a reorg or an upgrade could change."""
         entry = self.entry
         execution = None if entry.execution_id is None else bytes(entry.execution_id)
         detail = "" if entry.what == NOT_COUNTED else entry.detail

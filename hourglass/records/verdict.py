@@ -110,7 +110,7 @@ class Verdict:
 
     @property
     def misses_by_code(self) -> dict[str, list[UncountedOperator]]:
-        """The operators with a problem, grouped by the problem's reason code. Each group keeps the order of `misses`."""
+        """The operators with a problem, grouped by reason code. Each group keeps the order of `misses`."""
         groups: dict[str, list[UncountedOperator]] = {}
         for miss in self.misses:
             groups.setdefault(miss.problem.code, []).append(miss)

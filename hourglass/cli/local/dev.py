@@ -246,7 +246,7 @@ async def _create_schedules(
 
 
 def _describe_timing(every: str) -> str:
-    """Describe in words when a schedule runs. `every` is the text in the `every` column of `hourglass schedule list`."""
+    """Describe in words when a schedule runs. `every` comes from the `every` column of `hourglass schedule list`."""
     from hourglass.records.verdict_text import format_duration
     from hourglass.workflow.schedules import parse_uint32_seconds
 

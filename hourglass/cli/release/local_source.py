@@ -1,4 +1,4 @@
-"""Adds a release's digest to the definition from a local workflow file, if the network runs that workflow as a release."""
+"""Adds a release's digest to a local workflow definition, if the network runs that workflow as a release."""
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.client import EvmChain
