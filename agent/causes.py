@@ -34,8 +34,8 @@ class _VerifiedCause:
     """The cached result of successfully verifying an execution's cause."""
 
     head: tuple[BlockNumber, ChainTime] | None
-    """The block at which the cause was verified. None if the result stays valid at every later block, which is the case
-    when the execution ID commits to the cause.
+    """The block at which the cause was verified. None if the verification holds at every later block, because the
+    execution ID is derived from the cause.
     """
     payload: bytes | None = None
     """The payload with the full event data, if the on-chain payload contains only the hash of that data."""

@@ -24,19 +24,19 @@ MAX_READS = 100
 MAX_BYTES = 1_048_576
 """Maximum total number of bytes that one handler call may read, including revert data."""
 MAX_BLOCKS, MAX_LOOK_BACK_S = 500_000, 7 * 86_400
-"""Limits on how far back an event query may reach, in blocks and in seconds. A query must stay within at least one of
-them. Seconds are measured by block timestamps, so all operators get the same result.
+"""How far back an event query may reach, in blocks and in seconds. A query is allowed if it meets either limit. Seconds
+are measured by block timestamps, so all operators get the same result.
 """
 MAX_CONCURRENT_READS = 8
 """Maximum concurrent reads per handler call. Further reads are queued, because RPC endpoints apply rate limits."""
 RETRY_INTERVAL_S = 0.5
 RETRY_TIMEOUT_S = 12.0
-"""How long to retry a read when the RPC endpoint is unreachable, or rejects the read although it has the block. A retry
-can succeed because the URL may be a load balancer whose nodes are not all in sync.
+"""Seconds for which a failed read is retried. This covers an unreachable RPC endpoint, and an endpoint that has the
+block but rejects the read. One URL may serve several nodes, so a retry can reach a node that is in sync.
 """
 STATE_RETENTION_BLOCKS = 100
-"""Age, in blocks, beyond which a rejected read is taken to mean that the endpoint has pruned the block's state. Most
-nodes keep the state of the latest 128 blocks.
+"""Number of recent blocks whose state most nodes keep. If a read of an older block is rejected, the agent assumes that
+the endpoint has pruned the state.
 """
 
 T = TypeVar("T")
@@ -49,7 +49,7 @@ def to_seen_event(log: ChainLog) -> SeenEvent:
 
 @dataclass(slots=True)
 class ChainReads:
-    """The `ChainSource` for one handler call. `until` is the deadline for all reads, in event loop time."""
+    """Performs the chain reads of one handler call. `until` is the deadline for all reads, in event loop time."""
 
     point: ReadPoint
     until: float

@@ -82,15 +82,16 @@ class Identity:
     """Number of confirmations that the agent waits for before it signs. They apply to the block that started a phase
     attempt, and to any event that the phase's condition waits for.
 
-    A signature cannot be revoked, but a reorg can remove the event, or restart the attempt with a different operator
-    table or different inputs.
+    A reorg can remove the event, or restart the attempt with a different operator table or different inputs. A
+    signature cannot be revoked afterwards, so the agent waits.
     """
     deliveries: Address | None = None
     """The `Deliveries` contract, if configured. Required for phases that wait for a delivery to a consumer contract."""
     public_keys: Mapping[tuple[OperatorSetId, CurveType], bytes] = field(default_factory=dict)
     """The operator's public keys by operator set and curve, if known. See `OperatorSigner.public_keys`."""
     is_committed_to_judge: bool = False
-    """The value of the `committed_to_judge` setting."""
+    """True if the operator accepts slashing for conflicting results across rounds (the `committed_to_judge` setting).
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +101,7 @@ class Rejection:
     reason: Reason
     detail: str = ""
     advice: str = field(default="", compare=False)
-    """A remedy for the operator's log, if there is a more specific one than the reason code's default advice."""
+    """Advice for the operator's log that replaces the reason code's default advice. Optional."""
 
     def to_refusal(self, slot: ObservationSlot, operator_set: OperatorSetId, operator: Address) -> Refusal:
         """Build the refusal to publish on the bus. Other parties read it, so the detail is redacted and truncated."""
@@ -126,18 +127,21 @@ class ChainSnapshot:
     open_for_s: float = 0.0
     """Seconds since this node first saw the slot open, measured by the local clock."""
     clock: float = 0.0
-    """The `TickClock` time at which this snapshot was read. If 0, ticks follow the latest block's timestamp."""
+    """The time used for tick scheduling (`TickClock`) when this snapshot was read. If 0, the latest block's timestamp
+    is used instead.
+    """
     execution_start: ChainTime | None = None
-    """The execution's start time. Set only for speculative execution, where `view` is a simulated state."""
+    """The execution's start time. Set only when the phase runs speculatively, before it has started on-chain."""
     builds_on: tuple[tuple[PhaseIndex, PhaseView], ...] = ()
-    """The completed phases whose results a speculative phase uses. Each was completed either on-chain or only in the
+    """The earlier phases whose results a speculative phase uses. These phases may have completed on-chain, or only in a
     simulation.
     """
     speculation_since: ChainTime | None = None
-    """The earliest time at which this started attempt may have been signed speculatively. Read only for an operator
-    that has committed to the judge."""
+    """The earliest time at which the operator could have signed this attempt speculatively, before the attempt started.
+    Set only if `committed_to_judge` is enabled.
+    """
     release: ReleaseId | None = None
-    """The only code that may serve the phase, if the on-chain definition names a release."""
+    """The release (published code bundle) that must run the phase. None if the on-chain definition names no release."""
 
     @property
     def is_speculative(self) -> bool:
@@ -179,8 +183,8 @@ class ReportSnapshot:
 def reject_unless(holds: bool, reason: Reason, detail: str = "") -> Rejection | None:
     """Return a rejection with the given reason and detail if `holds` is false.
 
-    The detail is built even when the rule passes. On the per-request path, use an `if` statement for details that need
-    formatting.
+    The caller builds `detail` even when the rule passes. In code that runs for every request, use an `if` statement
+    instead to avoid formatting costs.
     """
     return None if holds else Rejection(reason, detail)
 
@@ -262,8 +266,8 @@ def check_confirmations(
 ) -> Rejection | None:
     """Reject an attempt whose start block has fewer than `chain.confirmations` confirmations.
 
-    A speculative phase has not started yet, so the check uses the latest on-chain start among the phases that it builds
-    on. A TaskMailbox task always passes, because the mailbox does not record a task's block.
+    A speculative phase has no start block yet. The check then uses the latest start block among the phases that it
+    builds on. A TaskMailbox task always passes, because the mailbox does not record a task's block.
     """
     view = snapshot.view
     if slot.kind is ContractKind.TASK:

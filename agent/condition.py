@@ -44,7 +44,7 @@ class ConditionMet:
     """The result of evaluating a trigger condition that holds."""
 
     awaited: SeenEvent | None = None
-    """The event that satisfied the condition, identical for all operators. None if no event was needed."""
+    """The event that satisfied the condition. All operators select the same event. None if no event was needed."""
     held_since: ReadBlock | None = None
     """The block at which the handler reads the chain. None means the block in which the attempt started."""
 
@@ -132,9 +132,10 @@ def _describe_value(condition: Condition, value: bytes | None) -> str:
 async def reconstruct_condition_met(
     code: Invocation, chain: Chain, handlers: Handlers, identity: Identity
 ) -> ConditionMet:
-    """Reconstruct the event and read block of a condition that held in the past. Raises HandlerError, ChainError.
+    """Find the event that satisfied a past condition, and the block at which the handler read the chain.
 
-    Replays use this function because they cannot run `watch` again.
+    Replays use this function because they cannot run the workflow's `watch` function again. Raises HandlerError or
+    ChainError.
     """
     view, phase = code.snapshot.view, code.snapshot.phase
     from_start = replace(code, read_point=attempt_start_read_point(chain, view, 0))
@@ -161,8 +162,8 @@ async def _select_event(
     """Select the event that satisfied the condition. All operators must select the same event, whenever they poll.
 
     The selected event is the earliest awaited event since the attempt started. Some conditions, such as any_of(event,
-    time), can also hold without an event. If such a condition already held in the block before the event, no event is
-    selected, because operators that polled at that block saw none.
+    time), can also hold without an event. Such a condition may have held before the event's block. Operators that
+    polled then saw no event, so no event is selected in that case.
     """
     awaited = chain_events(inputs.condition)
     if not awaited:

@@ -79,13 +79,14 @@ class AgentConfig(StrictModel):
     signer: RemoteSignerConfig | None = None
     """A remote signer (`hourglass signer serve`) that holds the keys and the journal instead of the agent."""
     journal_trusted_s: int = Field(default=60, ge=0)
-    """Maximum downtime, in chain time, after which the journal is still trusted. After a longer gap the journal may be
-    an outdated copy, so the agent signs nothing new for attempts that started before the restart.
+    """Maximum downtime after which the journal is still trusted, in seconds of chain time. After a longer downtime, the
+    journal may be an outdated copy. The agent then signs nothing new for attempts that started before the restart.
     """
     committed_to_judge: bool = False
-    """Set this before running `hourglass evidence commit`, and never unset it for this operator. The agent then rejects
-    a `signer` of an earlier release. With a new or outdated journal, the agent also skips round 0 of phases that it may
-    have signed speculatively. Agents of earlier releases do not start with this setting.
+    """Prepares the agent for slashing across rounds. Set this before running `hourglass evidence commit`, and never
+    unset it for this operator. The agent then rejects a remote `signer` that runs an earlier release. If the journal is
+    new or outdated, the agent also skips round 0 of phases that it may have signed speculatively. Agents of earlier
+    releases do not start with this setting.
     """
     operator_sets: tuple[OperatorSetConfig, ...] = Field(min_length=1)
     workflows: tuple[str, ...] = ()
@@ -99,8 +100,9 @@ class AgentConfig(StrictModel):
     agent's user, with its files and network.
     """
     reload: bool = False
-    """Reload changed `workflows` files without a restart, as `hourglass dev` does. In production, use `releases`:
-    a local file is not part of a version, so agents with new code are outvoted until most operators run it.
+    """Reload changed `workflows` files without a restart, as `hourglass dev` does. In production, use `releases`
+    instead. Operators change local files at different times, so agents with new code are outvoted until most operators
+    run that code.
     """
     performer: PerformerConfig | None = None
     """The AVS's gRPC performer. It executes all TaskMailbox tasks, and any phase that is not defined in `workflows`."""
@@ -171,9 +173,8 @@ class AgentConfig(StrictModel):
 class SignerConfig(StrictModel):
     """The settings of `hourglass signer serve`.
 
-    A signer serves one operator on one chain, with one state machine, at most one `TaskMailbox` and at most one
-    `Reports` contract. The restriction matters because a task's digest includes only the task hash, not the rest of its
-    slot.
+    A signer serves one operator on one chain. It accepts one state machine, at most one `TaskMailbox` and at most one
+    `Reports` contract. This limit is needed because a task's signed digest identifies the task only by its hash.
     """
 
     listen: SignerListenConfig

@@ -76,15 +76,16 @@ from messages.types import (
 )
 
 UNPUBLISHED_REASONS = frozenset({Reason.WRONG_CHAIN, Reason.WRONG_CONTRACT})
-"""Reasons for which no refusal is published: the message was not addressed to this agent, so no aggregator is waiting.
+"""Rejection reasons that the agent does not publish. They mean that the message was meant for someone else, so no
+aggregator waits for a response.
 """
 LATE_REASONS = frozenset({Reason.PHASE_NOT_OPEN, Reason.DEADLINE_PASSED})
 """Reason codes that mean the phase has already ended. The agent publishes such a refusal once per attempt, and never
 for a tick. The refusal lets aggregators record an operator that was offline as late rather than unresponsive.
 """
 MAX_WAITING_AGGREGATORS = 64
-"""Maximum number of aggregators that a duty tracks in order to answer their repeated requests with STILL_WORKING. Real
-networks have fewer aggregators than this.
+"""Maximum number of aggregators that a duty remembers. A remembered aggregator gets a STILL_WORKING response when it
+repeats a request. Real networks stay below this limit.
 """
 MAX_RESENT_ROUNDS = 8
 """Number of most recent rounds whose attestations are resent for a repeated request. Older rounds are abandoned."""
@@ -132,11 +133,11 @@ class OperatorIO(PipelineIO, Protocol):
     def record_speculation_base(
         self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]
     ) -> None:
-        """Remember that a speculative phase of the execution uses these phases' results."""
+        """Remember the phase results that a speculative phase of this execution has used."""
         ...
 
     def get_speculation_base(self, slot: ObservationSlot) -> PhaseView | None:
-        """Return the completed state of this phase that a speculative phase was built on, if any."""
+        """Return this phase's completed state if a speculative phase has used its result, otherwise None."""
         ...
 
     def record_stream_count(self, series: ObservationSlot, count: int) -> None:
@@ -179,13 +180,13 @@ class Duty:
     _is_working: bool = False
     _requesters: tuple[Address, ...] = ()
     _unmet_condition: Rejection | None = None
-    """The rejection from the last evaluation of an unmet trigger condition. The duty returns it for all requests until
-    the condition is polled again.
+    """The rejection returned when the trigger condition was last found unmet. All requests get this rejection until the
+    condition is polled again.
     """
     _suppress_late_refusal: bool = False
     _unsigned_result: HandlerResult | None = None
-    """The handler's result, cached until it is signed, so that a signing failure such as a full disk does not rerun the
-    handler on every request.
+    """The handler's result, cached until it is signed. If signing fails, for example on a full disk, the next request
+    does not rerun the handler.
     """
     _observation: Observation | None = None
     _speculative_observation: Observation | None = None
@@ -204,13 +205,14 @@ class Duty:
     def has_certified_ticks(self) -> bool:
         """True if the duty holds tick certificates.
 
-        The node evicts such duties last: certificates are not journaled, and only a quorum can create them.
+        The node evicts such duties from memory last, because the journal does not store certificates. An attacker
+        cannot create such duties, because a certificate needs a quorum.
         """
         return bool(self._ticks)
 
     @property
     def has_stopped(self) -> bool:
-        """True if the duty holds a certified tick with which the operators stopped the series early."""
+        """True if the operators have certified a tick that ends the series early."""
         return any(decode_certified_value(tick.value).stop for tick in self._ticks.values())
 
     async def handle(self, message: AggregatorMessage) -> None:
@@ -362,9 +364,7 @@ class Duty:
         return self._observation if request.certified is None else self._speculative_observation
 
     def _find_signed_rounds(self, request: PhaseRequest) -> list[Round]:
-        """Return the signed rounds that match the request: speculative rounds if it is speculative, else regular
-        rounds.
-        """
+        """Return the already signed rounds of the same kind as the request: speculative or regular."""
         is_ahead = request.certified is not None
         rounds = [
             round for round in sorted(self._attestations) if (round >= FIRST_SPECULATIVE_ROUND) == is_ahead
@@ -395,7 +395,7 @@ class Duty:
     # ── Proposals ─────────────────────────────────────────────────────────────────────────────────────
 
     async def _handle_proposal(self, proposal: Proposal | SeriesProposal) -> Outcome:
-        """Sign the first valid proposal of each round. Slashing protection would reject a second result."""
+        """Sign the first valid proposal of each round. The signer would refuse a second result in the same round."""
         signed = self._attestations.get(proposal.slot.round)
         if signed is not None:
             # Report a second proposal only after verifying it, so that a forgery cannot implicate the aggregator.
@@ -425,10 +425,10 @@ class Duty:
         return value
 
     def _check_speculation_base(self, snapshot: ChainSnapshot, result: bytes) -> Rejection | None:
-        """Reject a result if speculative phases were already built on a different certified result for this phase.
+        """Reject a result if speculative phases have already used a different certified result of this phase.
 
-        Keeping the speculative work saves only one block, and the aggregator that holds the certificate may never
-        submit it. The check therefore applies only during the first half of the attempt.
+        The check applies only during the first half of the attempt. The earlier certificate may never be submitted, and
+        the phase must still be able to complete. Discarding the speculative work costs only one block.
         """
         certified, view = self.io.get_speculation_base(self.slot), snapshot.view
         if certified is None or self.slot.tick or certified.result_hash == keccak(result):

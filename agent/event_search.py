@@ -28,7 +28,9 @@ topics (None matches any topic), and the index of the workflow's event filter, i
 reorg can restart the attempt in another block.
 """
 FoundEvents = dict[ChainEvent, ChainLog]
-"""The first log of each awaited event. A delivery is represented by a synthetic log that matches the condition."""
+"""The first log found for each awaited event. For an awaited delivery, the agent makes up a log that matches the
+condition.
+"""
 
 
 @dataclass(slots=True)
@@ -47,8 +49,8 @@ class SearchCache:
     _conditions: BoundedCache[tuple[ObservationSlot, BlockNumber], Condition] = field(
         default_factory=lambda: BoundedCache(MAX_SEARCHES)
     )
-    """The condition that the workflow's code last returned for each attempt. This copy is a fallback for when the code
-    can no longer run: it may read chain state from the attempt's start, which RPC endpoints soon prune.
+    """The latest condition that the workflow's code returned for each attempt. It is used if the code can no longer
+    run. That happens when the code reads old chain state that the RPC endpoint has pruned.
     """
 
     async def load_condition(
@@ -69,7 +71,7 @@ class SearchCache:
         return max(search[1], self._next_block.get(search, search[1]))
 
     def mark_scanned(self, search: SearchKey, block: BlockNumber) -> None:
-        """Record that all blocks before `block` are settled and contain no match."""
+        """Record that the blocks before `block` contain no match and are too old for a reorg to replace."""
         self._next_block.put_most_recent(search, block)
 
 

@@ -5,8 +5,8 @@ from messages.types import TickCertificate
 from messages.wire import Message
 
 EXPIRED_S = 60.0
-"""Age at which a backlogged request expires. Aggregators resend a request while they need a response, by default at
-least every 16 s, so an older request has been resent or is no longer needed.
+"""Age in seconds at which a queued request is skipped. By default, an aggregator resends an unanswered request at least
+every 16 s. An older request is therefore a duplicate or no longer needed.
 """
 
 

@@ -34,7 +34,8 @@ from messages.types import PhaseRequest, Proposal
 REDUCE_TIMEOUT_S = 10.0
 """Timeout for a reducer call. Reducers only do arithmetic over at most 1,024 values."""
 EVENT_BATCH_SIZE = 256
-"""Maximum number of events passed to a workflow's event filter per call, so that other handlers can run in between."""
+"""Maximum number of events passed to a workflow's event filter in one call. Other handlers can run between the calls.
+"""
 READ_TIMEOUT_FRACTION = 0.9
 """Fraction of a handler's timeout after which its chain reads time out."""
 WATCH_TIMEOUT_S = 10.0
@@ -96,15 +97,19 @@ class Handlers:
     releases: Releases = field(default_factory=NoReleases)
 
     def bus_metadata(self) -> dict[str, str]:
-        """Return the metadata that the agent advertises: the local definitions, and the states of releases."""
+        """Return the metadata that the agent publishes on the bus: its local workflow definitions and the state of each
+        release.
+        """
         return self.releases.bus_metadata() | self.files.bus_metadata()
 
     def _performer_for(self, snapshot: ChainSnapshot) -> Performer:
-        """Return the release that the on-chain definition names, or else the operator's own code."""
+        """Return the performer that runs the phase's code: the release named on-chain, or else the operator's local
+        code.
+        """
         return self.performer if snapshot.release is None else self.releases.performer(snapshot.release)
 
     def _secrets_for(self, snapshot: ChainSnapshot) -> KnownSecrets:
-        """Return the secrets that the code may have seen."""
+        """Return the operator's secrets that the phase's code could have obtained."""
         return KNOWN if snapshot.release is None else self.releases.known_secrets(snapshot.release.creator)
 
     async def run(self, code: Invocation) -> bytes:
@@ -175,7 +180,9 @@ class Handlers:
         return min(self.timeout_s, WATCH_TIMEOUT_S)
 
     async def reduce(self, proposal: Proposal, snapshot: ChainSnapshot) -> bytes:
-        """Reduce the proposed observations to an encoded result, weighting them by the first stake weight type."""
+        """Combine the proposed observations into one encoded result. Each is weighted by its operator's first stake
+        weight.
+        """
         view, table, tick = snapshot.view, snapshot.table, proposal.slot.tick
         observations = [
             (observation.value, table.operator(observation.operator).weights[0])
@@ -202,7 +209,7 @@ class Handlers:
 
 
 def _has_stop_quorum(proposal: Proposal, snapshot: ChainSnapshot) -> bool:
-    """Return True if a stake quorum of the observations votes to end the series at this tick."""
+    """Return True if operators holding a quorum of the stake voted to end the series at this tick."""
     stopping = [
         observation.operator for observation in proposal.observations if _votes_to_stop(observation.value)
     ]

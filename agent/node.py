@@ -54,8 +54,8 @@ from messages.types import PhaseRequest, ReportRequest
 from messages.wire import decode
 
 MAX_DUTIES = 4_096
-"""Maximum number of duties in memory. An evicted duty is rebuilt from the journal on the next request. Duties that hold
-tick certificates are evicted last, so a flood of other requests cannot displace them.
+"""Maximum number of duties (per-attempt states) in memory. An evicted duty is rebuilt from the journal on the next
+request. Duties that hold tick certificates are evicted last, so a flood of requests cannot displace them.
 """
 THREADS = 32
 """Size of the thread pool for journal access, signing and pairing checks. Python's default pool can have as few as six
@@ -146,11 +146,11 @@ class AgentStatus(TypedDict):
     changed_files: list[str]
     """Handler source files that have changed since the running code was loaded."""
     operator_sets: dict[str, str]
-    """For each operator set, `counts` if the operator's signature counts in the latest operator table, otherwise a
-    reason code. Sets that have not been checked yet are omitted.
+    """The operator's status in each operator set. The value `counts` means that the operator's signature counts towards
+    the quorum. Any other value is a reason code. Sets that have not been checked yet are omitted.
     """
     releases: list[ReleaseRow]
-    """The announced releases of the accepted creators, each creator's latest first."""
+    """The releases announced by the creators that the operator accepts. Each creator's latest release comes first."""
 
 
 @dataclass(slots=True)
@@ -236,7 +236,9 @@ class AgentNode:
 
     @asynccontextmanager
     async def journal_heartbeat(self, read_every_s: float) -> AsyncIterator[None]:
-        """Run the journal heartbeat for the duration of the context, which must include the graceful shutdown."""
+        """Write journal heartbeats while the context is open. Keep the context open until the graceful shutdown has
+        finished.
+        """
         async with asyncio.TaskGroup() as group:
             heartbeat = group.create_task(self._run_heartbeat(read_every_s), name="journal")
             try:

@@ -48,13 +48,14 @@ ScheduleRequest = Callable[[PhaseRequest, float], None]
 """Schedules a request to be passed back to its duty after the given number of seconds."""
 
 MAX_SPECULATION_BASES = 4_096
-"""Maximum number of cached results that speculative phases were built on. Most are on-chain one block later."""
+"""Maximum number of phase results remembered because a speculative phase used them. Most are needed for only one block.
+"""
 
 MAX_STREAMS = 4_096
 """Maximum number of streams whose value count is tracked."""
 
 MAX_CREATORS = 256
-"""Maximum number of creators whose verified causes are cached."""
+"""Maximum number of workflow creators for whom the agent caches its checks of what started each execution."""
 
 log = structlog.get_logger(__name__)
 
@@ -71,8 +72,8 @@ class Connections:
     """The `TaskMailbox` contract. If None, the agent executes only workflow phases."""
     destination_chains: DestinationChains = field(default_factory=WatchedChains)
     initiators: Accounts | None = None
-    """Looks up the accounts that start executions. If None, only a workflow's creator is authorized to start its
-    streams or to cause its `after` executions.
+    """Looks up who owns or trusts the accounts that start executions. If None, only a workflow's creator may start its
+    streams or the executions that trigger it with `after`.
     """
 
 
@@ -95,7 +96,7 @@ class NodeIO:
     _speculation_bases: BoundedCache[tuple[ExecutionId, PhaseIndex], PhaseView] = field(
         default_factory=lambda: BoundedCache(MAX_SPECULATION_BASES)
     )
-    """The most recent results that speculative phases were built on."""
+    """The most recent phase results that speculative phases have used as inputs."""
     _stream_counts: BoundedCache[ObservationSlot, int] = field(
         default_factory=lambda: BoundedCache(MAX_STREAMS)
     )
@@ -168,7 +169,9 @@ class NodeIO:
         return CauseChecks(chain, Authorization(chain, initiators), self.identity.confirmations)
 
     async def _chain_for(self, release: ReleaseId | None) -> Chain:
-        """Return the connection for reads that a workflow chooses. A release uses its creator's. Raises ChainError."""
+        """Return the chain connection for a workflow's own reads. Released code uses its creator's connection. Raises
+        ChainError.
+        """
         own = None if release is None else await self.connections.handlers.releases.chain(release.creator)
         return self.reader.chain if own is None else own
 
@@ -266,7 +269,7 @@ class NodeIO:
 
     @timed_step("publish")
     async def publish(self, response: Response) -> None:
-        """Publish a response, unless an identical one is in flight, so that resends do not add load to a slow bus."""
+        """Publish a response. If an identical response is still being published, skip this one to spare a slow bus."""
         data = encode(response)
         if data not in self._publishing:
             self._publishing.add(data)

@@ -47,7 +47,9 @@ class ReadPoint:
     chain: Chain
     at: ReadBlock
     confirmations: int = 0
-    """Confirmations that the block needs before it is read. After a reorg, operators could read different state."""
+    """Number of confirmations that the block needs before a handler reads it. Waiting keeps a reorg from giving
+    operators different state.
+    """
 
 
 def latest_read_point(chain: Chain, view: PhaseView) -> ReadPoint:
@@ -110,7 +112,7 @@ async def _trigger_block(slot: ObservationSlot, chain: Chain) -> ReadBlock:
 async def earliest_satisfied_block(
     condition: Condition, found: Mapping[ChainEvent, ChainLog], view: PhaseView, chain: Chain
 ) -> ReadBlock:
-    """Return the earliest block at which a condition that holds now may have held. Raises ChainError.
+    """Return the earliest block at which a currently true condition may have been true. Raises ChainError.
 
     The result does not depend on when an operator polls. Operators cannot agree on a block for off-chain data, such as
     a watched price, so such data is treated as holding since the attempt's start. `found` holds the first log of each

@@ -26,8 +26,8 @@ MAX_EXECUTIONS = 1_024
 MAX_SLOTS = 4_096
 """Maximum number of open slots tracked. Matches the node's limit on duties."""
 SNAPSHOT_REUSE_S = 1.0
-"""How long one chain read may be reused by the later steps of a stream's tick. The resulting staleness is no greater
-than the normal lag of an RPC endpoint.
+"""Seconds for which the later steps of a stream's tick may reuse the first step's chain read. An RPC endpoint normally
+lags by at least this much anyway.
 """
 
 
@@ -40,7 +40,9 @@ class SlotReader:
     """The `TaskMailbox` contract, or None if the agent executes no tasks."""
     tick_clock: TickClock = field(default_factory=TickClock)
     is_committed: bool = False
-    """If True, also read `ChainSnapshot.speculation_since`, which costs one RPC request per execution."""
+    """True if the `committed_to_judge` setting is enabled. The reader then also fetches
+    `ChainSnapshot.speculation_since`, which costs one RPC request per execution.
+    """
     _open_since: BoundedCache[ObservationSlot, float] = field(default_factory=lambda: BoundedCache(MAX_SLOTS))
     """The loop time at which the chain first showed each slot as open."""
     _triggered: BoundedCache[ObservationSlot, tuple[InputsHash, BlockNumber]] = field(
@@ -94,7 +96,10 @@ class SlotReader:
     async def _read_speculative_snapshot(
         self, slot: ObservationSlot, certified: Sequence[PhaseCertificate]
     ) -> ChainSnapshot | None:
-        """Simulate the certificates. Return None unless the phase is pending and they would start it."""
+        """Return the phase's state as if the certificates had been submitted.
+
+        Return None if the phase is not pending, or if the certificates would not start it.
+        """
         indices = (slot.phase_index, *sorted({certificate.phase_index for certificate in certified}))
         views = await self.chain.simulate_phases_after_results(
             slot.execution_id, certified, indices, before=indices

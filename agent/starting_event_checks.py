@@ -24,12 +24,12 @@ from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, StartingEvent, is
 MAX_CACHED_VERDICTS = 1_024
 """Maximum number of cached verdicts. Evicted executions are checked again."""
 MAX_RESUMPTIONS = 8
-"""Maximum number of pause-and-resume cycles to search back through to find a schedule's state when an execution
-started.
+"""Maximum number of a schedule's past pauses that the agent looks through. The search finds the schedule's state at the
+time when an execution started.
 """
 BLOCKS_PER_SECOND = 8
-"""Assumed upper bound on blocks per second; the Base chain produces five. It sets the initial block range when
-searching for an execution that started in the same second as its event.
+"""Assumed maximum number of blocks per second. The Base chain produces five. An execution can start in the same second
+as its event, and this value sets how many blocks are searched first.
 """
 
 
@@ -138,11 +138,11 @@ async def _check_event_age(
 async def _schedule_start_if_after_event(
     chain: Chain, execution: ExecutionView, event: BlockNumber, seen: Block
 ) -> BlockNumber | None:
-    """If the event is older than the schedule's active period, return the first block of that period.
+    """Return the block in which the schedule became active, if the event happened before that block.
 
-    The active period is the one in which the execution started. Returns None if the event is not older, or if the
-    initiator is not a schedule. Also returns None if the endpoint has pruned the state from before the schedule was
-    resumed.
+    A schedule can be paused and resumed, so the check uses the active period in which the execution started. Returns
+    None if the event is recent enough, or if the initiator is not a schedule. Also returns None if the endpoint has
+    pruned the required state.
     """
     since = await chain.schedule_start_block(execution.initiator, seen)
     for _ in range(MAX_RESUMPTIONS):

@@ -48,7 +48,11 @@ def decode_stream_observations(
 def as_tick_observations(
     streamed: Sequence[tuple[StreamValue, StakeWeight]], proposed_stake: int
 ) -> list[WeightedObservation]:
-    """Strip the stream headers. Skipped stake becomes one invalid observation, so that it counts as dropped."""
+    """Convert a stream's observations to plain tick observations.
+
+    If malformed observations were skipped, one invalid observation with their total stake is added. The reducer then
+    counts that stake as dropped.
+    """
     ticks = [(TickValue(False, value.value).encode(), weight) for value, weight in streamed]
     skipped = StakeWeight(proposed_stake - sum(weight for _, weight in streamed))
     return [*ticks, (b"", skipped)] if skipped else ticks

@@ -21,8 +21,8 @@ MAX_TRACED_SLOTS = 1_024
 """Maximum number of slots for which traced outcomes are remembered."""
 
 UNTRACED_STEPS = ("recall", "publish")
-"""Steps for which no step span is recorded. A journal lookup is fast, and its failure already appears in the response.
-Publishing gets its span from `publishing` instead.
+"""Steps that get no ordinary trace span. A journal lookup is fast, and its failure appears in the response. Publishing
+is traced separately.
 """
 
 Outcome = tuple[object, ...]

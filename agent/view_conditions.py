@@ -1,7 +1,8 @@
 """Evaluates the `call_returns_true` parts of a trigger condition at a confirmed block.
 
-Each call is replaced by a block threshold: the block since which it has returned the awaited value. The usual rules
-then decide whether the condition holds, and at which block the handler reads.
+A condition can wait for a contract call to return a certain value. This module finds the block since which the call has
+returned that value. It replaces the call with a test for that block number. The result is then evaluated like any other
+condition.
 """
 
 from collections.abc import Mapping, Sequence
@@ -46,7 +47,7 @@ class ViewCalls:
         number: BlockNumber,
         results: Sequence[tuple[PhaseIndex, bytes | None]],
     ) -> "ViewCalls | None":
-        """Make the condition's calls at a block, or return None if it has none. Raises ChainError."""
+        """Run the condition's view calls at a block. Return None if the condition has no view calls. Raises ChainError."""
         calls = dict.fromkeys(leaf for leaf in leaves_of(condition) if isinstance(leaf, CallReturnsTrue))
         if not calls:
             return None
@@ -55,7 +56,10 @@ class ViewCalls:
         return cls(chain, condition, block, returned, results)
 
     async def resolved(self, earliest: BlockNumber) -> Condition:
-        """Return the condition without calls, searching back to `earliest` for their changes. Raises ChainError."""
+        """Return the condition with each view call replaced by a test of the block number. Raises ChainError.
+
+        The search for the block in which a call's result changed goes back to block `earliest`.
+        """
 
         async def resolve(node: Condition, negated: bool) -> Condition:
             # `earliest_satisfied_block` dates a result comparison to the attempt's start even if it is false, which

@@ -1,4 +1,5 @@
 """Performs handlers' HTTP requests under the operator's policy, and inserts the operator's secrets.
 
-Create one `Gateway` per author from an `EgressConfig`, and one `Egress` per release from its manifest.
+Create one `Gateway` for each workflow author, using an `EgressConfig`. Then create one `Egress` for each release, using
+the release's manifest.
 """

@@ -19,7 +19,10 @@ MOCK_URL = re.compile(r"http://(?:127\.0\.0\.1|localhost):([1-9][0-9]{0,4})((?:/
 
 
 def check_mock_hosts(mocks: dict[str, str]) -> dict[str, str]:
-    """Return the mock servers' normalized URLs by host. Raises ValueError unless each server is on this machine."""
+    """Return a mapping from each host to its mock server's normalized URL.
+
+    Raises ValueError if a mock server is not on this machine.
+    """
     checked = {}
     for host, url in zip(_exact_hosts(tuple(mocks)), mocks.values(), strict=True):
         if (match := MOCK_URL.fullmatch(url)) is None or int(match[1]) > MAX_PORT:
@@ -44,7 +47,7 @@ class SecretBinding(StrictModel):
     headers: tuple[str, ...] = CREDENTIAL_HEADERS
     """The headers that may carry the secret. Avoid headers that a server stores or displays, such as `User-Agent`."""
     basic_user: str | None = Field(default=None, pattern=r"^[ -9;-~]{0,256}$")
-    """Allows the secret as this user's password in HTTP Basic authentication."""
+    """A user name for HTTP Basic authentication. The secret may be sent as this user's password."""
     query: tuple[str, ...] = ()
     """The query parameters that may carry the secret, such as `apikey`."""
     path_prefix: str | None = None
@@ -91,7 +94,9 @@ class EgressConfig(StrictModel):
     a port, every port is allowed. The workflow must also declare the host.
     """
     mock_hosts: dict[str, str] = Field(default={})
-    """For development: the URL of a server on 127.0.0.1 that receives a host's requests and secrets, by host."""
+    """For development: maps a host to the URL of a mock server on 127.0.0.1. The mock server receives that host's
+    requests, including secrets.
+    """
     ca_file: FilePath | None = None
     """PEM file with the CA certificates that verify servers, instead of the system trust store."""
     max_request_bytes: int = Field(default=MAX_REQUEST_BYTES, ge=0, le=MAX_REQUEST_BYTES)
@@ -101,11 +106,12 @@ class EgressConfig(StrictModel):
     max_concurrent: int = Field(default=16, ge=1, le=64)
     """Maximum number of requests in flight. Further requests wait."""
     requests_per_second: float = Field(default=50.0, gt=0, allow_inf_nan=False)
-    """Maximum sustained request rate, including retries, redirects and cache hits. A burst may use one second's worth.
+    """Maximum average number of requests per second, including retries, redirects and cache hits. Up to this many
+    requests may be sent at once.
     """
     cpu_share: float = Field(default=DEFAULT_SHARE, gt=0, le=1)
-    """The fraction of one core that the agent spends on checking requests and processing responses. Further work
-    waits. 1 means no limit.
+    """The fraction of one CPU core that the agent may spend on checking requests and processing responses. Work above
+    this share is delayed. 1 means no limit.
     """
     timeout_s: float = Field(default=300.0, gt=0, allow_inf_nan=False)
     """Maximum duration of a request, including waiting and retries. The handler may choose a shorter timeout."""

@@ -27,7 +27,9 @@ class Egress:
         self._gateway = gateway
 
     def for_loaded_code(self, hosts: Iterable[str], secrets: Iterable[str]) -> "Egress":
-        """Return the egress for a worker process that claims these declarations. A release's claims are ignored."""
+        """Return this object unchanged. A release's hosts and secrets come from its manifest, so the arguments are
+        ignored.
+        """
         return self
 
     def missing_secrets(self) -> tuple[str, ...]:
@@ -35,7 +37,9 @@ class Egress:
         return tuple(self.secret_problems())
 
     def secret_problems(self) -> dict[str, str]:
-        """Return the cause for each missing secret. The texts name the operator's files, so do not publish them."""
+        """Return the reason why each missing secret is unavailable. Do not publish the reasons: they name the
+        operator's files.
+        """
         problems = {name: self._problem_with(name) for name in self.permissions.secrets}
         return {name: problem for name, problem in problems.items() if problem}
 
@@ -61,11 +65,11 @@ class Egress:
 
 
 class LocalEgress(Egress):
-    """The egress of local workflow files. They have no manifest, so the declarations in the loaded code apply."""
+    """Serves the HTTP requests of local workflow files, using the hosts and secrets that their code declares."""
 
     def __init__(self, gateway: Gateway) -> None:
         super().__init__((), (), gateway)
 
     def for_loaded_code(self, hosts: Iterable[str], secrets: Iterable[str]) -> Egress:
-        """Return an egress with the loaded code's declarations. Raises DefinitionError if they are invalid."""
+        """Return an `Egress` limited to the given hosts and secrets. Raises DefinitionError if one is invalid."""
         return Egress(hosts, secrets, self._gateway)

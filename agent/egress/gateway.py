@@ -91,7 +91,8 @@ class Gateway:
     async def perform(self, message: object, permissions: Permissions, deadline: float) -> Response:
         """Validate and perform a handler's request before `deadline`, in event loop time. Raises RefusedError.
 
-        Redirects are returned to the handler's client, so each hop passes through these checks.
+        Redirects are not followed here. The handler's HTTP client sends a new request for each redirect, and that
+        request is checked too.
         """
         now = asyncio.get_running_loop().time()
         timeout_s = min(self.config.timeout_s, max(0.0, deadline - now))
@@ -117,7 +118,9 @@ class Gateway:
         return response
 
     async def _admit(self, message: object, permissions: Permissions) -> Request:
-        """Build the request within the author's CPU share. A refusal counts towards the rate like a request."""
+        """Validate and build the request, within the author's CPU limit. A refused request still counts towards the
+        rate limit.
+        """
         await self._budget.turn()
         try:
             with self._budget.charging():
@@ -137,7 +140,9 @@ class Gateway:
         return _negotiate(request, bool(self._secrets_known_to(request)))
 
     def _secrets_known_to(self, request: Request) -> list[SecretHistory]:
-        """Return the secrets that the host may echo, also from an earlier request or under earlier settings."""
+        """Return the secrets that this host may have received, now or earlier, and could therefore repeat in a
+        response.
+        """
         host, port = request.host, request.url.port
         bound = [secret for secret in self.secrets.values() if secret.is_bound_to(host, port)]
         _refresh(bound)
@@ -189,7 +194,11 @@ class Gateway:
 
 
 def _negotiate(request: Request, host_has_secrets: bool) -> Request:
-    """Choose the response's encoding. A host that may echo a secret is asked for whole, uncompressed responses."""
+    """Set the headers that select the response's encoding.
+
+    A host that may know a secret is asked for complete, uncompressed responses, so that the secret can be found and
+    removed.
+    """
     if not host_has_secrets:
         return replace(request, headers=(*request.headers, ("Accept-Encoding", "gzip")))
     if any(canonical_name(name) in RANGE_HEADERS for name, _ in request.headers):
@@ -201,7 +210,7 @@ def _negotiate(request: Request, host_has_secrets: bool) -> Request:
 
 
 def _refresh(secrets: Iterable[BoundSecret]) -> None:
-    """Read the current values, so that they are scrubbed. A missing secret fails only the requests that use it."""
+    """Reread the secrets, so that their current values are removed from responses. Unreadable secrets are skipped."""
     for secret in secrets:
         with suppress(ConfigError):
             secret.wire_forms()

@@ -6,7 +6,9 @@ from contextlib import asynccontextmanager
 
 
 class RequestLimits:
-    """A concurrency limit and a token bucket. `CallServer` bounds the number of requests that wait for them."""
+    """Limits the number of concurrent HTTP requests and the request rate. `CallServer` limits how many requests can
+    wait.
+    """
 
     def __init__(self, max_concurrent: int, per_second: float) -> None:
         self._slots = asyncio.Semaphore(max_concurrent)

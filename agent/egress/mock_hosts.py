@@ -12,7 +12,9 @@ from hourglass.runtime.address_guard import AddressGuard
 
 
 class MockHostSender:
-    """A `Sender` that reroutes requests for mocked hosts, after they have passed every check for the real host."""
+    """A `Sender` that redirects requests for some hosts to mock servers. Requests must first pass the real host's
+    checks.
+    """
 
     def __init__(self, mocks: Mapping[str, str], others: Sender, max_connections: int) -> None:
         self._mocks, self._others = {host: URL(url) for host, url in mocks.items()}, others
@@ -20,7 +22,9 @@ class MockHostSender:
         self._local = NetworkSender(AddressGuard((MOCK_ADDRESS,), allow_plain_http=True), max_connections)
 
     async def send(self, request: Request, max_bytes: int) -> Response:
-        """Return the response of the host's mock server, which sees the original `Host` header, or of the real host."""
+        """Send the request to the host's mock server, or to the real host if there is no mock. The `Host` header is
+        unchanged.
+        """
         url = request.url
         mock = self._mocks.get(f"{request.host}:{url.port}") or self._mocks.get(request.host)
         if mock is None:

@@ -1,7 +1,7 @@
 """Replaces placeholders with secrets, in the places that the operator allows.
 
-A secret must be the whole value of its header or parameter. With padding around it, a handler could slide the secret
-through the excerpt that a server's error message quotes.
+A secret must be the whole value of its header or parameter. A server's error message may quote a short excerpt of the
+value. By adding padding, a handler could otherwise choose the excerpt and read the secret piece by piece.
 """
 
 import re

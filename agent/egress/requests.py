@@ -15,18 +15,24 @@ from hourglass.workflow.http import MAX_HEAD_BYTES, MAX_HEADERS
 Headers = tuple[tuple[str, str], ...]
 
 METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
-"""TRACE would echo secrets, and CONNECT would open a tunnel."""
+"""The HTTP methods that handlers may use. TRACE is excluded because it echoes secrets, and CONNECT because it opens a
+tunnel.
+"""
 HEADER_VALUE = re.compile(r"[\t\x20-\x7e]*")
 AGENT_HEADERS = frozenset(
     {"host", "content-length", "transfer-encoding", "connection", "keep-alive", "te", "trailer", "expect"}
     | {"accept-encoding", "accept-charset"}
 )
-"""Headers that control framing, the connection or the response's encoding. The handler's values are dropped."""
+"""HTTP headers that only the agent may set. They control message framing, the connection or the response's encoding. A
+handler's values for these headers are dropped.
+"""
 FORBIDDEN_HEADER = re.compile(
     r"upgrade|http2-settings|forwarded|proxy(-.*)?|x-forwarded-.*|x-(original|rewrite)-.*|x-host|x-real-ip"
     r"|x-(http-)?(method|host)(-override)?"
 )
-"""Headers with which a proxy or server would change the request's protocol, host, path, method or sender."""
+"""Matches the headers that handlers may not send. These headers can make a proxy or server change the request's
+protocol, host, path, method or sender.
+"""
 
 
 @dataclass(frozen=True, slots=True, repr=False)  # the URL and headers may contain secrets

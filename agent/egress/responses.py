@@ -22,8 +22,8 @@ FRAMING_HEADERS = frozenset(
         "content-length",
     }
 )
-"""Headers that describe the response on the wire. A compressed length would also reveal whether a guess matches part
-of an echoed secret (the BREACH attack).
+"""Response headers that are hidden from handlers because they describe the transfer, such as its length. A compressed
+length could reveal whether a guess matches part of a secret in the response (the BREACH attack).
 """
 ARCHIVE_SIGNATURES = (
     b"\x1f\x8b\x08",
@@ -39,11 +39,11 @@ ARCHIVE_SIGNATURES = (
 GZIP_OR_ZLIB = zlib.MAX_WBITS | 32
 PARTIAL_CONTENT = 206
 INFLATE_BYTES = 1024
-"""The compressed input of one step. It expands to at most about 1 MiB."""
+"""Number of compressed bytes to decompress in one step. They expand to at most about 1 MiB."""
 
 
 def prepare_response(response: Response, secrets: Sequence[SecretHistory], max_bytes: int) -> Steps[Response]:
-    """Return what the handler may see of a response from a host that may know `secrets`. Raises RefusedError."""
+    """Decompress a response and remove `secrets` from it, so that the handler may see it. Raises RefusedError."""
     body = yield from _decompress(response, max_bytes)
     headers = [(name, value) for name, value in response.headers if name not in FRAMING_HEADERS]
     if secrets:

@@ -1,7 +1,7 @@
-"""Remembers the forms in which an author's secrets may have reached a host, and how the host may echo them.
+"""Remembers the secret values sent to hosts, so that they can be removed from responses.
 
-`SecretHistory.admit` is the only source of the texts that the agent puts into a request. It returns them only after the
-scrubber has found each one, so a secret that cannot be scrubbed is never sent.
+The agent gets every secret text that it sends from `SecretHistory.admit`. That method first tests that the text would
+be detected in a response. A secret that cannot be detected is therefore never sent.
 """
 
 import re
@@ -16,11 +16,17 @@ from agent.egress.config import SecretBinding
 from hourglass.secrets.known import KnownSecrets, Secret
 
 MAX_BACKSLASHES = 2
-"""Each backslash can be escaped in several ways, and their combinations multiply the cost of a search."""
+"""Maximum number of backslashes in a secret. Each backslash can be escaped in several ways, which makes searching
+responses for the secret slower.
+"""
 VALUES_KEPT = 4
-"""How many values of a rotated secret are scrubbed. An earlier value may still be valid, or be in flight."""
+"""Number of recent values of a secret that are removed from responses. After a rotation, an earlier value may still be
+valid or in use by a request.
+"""
 SCHEME = re.compile(r"^[A-Za-z-]{1,20} (?=\S{8,}$)")
-"""The start of a value such as `Bearer token`. A server may echo the token alone."""
+"""Matches the authentication scheme at the start of a secret, such as `Bearer `. A server may repeat the token without
+the scheme.
+"""
 
 
 class WireForm(Enum):
@@ -35,15 +41,20 @@ class WireForm(Enum):
 
 @dataclass(slots=True, repr=False)
 class SecretHistory:
-    """The recent values of one secret, and every host to which it has been bound."""
+    """The recent values of one secret, and every host that has been allowed to receive the secret."""
 
     name: str
     hosts: set[str] = field(default_factory=set)
     values: dict[str, dict[str, KnownSecrets]] = field(default_factory=dict)
-    """For each value, latest first, its wire forms and the search for their echoes."""
+    """The secret's recent values, latest first. Each maps the texts sent to servers to the patterns that find those
+    texts in responses.
+    """
 
     def admit(self, value: str, binding: SecretBinding, verify: bool = True) -> Mapping[WireForm, str]:
-        """Scrub the value from now on, and return its wire forms. Raises ValueError if one would not be scrubbed."""
+        """Register a value for removal from responses, and return the encodings in which it may be sent.
+
+        Raises ValueError if one of the encodings would not be detected in a response.
+        """
         forms = _wire_forms(value, binding)
         searches = dict(self.values.get(value, {}))
         for text in forms.values():
@@ -60,7 +71,7 @@ class SecretHistory:
         return forms
 
     def searches(self) -> list[KnownSecrets]:
-        """Return the searches for all forms of all remembered values."""
+        """Return the search patterns that find the secret's recent values in a response."""
         return [echoes for searches in self.values.values() for echoes in searches.values()]
 
 
@@ -76,7 +87,7 @@ def _wire_forms(value: str, binding: SecretBinding) -> dict[WireForm, str]:
 
 
 def _echo_variants(token: str, is_value: bool) -> Iterator[Secret]:
-    """Yield the forms of a token that servers produce, beyond the encodings that `KnownSecrets` derives."""
+    """Yield the extra encodings in which a server may repeat a token. `KnownSecrets` adds the common encodings."""
     yield Secret(token, may_wrap=True)
     yield from map(Secret, {token.lower(), token.upper()} - {token})
     if "fj" in token:  # the only letters with a name in HTML5, which PHP uses

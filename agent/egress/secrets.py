@@ -1,7 +1,8 @@
 """Holds an author's secrets, and removes their values from responses.
 
-Only whole values are recognized, here and in the process-wide registry. If a part of a secret were redacted too, a
-handler could have a server echo guesses and recover the secret part by part.
+Only complete secret values are redacted, both here and in the process-wide list of secrets. Redacting parts would be
+unsafe. A handler could make a server repeat guesses, see which guesses are redacted, and so recover the secret piece by
+piece.
 """
 
 import re
@@ -20,10 +21,13 @@ from hourglass.workflow.permissions import covers, placeholder_for
 
 MAX_LENGTH = 4_096
 MAX_SYMBOLS = 256
-"""The limit on characters that servers escape. Each adds to the time for which compiling a search blocks the agent."""
+"""Maximum number of special characters in a secret. Servers may escape each one, which makes the secret's search
+pattern slower to compile. Compiling blocks the agent.
+"""
 SYMBOL = re.compile(r"[^0-9A-Za-z]|fj")
 MAX_MATCHES = 10_000
-"""The limit on matches in one text. An echo may match in several encodings."""
+"""Maximum number of secret matches in one text. One occurrence of a secret can count several times, once per encoding.
+"""
 PRINTABLE = re.compile(r"[\x20-\x7e]+")
 
 
@@ -61,9 +65,10 @@ class BoundSecret:
         return covers(self.binding.hosts, host, port)
 
     def wire_forms(self) -> Mapping[WireForm, str]:
-        """Return the current value as it may be sent. `scrub` removes every form from now on.
+        """Read the secret and return the encodings in which it may be sent.
 
-        Raises only ConfigError, whatever the file contains.
+        From now on, `scrub` removes these encodings from responses. Any problem with the secret's file raises
+        ConfigError.
         """
         try:
             forms = self.history.admit(self._read(), self.binding, verify=self._known is not None)
@@ -92,7 +97,8 @@ class BoundSecret:
 def scrub(text: str, secrets: Sequence[SecretHistory]) -> Steps[str]:
     """Replace the secrets, in their usual encodings, with their placeholders. Raises RefusedError.
 
-    All are searched in the original text, because replacing one would hide a longer one that contains it.
+    All secrets are located before any is replaced. Otherwise, replacing a short secret could hide a longer secret that
+    contains it.
     """
     found: list[tuple[int, int, str]] = []
     for secret in secrets:

@@ -16,7 +16,10 @@ class Sender(Protocol):
     """Sends requests, without following redirects or decompressing responses."""
 
     async def send(self, request: Request, max_bytes: int) -> Response:
-        """Return the response. Raises RefusedError, with HTTP_UNREACHABLE only if the request was not sent."""
+        """Send the request and return the response.
+
+        Raises RefusedError on failure. The reason HTTP_UNREACHABLE guarantees that the request was not sent.
+        """
 
     async def close(self) -> None:
         """Close all connections."""

@@ -15,11 +15,14 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainTime
 
 HEARTBEAT_INTERVAL_S = 10.0
-"""Interval between journal heartbeats. After a normal restart, the last heartbeat is much newer than
-`journal_trusted_s`, so the journal passes the freshness check. A restored backup passes only if it is very recent.
+"""Seconds between the heartbeats that the agent writes to its journal. At startup, a heartbeat older than
+`journal_trusted_s` marks the journal as possibly outdated. A normal restart passes this check, but a backup passes only
+if it is very recent.
 """
 READ_EVERY_POLLS = 120
-"""Number of poll intervals between reads of the chain time. Heartbeats in between extrapolate from the last read."""
+"""How often the heartbeat reads the chain's time, in poll intervals. Between reads, the time is estimated from the last
+read.
+"""
 RETRY_S = 0.1
 RETRY_CEILING_S = 5.0
 
@@ -27,9 +30,10 @@ log = structlog.get_logger(__name__)
 
 
 def compute_startup_watermark(alive: ChainTime | None, now: ChainTime, trusted_s: int) -> ChainTime | None:
-    """Return the new watermark for a journal whose last heartbeat was at `alive`, or None if the journal is fresh.
+    """Return the journal's new watermark, or None if the journal is up to date.
 
-    A journal that has no heartbeat, or none within `trusted_s`, may be an old copy or a replacement for a lost journal.
+    Attempts that started before the watermark get no new signatures. `alive` is the time of the journal's last
+    heartbeat. If that heartbeat is missing or older than `trusted_s`, the journal may be an old copy or a replacement.
     """
     if alive is not None and now - alive <= trusted_s:
         return None
@@ -40,12 +44,13 @@ def compute_startup_watermark(alive: ChainTime | None, now: ChainTime, trusted_s
 async def check_journal_freshness(
     chain: Chain, signer: OperatorSigner, trusted_s: int, head_age_s: int = 0
 ) -> None:
-    """Run the journal freshness check, which must precede all signing. Retries while the chain or signer is
-    unavailable.
+    """Check whether the journal may be outdated. This must happen before any signing.
 
-    `head_age_s` is how stale the head block may be when one endpoint of a quorum lags or is Byzantine. The head's
-    timestamp is moved forward by up to that many seconds, but not past the local clock. A stale timestamp would set the
-    watermark too low, which would allow double-signing.
+    The check is retried while the chain or the signer is unavailable.
+
+    A lagging or malicious endpoint can make the head block up to `head_age_s` seconds old. An old timestamp would set
+    the watermark too low and allow double-signing. Up to `head_age_s` is therefore added to the timestamp, without
+    passing the local clock.
     """
     async for attempt in AsyncRetrying(
         retry=retry_if_exception_type((ChainError, SignerError)),

@@ -41,9 +41,7 @@ from messages.wire import decode, encode
 VERSION = 1
 Number = Annotated[int, Field(ge=0, lt=2**32)]
 Time = Number
-"""A chain time with an upper limit. The limit is needed because an imported watermark or heartbeat time can never be
-lowered again.
-"""
+"""A timestamp in an imported journal. It has an upper limit, because an imported time can never be lowered again."""
 
 
 @dataclass(frozen=True, slots=True)

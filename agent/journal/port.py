@@ -61,8 +61,8 @@ class SlotJournal(Protocol):
         ...
 
     def is_pruned(self, slot: ObservationSlot | Slot) -> bool:
-        """Return True if signatures for this attempt or tick may have been pruned, in which case nothing new may be
-        signed.
+        """Return True if the journal may have deleted old signatures of this attempt or tick. Signing it again is then
+        unsafe.
         """
         ...
 

@@ -20,7 +20,9 @@ from hourglass.workflow.identifiers import ChainTime
 
 DAY_S = 86_400
 RETENTION_S = 30 * DAY_S
-"""Retention period of journal entries. At least `MAX_EVIDENCE_LIFETIME` of the AllocationManagerSlasher contract."""
+"""Seconds for which journal entries are kept. The value must be at least the time in which slashing evidence is
+accepted (`MAX_EVIDENCE_LIFETIME` in the AllocationManagerSlasher contract).
+"""
 PRUNE_BATCH_SIZE = 1_000
 """Maximum rows pruned from each table per heartbeat. Signing is blocked while rows are pruned."""
 

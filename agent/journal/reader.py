@@ -30,7 +30,9 @@ class JournalState:
     alive: ChainTime | None = None
     """The chain time of the journal's latest heartbeat, or None if unknown."""
     may_be_outdated: bool = False
-    """True if the journal has no high-water mark or was moved while open, so it may be an outdated copy."""
+    """True if the journal may be an outdated copy. This is the case if its `.mark` file is missing, or if it was moved
+    while open.
+    """
 
 
 def inspect_journal(path: Path) -> JournalState | None:

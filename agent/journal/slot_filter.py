@@ -1,4 +1,4 @@
-"""An in-memory Bloom filter, with one hash function, of the phases that have journal entries.
+"""An in-memory Bloom filter that tracks which phases have journal entries. It uses one hash function.
 
 Nearly all requests are for new phases, and the filter lets the agent skip the disk lookup for them. A false positive
 costs one lookup. False negatives cannot occur.

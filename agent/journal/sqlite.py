@@ -62,8 +62,8 @@ T = TypeVar("T")
 SCHEMA_VERSION = 2
 MARK_SUFFIX = ".mark"
 OPEN, CLOSED = "\n", " "
-"""Suffixes written after the counter in the high-water mark file, which record whether the journal is open or closed.
-Both are whitespace, so that earlier releases can still parse the counter.
+"""Suffixes in the journal's `.mark` file that record whether the journal is open or closed. They follow the commit
+counter. Both are whitespace, so that earlier releases can still parse the counter.
 """
 LOCK_TIMEOUT_S = 1.0
 """How long to wait for the database lock. A read-only inspection (`agent.journal.reader`) releases the lock quickly,
@@ -135,9 +135,9 @@ class Journal:
     _marked_generation: int = 0
     """The commit counter last written to the high-water mark file."""
     _queued: list["_QueuedWrite"] = field(default_factory=list)
-    """Attestations queued for recording, each by a thread that is waiting for the lock."""
+    """Attestations waiting to be written. Each belongs to a thread that is waiting for the journal's lock."""
     _may_have_pruned: bool = True
-    """False if no attempt has ever been pruned, so the lookup in the `past` table can be skipped."""
+    """True if any attempt may have been pruned. While False, lookups in the table of pruned attempts are skipped."""
     _transaction: _Transaction | None = None
     """The open transaction of the thread that holds the lock, if any."""
     _slots: SlotFilter = field(default_factory=SlotFilter)
@@ -221,8 +221,8 @@ class Journal:
     def check_owner(self, operator: Address) -> None:
         """Raise SignerError(JOURNAL_UNAVAILABLE) if the journal holds another operator's signatures.
 
-        The freshness check cannot detect this mistake: the journal may be recent, yet lack this operator's signing
-        history.
+        Another operator's journal lacks this operator's signing history. Its heartbeat may still be recent, so the
+        startup check for outdated journals would miss the mistake.
         """
         row = self._fetch_first_row(
             "SELECT operator FROM attestations WHERE operator != ? "
@@ -506,8 +506,8 @@ def rollback_file_of(path: Path) -> Path:
 def may_be_outdated(marked: str, has_rollback_file: bool) -> bool:
     """Return True if the journal may lack signatures of any age.
 
-    Without a mark, the journal could be any old copy. A journal that was not closed cleanly and was moved without its
-    rollback file may contain a partial write.
+    This is true in two cases. The `.mark` file is missing, so the journal could be any old copy. Or the journal was
+    moved after a crash without SQLite's rollback file, so it may contain a partial write.
     """
     return not int(marked or "0") or (marked.endswith(OPEN) and not has_rollback_file)
 
@@ -641,9 +641,7 @@ def _translate_storage_errors(path: Path, *errors: type[Exception]) -> Iterator[
 
 
 def strip_strict_if_unsupported(schema: str, release: tuple[int, ...] = sqlite3.sqlite_version_info) -> str:
-    """Remove STRICT from the schema if this SQLite version lacks it. The journal writes correctly typed values either
-    way.
-    """
+    """Remove the STRICT keyword from the schema if this SQLite version does not support it."""
     return schema if release >= STRICT_SINCE else schema.replace(") STRICT;", ");")
 
 

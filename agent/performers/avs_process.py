@@ -67,10 +67,11 @@ async def log_lines(event: str, descriptor: int) -> None:
 
 
 async def next_line(reader: asyncio.StreamReader, skip_delay_s: float = 0.0) -> bytes:
-    """Return the next line, or nothing at the end of the pipe.
+    """Return the next line, or empty bytes at the end of the pipe.
 
-    A line that exceeds the reader's limit is skipped whole, since its remainder could start inside a secret. The
-    delay follows each skipped buffer, so that an endless line cannot keep the agent busy.
+    A line above the reader's size limit is skipped entirely. Splitting the line could cut a secret in two, and the
+    parts would not be redacted. While skipping, the function sleeps `skip_delay_s` after each buffer, so that an
+    endless line cannot keep the agent busy.
     """
     is_skipping = False
     while True:

@@ -53,7 +53,9 @@ class PerformerConfig(StrictModel):
     """
     container: ContainerConfig | None = None
     idempotent: bool = False
-    """Retry a request whose connection broke, which may run the task twice. If false, the agent reports the failure."""
+    """If true, a request is retried after its connection breaks, so the task may run twice. If false, the agent reports
+    the failure.
+    """
     patience_s: float = Field(default=5.0, gt=0)
     """How long a request waits for the performer to become ready. After that the agent refuses the request, and the
     aggregator resends it.
@@ -63,7 +65,9 @@ class PerformerConfig(StrictModel):
     unhealthy_after: int = Field(default=3, ge=1)
     """Number of consecutive failed health checks after which the agent restarts the container or command."""
     start_timeout_s: float = Field(default=60.0, gt=0)
-    """Timeout for a container or command to start serving, and for any performer to respond to `StartSync`."""
+    """Seconds that a container or command may take to start serving. The same timeout applies to every performer's
+    `StartSync` call.
+    """
 
     @field_validator("address")
     @classmethod

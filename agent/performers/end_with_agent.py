@@ -1,7 +1,7 @@
 """A wrapper that runs a command and terminates its process group when standard input closes.
 
-The agent holds the other end of the pipe, which closes however the agent exits. An orphaned performer therefore cannot
-keep the port that its successor needs.
+Standard input is a pipe from the agent, so it closes even if the agent crashes. The performer then stops too, and frees
+its port for the next agent's performer.
 """
 
 import contextlib

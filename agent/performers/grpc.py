@@ -288,7 +288,7 @@ def build_task_request(work: PerformerCall) -> TaskRequest:
 
 
 def payload_fields(source: PerformerCall | PhasePayload) -> dict[str, Any]:
-    """Extract the fields of `PhasePayload` from a payload or a performer call, which share these field names."""
+    """Return the `PhasePayload` fields of the argument, which is either a payload or a performer call."""
     return {payload_field.name: getattr(source, payload_field.name) for payload_field in fields(PhasePayload)}
 
 
@@ -305,7 +305,7 @@ def _open_channel(address: str, ca_file: Path | None) -> grpc.aio.Channel:
 
 
 class _ChannelClosedError(Exception):
-    """The agent closed the channel during a call, because the performer that it launched has exited."""
+    """Raised when the agent closes the gRPC channel during a call, because the performer process has exited."""
 
 
 async def _call(

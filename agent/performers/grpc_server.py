@@ -43,8 +43,8 @@ STATUS_BY_REASON = {
     Reason.RESULT_TOO_LARGE: grpc.StatusCode.OUT_OF_RANGE,
     Reason.PERFORMER_CRASHED: grpc.StatusCode.ABORTED,
 }
-"""The gRPC status for each failure reason. These avoid the codes that upstream Hourglass retries (UNAVAILABLE,
-INTERNAL, RESOURCE_EXHAUSTED), because a retry would not help.
+"""The gRPC status for each failure reason. UNAVAILABLE, INTERNAL and RESOURCE_EXHAUSTED are never used, because
+upstream Hourglass would retry them in vain.
 """
 DEFAULT_STATUS = grpc.StatusCode.UNKNOWN
 OPTIONS = (

@@ -140,7 +140,7 @@ async def _open_grpc_performer(config: PerformerConfig, operator: Address) -> As
 
 
 class NoPerformer(BuiltinReducers):
-    """Refuses every call. An agent that runs only releases uses it for all other workflows and for tasks."""
+    """A performer that refuses every call. It stands in for local code on an agent that runs only releases."""
 
     async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
         """Raise HandlerError(UNKNOWN_WORKFLOW)."""

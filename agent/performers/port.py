@@ -52,7 +52,7 @@ class PerformerCall:
 
     @property
     def public_inputs(self) -> tuple[bytes, ...]:
-        """The call's inputs that are publicly readable on-chain and were chosen by parties other than this operator."""
+        """The call's inputs that anyone can read on-chain. They were chosen by other parties, not by this operator."""
         event = () if self.awaited is None else (*self.awaited.topics, self.awaited.data)
         return (
             self.payload,

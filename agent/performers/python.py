@@ -50,8 +50,8 @@ from hourglass.workflow.trigger_encoding import decode_filtered_condition
 
 START_TIMEOUT_S = 30.0
 CANCEL_TIMEOUT_S = 10.0
-"""Time for the worker to confirm a cancellation. A responsive worker may first run other CPU-bound handlers; a worker
-that takes longer is considered stuck.
+"""Seconds that the worker process has to confirm a cancellation before it counts as stuck. The time allows for other
+CPU-bound handlers that run first.
 """
 MAX_ERROR_CHARACTERS = 2_000
 """Maximum length of an exception message in the agent's log. Refusals on the bus are truncated further."""
@@ -74,10 +74,12 @@ class PythonPerformer:
     """The digest of the release that the workflows belong to."""
     egress: Egress | None = None
     workflow_egress: dict[bytes | None, Egress] = field(default_factory=dict)
-    """The egress of each loaded workflow, by definition hash. The task handler's is under None."""
+    """The HTTP gateway access (`Egress`) of each loaded workflow, by definition hash. The key None belongs to the task
+    handler.
+    """
     _workflow_indices: dict[bytes, int | None] = field(default_factory=dict)
-    """The worker's workflow index for each definition hash. None if a reload or restart no longer provides the
-    definition.
+    """Maps each definition hash to the workflow's index in the worker process. The index is None if the workflow
+    disappeared in a reload or restart.
     """
     files: dict[str, str] = field(default_factory=dict)
     """The SHA-256 of each source file from which the running code was loaded."""
@@ -86,7 +88,7 @@ class PythonPerformer:
     definitions: dict[str, bytes] = field(default_factory=dict)
     """The definition hash of each workflow spec. Workflows that have only a task handler are omitted."""
     plain_definitions: dict[str, bytes | None] = field(default_factory=dict)
-    """The definition hash of each workflow spec, without the release."""
+    """The hash that each workflow's definition would have if it did not name a release."""
     _poll_intervals: dict[tuple[bytes, int], int] = field(default_factory=dict)
     """The condition polling intervals that workflows specify, by definition hash and phase index."""
     _task_workflow_index: int | None = None
@@ -243,7 +245,7 @@ class PythonPerformer:
     def _services(
         self, work: PerformerCall, definition: bytes | None, timeout_s: float
     ) -> dict[str, Service]:
-        """Return the agent's services that this call's code may use, by the name that the worker calls them."""
+        """Return the agent services that this call's code may use, such as chain reads, keyed by service name."""
         deadline = asyncio.get_running_loop().time() + timeout_s
         services: dict[str, Service] = {"http": partial(self._serve_http, definition, deadline)}
         if work.chain is not None:
@@ -417,7 +419,10 @@ class PythonPerformer:
             self._starting = None
 
     async def _confined_sources(self) -> dict[str, str] | None:
-        """Hash the files to watch for a confined worker, whose own list could make the agent read any path."""
+        """Hash the source files of a sandboxed worker, so that changes can be detected.
+
+        The agent finds the files itself. A file list from the untrusted worker could make the agent read any path.
+        """
         if self.confinement is None:
             return None
         return {} if self.release is not None else await asyncio.to_thread(hash_sources, self.specs)
@@ -481,7 +486,9 @@ class PythonPerformer:
         self.files = self.files_tried = sources
 
     def _egress_of(self, loaded: Sequence[LoadedWorkflow]) -> dict[bytes | None, Egress]:
-        """Return the entries of `workflow_egress`. Raises ConfigError if a workflow's declarations are invalid."""
+        """Build each workflow's `Egress`, keyed by definition hash. Raises ConfigError for invalid hosts or secret
+        names.
+        """
         if self.egress is None:
             return {}
         workflows: dict[bytes | None, LoadedWorkflow] = {

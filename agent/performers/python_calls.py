@@ -13,11 +13,13 @@ from agent.performers.python_messages import Call, Message
 from hourglass.reasons import Reason, reason_by_code
 
 Service = Callable[[Any], Awaitable[Message]]
-"""Answers one call. Its argument is untrusted msgpack data. An answer with a `reason` code reports a failure, and
-permits the handler to fail with the same reason.
+"""A function that answers one call from a handler to the agent. The argument is untrusted msgpack data. An answer that
+contains a `reason` code reports a failure. The handler may then fail with that same code.
 """
 MAX_CONCURRENT_CALLS = 64
-"""Calls in progress per service, for one unconfined process or for all of an author's confined ones. Others queue."""
+"""Maximum number of concurrent calls to one service. Further calls wait. The limit applies to each unsandboxed process,
+and to all sandboxed processes of one author together.
+"""
 MAX_OPEN_CALLS, MAX_OPEN_BYTES = 4_096, 32 * 2**20
 """Limits on one process's queued and running calls. Further calls fail immediately."""
 BYTES_PER_ITEM = 100
@@ -38,7 +40,9 @@ class RequestCalls:
 
 @dataclass(slots=True)
 class CallServer:
-    """Serves one process's calls. A call lives no longer than the request whose handler made it."""
+    """Serves the calls that one worker process makes to the agent. A handler's calls are cancelled when its request
+    ends.
+    """
 
     send: Callable[[Message], None]
     wait_until_writable: Callable[[], Awaitable[None]]

@@ -27,7 +27,9 @@ HANDLER_REASONS = frozenset(
         Reason.HTTP_LIMIT_EXCEEDED,
     }
 )
-"""The reasons that workflow code can cause by itself. It cannot blame the operator, a peer or the chain."""
+"""The failure reasons that workflow code may report by itself. Reasons that blame the operator, a peer or the chain are
+excluded.
+"""
 LOAD_REASONS = frozenset(
     {Reason.CODE_DOES_NOT_LOAD, Reason.UNKNOWN_NAME, Reason.INVALID_DEFINITION, Reason.INVALID_CONFIG}
 )
@@ -37,7 +39,7 @@ Container = TypeVar("Container", bound=Sized)
 
 
 class ProtocolError(Exception):
-    """The worker sent something that the protocol does not allow. The text never quotes the worker."""
+    """Raised when the worker process sends an invalid message. The error text never includes the worker's data."""
 
 
 class MessageDecoder:
@@ -52,7 +54,9 @@ class MessageDecoder:
         self._scanner = msgpack.Unpacker(read_size=4_096, max_buffer_size=2 * MAX_MESSAGE_BYTES)
 
     def feed(self, data: bytes) -> None:
-        """Add at most MAX_MESSAGE_BYTES of input, after `next_message` has returned None."""
+        """Add input to the decoder, at most MAX_MESSAGE_BYTES at a time. Call this only after `next_message` has
+        returned None.
+        """
         self._buffer += data
         self._scanner.feed(data)
 
@@ -146,7 +150,7 @@ class LoadedWorkflow(StrictModel):
     takes_tasks: Annotated[bool, Field(strict=True)]
     definition: Annotated[bytes, Field(strict=True, min_length=32, max_length=32)] | None
     plain_definition: Annotated[bytes, Field(strict=True, min_length=32, max_length=32)] | None = None
-    """The definition hash without the release."""
+    """The hash that the workflow's definition would have if it did not name a release."""
     look_every: Annotated[
         list[
             tuple[
@@ -173,7 +177,7 @@ class Hello(StrictModel):
 
 
 def parse_hello(message: Message, workflows: int) -> Hello:
-    """Validate the first message of a worker that was given this many workflows. Raises ProtocolError."""
+    """Validate a worker's first message, which must describe the expected number of workflows. Raises ProtocolError."""
     try:
         hello = Hello.model_validate(message)
     except ValidationError:

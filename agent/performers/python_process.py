@@ -41,13 +41,17 @@ READ_BYTES = 65_536
 STACK_DUMP_WAIT_S = 0.1
 """Time for a stuck worker to dump its stack trace. The dump runs in a signal handler and needs no event loop."""
 WRITABLE_BYTES, WRITABLE_POLL_S = 2**20, 0.01
-"""Answers to calls wait while more than this is queued for the worker."""
+"""A limit on the bytes queued for the worker, and the seconds between checks of the queue. Above the limit, the agent
+delays its answers to the worker's calls.
+"""
 MAX_UNREAD_BYTES = 64 * 2**20
-"""A confined worker that leaves more than this unread is killed."""
+"""Maximum number of bytes that a sandboxed worker may leave unread. Above this limit, the worker is killed."""
 BYTES_PER_TOKEN = 8_192
-"""A large message counts as several against the quota's message rate."""
+"""Number of message bytes that cost one token of the worker's rate limit. Large messages therefore cost more."""
 SIGNATURE_BYTES, TOKENS_PER_SIGNATURE = 64, 2
-"""Each list item of at least this size may be an approval, whose signer the agent must recover."""
+"""The size from which a list item may be a signature, and the rate limit tokens that each such item costs. The cost
+covers the agent's work to recover the signer.
+"""
 
 log = structlog.get_logger(__name__)
 
@@ -66,7 +70,9 @@ class PythonProcess:
     calls: CallServer = field(init=False)
     pending: dict[int, asyncio.Future[Response]] = field(default_factory=dict)
     alive: bool = True
-    """False once the response pipe has closed or the agent gave up on the process, which can precede its exit."""
+    """True while the process can serve requests. It becomes False when the response pipe closes or the agent abandons
+    the process, possibly before the process exits.
+    """
     kill_reason: str = ""
     """The reason why the agent killed the process, if it did."""
     has_violated: bool = False
@@ -157,7 +163,9 @@ class PythonProcess:
         await self.close()
 
     def _dispatch(self, message: Call | Response) -> int:
-        """Handle one message, and return its cost in tokens. A small response that the agent awaits is free."""
+        """Handle one message from the worker, and return its cost in rate limit tokens. Small, expected responses cost
+        nothing.
+        """
         size = self._decoder.last_bytes + BYTES_PER_ITEM * self._decoder.last_items
         if isinstance(message, Call):
             self.calls.begin(message, size)
@@ -194,8 +202,10 @@ class PythonProcess:
             await asyncio.sleep(STACK_DUMP_WAIT_S)
 
     def kill(self) -> None:
-        """Kill the worker's process group, including any subprocesses of handlers, which would keep the output pipe
-        open. Only the first call sends a signal, because the process ID may be reused afterwards.
+        """Kill the worker and any subprocesses that its handlers started.
+
+        A surviving subprocess would keep the output pipe open. Only the first call sends a signal, because the process
+        ID may be reused afterwards.
         """
         if self._is_killed:
             return
@@ -227,7 +237,10 @@ async def start_process(
     confinement: Confinement | None = None,
     release: bytes | None = None,
 ) -> PythonProcess:
-    """Start a worker process. It sends the launcher's report if it is confined, and then describes its workflows.
+    """Start a worker process.
+
+    A sandboxed worker first sends a message that says whether the sandbox was applied. Every worker then sends a
+    description of its workflows.
 
     Raises OSError, or ConfigError(SANDBOX_EXPOSES_SECRET).
     """

@@ -71,11 +71,14 @@ all other phases.
 GRACE_S = 1.0
 """Time that handlers get to clean up after the agent exits."""
 MAX_ERROR_LENGTH = 20_000
-"""Maximum length of an exception message sent to the agent. Only the agent can redact secrets, so this exceeds the
-agent's own limit by more than `redaction.LOOKAHEAD`: a secret that is cut here lies in the part that the agent drops.
+"""Maximum length of an exception message sent to the agent. Truncating a message can cut a secret in two, and the agent
+would not recognize the remaining part. This limit therefore exceeds the agent's own limit by more than
+`redaction.LOOKAHEAD`, so the agent always discards that part.
 """
 MAX_MESSAGE_BYTES, MAX_LIST_ITEMS = 4 * 2**20, 1_024
-"""The agent's limits, from `python_messages`. It kills a worker that exceeds them."""
+"""Maximum bytes and list items in a message to the agent. They match the limits in `python_messages`. The agent kills a
+worker that exceeds them.
+"""
 CANCEL_AGAIN_S = 2.0
 """Interval at which a handler is cancelled again until it ends. Cleanup code rarely takes longer."""
 CONDITION_CACHE = ConditionCache()
@@ -108,7 +111,7 @@ class HandlerThreadPool(ThreadPoolExecutor):
 
     @property
     def is_exhausted(self) -> bool:
-        """True if every thread is still running a call for a task that has already ended."""
+        """True if all threads are occupied by calls whose handlers have already ended."""
         lost = [
             future
             for future, task in [*self._owners.items()]
@@ -187,7 +190,10 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
 
 
 def _require_reducible(phase: Phase[Any], encoded: bytes) -> None:
-    """Refuse an observation that reducers would drop: its stake would count toward the quorum, but not the result."""
+    """Refuse an observation that the reducer would ignore.
+
+    Such an observation would add stake to the quorum without affecting the result.
+    """
     try:
         value = phase.value_type.decode(encoded)
     except ValueError as error:
@@ -202,7 +208,7 @@ def _require_reducible(phase: Phase[Any], encoded: bytes) -> None:
 
 
 def _reraise_failed_chain_read(context: Context) -> None:
-    """Re-raise a failed chain read that the code caught. Continuing without it would diverge from other operators."""
+    """Re-raise a chain read error that the handler caught. Otherwise this operator could compute a different result."""
     if isinstance(context, SpeculativeContext):
         if context.denied_reads:
             raise context.denied_reads[0]
@@ -291,7 +297,7 @@ def _build_context(workflow: Workflow, request: Message, chain: ChainSource | No
 
 
 def _http_session(request: Message) -> HttpSession | None:
-    """Return a session on the `HttpChannel` that this process has added to the request, if any."""
+    """Return the handler's HTTP session, if the request has an `HttpChannel`."""
     return HttpSession(request["http"]) if "http" in request else None
 
 
@@ -401,7 +407,7 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
             del calls[number]
 
     async def confirm(request_id: int) -> None:
-        """Confirm a cancellation. Runs one loop iteration later, when it is known whether the handler left a thread
+        """Tell the agent that a handler was cancelled. Runs one event loop iteration later, to detect threads left
         hanging.
         """
         _exit_if_threads_exhausted(threads)
@@ -470,9 +476,9 @@ def _exit_if_threads_exhausted(threads: HandlerThreadPool) -> None:
 
 
 def _unload_locked_packages(import_paths: list[str]) -> None:
-    """Make a release import its locked version of a package that the worker has already imported, such as msgpack.
+    """Unload the worker's own packages, such as msgpack, so that a release imports the versions in its lock file.
 
-    The worker keeps using its own copy.
+    The worker keeps using the copies that it has already imported.
     """
     loaded = {name.partition(".")[0] for name in sys.modules} - sys.stdlib_module_names
     locked = {name for name in loaded - {"hourglass", "__main__"} if PathFinder.find_spec(name, import_paths)}

@@ -12,7 +12,9 @@ SKIPPED_FOLDERS = frozenset({"node_modules", "site-packages", "__pycache__"})
 
 
 def source_folders(specs: Iterable[str]) -> tuple[Path, ...]:
-    """Return the folders from which workflow files import: each file's own, or the one that holds its package."""
+    """Return the import folder of each workflow file. For a file inside a package, this is the folder above the
+    package.
+    """
     folders = []
     for spec in specs:
         location = spec.rpartition(":")[0] or spec

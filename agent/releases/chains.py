@@ -1,7 +1,7 @@
-"""Gives each creator its own connections to the chain's endpoints, behind a budget.
+"""Gives each workflow creator separate, rate-limited connections to the chain's RPC endpoints.
 
-Sockets, request batches and endpoint health belong to a connection, so a creator cannot affect those of the agent or of
-another creator. The budget applies to RPC requests, so it covers every kind of read, and its retries.
+Each connection has its own sockets, request batches and record of endpoint health. One creator therefore cannot disturb
+the agent or another creator. The limits count RPC requests, so they cover every kind of read, including retries.
 """
 
 import asyncio
@@ -22,9 +22,13 @@ from hourglass.workflow.identifiers import Address
 
 MAX_CONCURRENT_REQUESTS = 16
 MAX_RESPONSE_BYTES = 4 * MIB
-"""Enough for the 1 MiB that a handler may read, in hexadecimal and repeated in a revert message."""
+"""Maximum size of one RPC response. A handler may read 1 MiB. The limit leaves room for that data in hexadecimal, plus
+a second copy in a revert message.
+"""
 RESPONSE_BYTES_PER_S, RESPONSE_BURST_BYTES = 4 * MIB, 8 * MIB
-"""Decoding takes time in proportion to size, so this rate also limits a creator's use of the event loop."""
+"""The average rate and the burst size of the RPC response bytes that one creator may receive. These also limit the time
+that the agent spends on decoding responses.
+"""
 
 
 class ChainBudget:
@@ -39,7 +43,7 @@ class ChainBudget:
         self._turn = asyncio.Lock()
 
     def set_rate(self, requests_per_s: float) -> None:
-        """Change the request rate. Debt is kept."""
+        """Change the allowed request rate. Requests already made above the old rate still count."""
         self._requests.rate, self._requests.capacity = requests_per_s, requests_per_s * CHAIN_READ_BURST_S
 
     async def acquire(self) -> None:
@@ -63,7 +67,7 @@ class ChainBudget:
 
 @dataclass(frozen=True, slots=True)
 class BudgetedRpc:
-    """An `RpcConnection` whose requests wait for a budget, for at most `max_wait_s`."""
+    """An RPC connection that delays requests to stay within a rate limit. A request waits at most `max_wait_s`."""
 
     rpc: RpcConnection
     budget: ChainBudget
@@ -94,7 +98,7 @@ class CreatorChains:
 
     config: ConnectionConfig
     agent_chain: EvmChain
-    """Supplies the contracts' addresses. Its connection is not used."""
+    """The agent's own chain client, used only to look up contract addresses."""
     _opened: dict[Address, tuple[EvmChain, ChainBudget]] = field(default_factory=dict)
     _stack: AsyncExitStack = field(default_factory=AsyncExitStack)
 

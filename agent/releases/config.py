@@ -1,4 +1,6 @@
-"""The `releases` setting: whose code the agent runs, after which review, and within which limits."""
+"""The `releases` setting, which selects the workflow creators whose code the agent runs, and sets review rules and
+limits.
+"""
 
 from pydantic import Field, field_validator
 
@@ -17,13 +19,15 @@ class CreatorConfig(StrictModel):
     address: ChecksummedAddress
     """The account that announces the releases and registers their workflows."""
     delay_s: float | None = Field(default=None, ge=0)
-    """Accept each release automatically after the running agent has held its bundle for this long, unless you reject
-    it first. If unset, each release needs `hourglass agent approve`.
+    """Seconds for which you can review a release before it is accepted automatically. The delay counts only while the
+    agent is running and has downloaded the release. If unset, each release needs `hourglass agent approve`.
     """
     egress: EgressConfig = EgressConfig()
     """The secrets, private hosts and limits for the releases' `ctx.http` requests."""
     environment: dict[str, str] = Field(default={})
-    """Environment variables for the creator's code, which can publish them. Put secrets in `egress.secrets`."""
+    """Environment variables for the creator's code. The code can reveal their values, so put secrets in
+    `egress.secrets` instead.
+    """
     private_mirrors: tuple[str, ...] = ()
     """Mirror hosts that may have private addresses and may use plain HTTP, each as `host` or `host:port`."""
     limits: SandboxLimits = SandboxLimits()
@@ -53,7 +57,10 @@ class CreatorConfig(StrictModel):
 
 
 class ReleasesConfig(StrictModel):
-    """Published code that the agent fetches and runs in a sandbox. Only a change of `directory` needs a restart."""
+    """Settings for published releases, which the agent downloads and runs in a sandbox.
+
+    Changes apply without a restart, except for `directory`.
+    """
 
     directory: FilePath
     """Folder for installed releases and for your approvals and rejections. Only one agent may use it."""

@@ -31,16 +31,22 @@ from hourglass.workflow.identifiers import Address
 from messages.releases import ReleaseState, ReleaseStatus
 
 MAX_BACKGROUND_JOBS = 2
-"""Releases per creator that are downloaded or checked at the same time, apart from those that a phase waits for."""
+"""Maximum number of one creator's releases that are downloaded or checked concurrently. A release that a phase is
+waiting for does not count.
+"""
 START_WAIT_S = 10.0
-"""How long after a job's start its calls wait for the process. Later calls are refused at once, and resent."""
+"""Seconds after a release begins to start up during which calls wait for its process. After that, calls are refused
+until the process is ready, and aggregators resend them.
+"""
 MAX_RECORDS = 2 * MAX_ANNOUNCEMENTS
-"""Records of withdrawn releases are kept for a while, because a lagging endpoint can hide an announcement."""
+"""Number of release records above which the oldest records of withdrawn releases are deleted. They are not deleted at
+once, because a lagging endpoint can make a release look withdrawn.
+"""
 MAX_FAILURE_LENGTH = 1_000
 USE_RESOLUTION_S = 600
-"""The resolution of `Record.used_at`, which spares the disk a write for every call."""
+"""Minimum seconds between updates of a release's last-used time. This avoids a disk write for every call."""
 REVIEW_RESOLUTION_S = 60
-"""How often the progress of a delay is saved. A restart extends the delay by the unsaved part."""
+"""Seconds between saves of how much of a release's review delay has passed. Unsaved progress is lost in a restart."""
 REFUSALS = {
     ReleaseStatus.REJECTED: Reason.RELEASE_REJECTED,
     ReleaseStatus.WAITING_FOR_DELAY: Reason.RELEASE_DELAYED,
@@ -61,7 +67,7 @@ class LoadedCode(Performer, Protocol):
 
 
 class Runtime(Protocol):
-    """Network access and processes under one creator's settings."""
+    """Downloads and starts one creator's releases, using that creator's settings."""
 
     async def download(self, announcement: Announcement) -> bytes:
         """Return the announced bundle. Raises HourglassError."""
@@ -92,7 +98,9 @@ class Sources:
     """Returns the head block's timestamp. Raises ChainError."""
     runtime: Callable[[CreatorConfig], Runtime]
     chain: Callable[[CreatorConfig], Awaitable[Chain]] | None = None
-    """Returns a creator's own chain connection. None if the chain has no RPC endpoints to protect."""
+    """A function that returns a creator's separate chain connection. None if the chain is not reached through RPC
+    endpoints.
+    """
 
 
 @dataclass(slots=True, eq=False)
@@ -101,13 +109,15 @@ class Job:
 
     digest: bytes
     runs_code: bool
-    """False if the release is only downloaded, for the operator's review."""
+    """True if the job runs the release's code. False if the job only downloads the release for the operator's review.
+    """
     started_at: float
     task: asyncio.Task[None] = field(init=False)
     is_background: bool = True
     """True while the job does not count towards `max_processes`."""
     is_outdated: bool = False
-    """True if the process has earlier settings. It finishes its calls and gets no new ones."""
+    """True if the settings have changed since the process started. The process finishes its calls and gets no new ones.
+    """
     may_use_mirrors: bool = False
     """True during a download that can fall back to the release's mirrors."""
     code: LoadedCode | None = None
@@ -122,13 +132,15 @@ class Job:
         return not (self.is_outdated or self.task.done() or self.task.cancelling())
 
     def stop(self) -> None:
-        """End the job and its process. A second cancellation would interrupt the cleanup."""
+        """Cancel the job and stop its process. The job is cancelled only once, so that its cleanup is not interrupted."""
         if not self.task.cancelling():
             self.task.cancel()
 
 
 class _MirrorsBusyError(Exception):
-    """The bus lacks the bundle, and another background job is using the creator's mirrors."""
+    """Raised when a bundle must come from a mirror, but another background download is already using the creator's
+    mirrors.
+    """
 
 
 def _coarse(records: Mapping[bytes, Record]) -> dict[bytes, Record]:
@@ -158,18 +170,20 @@ class CreatorReleases:
         self._has_read = False
         self._now = 0
         self._in_review: set[bytes] = set()
-        """The releases whose delay was running at the latest read of the chain. Empty if that read failed."""
+        """The releases whose review delay was counting down at the latest chain read. Empty if that read failed."""
         self._records: dict[bytes, Record] = {}
         self._saved: dict[bytes, Record] = {}
         self._decisions: dict[bytes, Decision | None] = {}
         self._missing_secrets: dict[bytes, tuple[str, ...]] = {}
         self._jobs: list[Job] = []
         self._retries: dict[bytes, tuple[int, float]] = {}
-        """The number of consecutive failures, and the loop time of the next attempt."""
+        """For each failing release, the number of consecutive failures and the event loop time of the next retry."""
         self._unchecked: set[bytes] = set()
-        """Releases that loaded earlier, for example before a restart, and are loaded again to confirm it."""
+        """Releases that loaded successfully in the past, for example before a restart, and must be checked by loading
+        them again.
+        """
         self.advertised: dict[bytes, ReleaseState] = {}
-        """The states after the policy was last applied. The object is replaced only when they change."""
+        """The release states that the agent publishes on the bus. This object is replaced only when a state changes."""
         self._problems: dict[str, str] = {}
 
     async def run(self) -> None:
@@ -206,7 +220,9 @@ class CreatorReleases:
         return self._runtime.known_secrets
 
     def configure(self, config: CreatorConfig, shared: ReleasesConfig, runtime: Runtime | None) -> None:
-        """Apply changed settings. With a new runtime, running processes finish their calls and are replaced."""
+        """Apply changed settings. If a new runtime is given, running processes finish their calls and are then
+        replaced.
+        """
         if runtime is not None:
             self._retired.append(self._runtime)
             self._runtime = runtime
@@ -261,7 +277,7 @@ class CreatorReleases:
         self._require_servable(digest)
 
     def require_accepted(self, digest: bytes) -> None:
-        """Raise HandlerError unless the release is announced, and neither waiting nor rejected."""
+        """Raise HandlerError if the release is unannounced, rejected, or still waiting for its delay or approval."""
         if digest not in self._announced:
             reason = Reason.RELEASE_UNANNOUNCED if self._has_read else Reason.RELEASE_STARTING
             raise HandlerError(reason, f"Release 0x{digest.hex()} of {self.address}.")
@@ -309,7 +325,7 @@ class CreatorReleases:
         return next((job for job in self._jobs if job.digest == digest and job.is_active), None)
 
     def _is_preparing(self, digest: bytes) -> bool:
-        """Return True if a job, possibly one that is ending, may be writing the release's files."""
+        """Return True if a job may be writing the release's files. Jobs that are being stopped count too."""
         return any(job.digest == digest and not job.settled.is_set() for job in self._jobs)
 
     # ── The chain ─────────────────────────────────────────────────────────────────────────────────────
@@ -473,7 +489,9 @@ class CreatorReleases:
 
     @asynccontextmanager
     async def _reporting(self, event: str) -> AsyncIterator[None]:
-        """Log an error instead of raising it, once while it persists. One creator must not stop the agent."""
+        """Log errors instead of raising them, so that one creator cannot stop the agent. A repeated error is logged
+        once.
+        """
         try:
             yield
         except Exception as error:
@@ -533,7 +551,10 @@ class CreatorReleases:
         return await self._installer.install(bundle, self._shared.index, self._room())
 
     async def _download(self, job: Job, announcement: Announcement) -> bytes:
-        """Download the bundle. Only one background job may use mirrors, so slow ones cannot occupy every slot."""
+        """Download the release's bundle.
+
+        Only one background job at a time may use mirrors, so that slow mirrors cannot block all downloads.
+        """
         is_slot_taken = any(other.is_background and other.may_use_mirrors for other in self._jobs)
         if announcement.mirrors and job.is_background and is_slot_taken:
             try:
@@ -552,12 +573,15 @@ class CreatorReleases:
         return self._installer.room(self.config, self._pinned())
 
     def _pinned(self) -> set[bytes]:
-        """Return the releases that are in use or await review. A creator must not be able to evict the latter."""
+        """Return the releases that must stay on disk: those in use, and those that await the operator's review."""
         waiting = (digest for digest, state in self.states().items() if state.status in policy.WAITING)
         return {*waiting, *(job.digest for job in self._jobs)}
 
     def _keep_warm(self, job: Job) -> bool:
-        """Keep the latest release's process, which its creator is about to register. Return True if it is kept."""
+        """Keep the job's process running if it belongs to the latest release, which is likely to be called soon.
+
+        Return True if the process is kept.
+        """
         if job.digest != next(iter(self._announced), None):
             return False
         for other in self._counted_jobs():
@@ -589,9 +613,10 @@ class CreatorReleases:
         self._records[digest] = replace(self._records[digest], **changes)  # type: ignore[arg-type]
 
     def _describe(self, error: BaseException) -> tuple[Reason, str]:
-        """Return an error's reason and a detail that may be published: without secrets or the operator's paths.
+        """Return an error's reason code and a description that is safe to publish.
 
-        Any error may quote the author's text, such as a file name, so only the creator's own secrets are searched.
+        The operator's paths and this creator's secrets are removed. Other secrets are not searched for. An error can
+        quote the author's text, so redacting them would let the author test guesses.
         """
         while isinstance(error, BaseExceptionGroup):
             error = error.exceptions[0]

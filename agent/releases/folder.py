@@ -65,7 +65,9 @@ class CreatorFolder:
             return None
 
     def read_decision(self, digest: bytes) -> Decision | None:
-        """Return the operator's decision. One that cannot be read counts as a rejection, because it may be one."""
+        """Return the operator's approval or rejection of a release. An unreadable decision counts as a rejection, to be
+        safe.
+        """
         try:
             return Decision(self._decision_file(digest).read_text("ascii").strip())
         except FileNotFoundError:
@@ -78,7 +80,7 @@ class CreatorFolder:
         write_atomically(self._decision_file(digest), f"{decision.value}\n".encode())
 
     def read_records(self) -> dict[bytes, Record]:
-        """Return the agent's records, or none if the file is missing or corrupt. The agent then rebuilds them."""
+        """Return the saved release records. A missing or corrupt file gives no records, and the agent rebuilds them."""
         try:
             stored = json.loads((self.path / "records.json").read_bytes())
             return {bytes.fromhex(digest): _decode_record(fields) for digest, fields in stored.items()}

@@ -29,7 +29,9 @@ T = TypeVar("T")
 Download = Callable[[Announcement], Awaitable[bytes]]
 
 THREADS = 3
-"""Threads per creator. They are separate from the agent's, so that hashing large installations never delays signing."""
+"""Number of threads for each creator's file work. Signing uses other threads, so hashing a large installation never
+delays it.
+"""
 
 log = structlog.get_logger(__name__)
 
@@ -54,7 +56,7 @@ class Installation:
 
 
 class Installer:
-    """Downloads, installs, verifies and evicts. Only one task at a time may work on each release."""
+    """Manages one creator's releases on disk. Only one task at a time may work on each release."""
 
     def __init__(self, folder: CreatorFolder) -> None:
         self.folder = folder
@@ -68,13 +70,19 @@ class Installer:
         self._decision_thread = ThreadPoolExecutor(1, thread_name_prefix="decisions")
 
     async def read_decisions(self, digests: Collection[bytes]) -> dict[bytes, Decision | None]:
-        """Read the operator's decisions on a separate thread, because the creator can keep the others busy."""
+        """Read the operator's approvals and rejections. Uses its own thread, so that installations cannot delay a
+        rejection.
+        """
         return await asyncio.get_running_loop().run_in_executor(
             self._decision_thread, lambda: {digest: self.folder.read_decision(digest) for digest in digests}
         )
 
     async def in_thread(self, work: Callable[..., T], *arguments: Any) -> T:
-        """Run blocking work. On cancellation, wait for it, so that it cannot write after a cleanup."""
+        """Run a blocking function in a thread.
+
+        If the caller is cancelled, wait for the function to finish. Otherwise it could write files after they were
+        cleaned up.
+        """
         future = asyncio.get_running_loop().run_in_executor(self._threads, work, *arguments)
         try:
             return await asyncio.shield(future)
@@ -146,16 +154,17 @@ class Installer:
         return installation
 
     def room(self, config: CreatorConfig, in_use: Collection[bytes]) -> int:
-        """Return the bytes that the creator's disk limit leaves next to the releases that cannot be evicted."""
+        """Return the creator's disk limit minus the size of the releases in use, in bytes."""
         used = sum(self.installed.get(digest, 0) + self._bundles.get(digest, 0) for digest in in_use)
         return max(config.disk_mib * MIB - used, 0)
 
     async def evict(
         self, config: CreatorConfig, used_at: Mapping[bytes, int], in_use: Collection[bytes]
     ) -> None:
-        """Delete the releases that `used_at` lacks, then the least recently used ones beyond the creator's limits.
+        """Delete unused releases to stay within the creator's limits.
 
-        Raises OSError.
+        Releases that are missing from `used_at` are always deleted. Others are deleted as needed, least recently used
+        first. Raises OSError.
         """
         idle = {*self.installed, *self._bundles}.difference(in_use)
         forgotten = idle.difference(used_at)

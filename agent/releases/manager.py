@@ -20,13 +20,15 @@ from messages.releases import ReleaseState, encode_release_states
 from messages.subjects import NO_DEFINITION, SERVES_METADATA_KEY
 
 ChangedSettings = Callable[[], ReleasesConfig | None]
-"""Returns the setting if its file has changed since the last call, otherwise None. Raises ConfigError."""
+"""A function that returns the new `releases` setting if the settings file has changed since the last call, otherwise
+None. Raises ConfigError.
+"""
 
 log = structlog.get_logger(__name__)
 
 
 class ReleaseManager:
-    """The `Releases` of an agent. Create it with `open`."""
+    """Manages the releases of all creators that the operator accepts. Create it with `open`."""
 
     def __init__(self, config: ReleasesConfig, sources: Sources, tasks: asyncio.TaskGroup) -> None:
         self._config, self._sources, self._tasks = config, sources, tasks
@@ -85,7 +87,9 @@ class ReleaseManager:
         return {address: creator.process_count for address, creator in self._creators.items()}
 
     def bus_metadata(self) -> dict[str, str]:
-        """Return the consumer metadata for the releases. Merge the local workflows' metadata over it."""
+        """Return the release states to publish on the bus. The caller adds the metadata of local workflows, which takes
+        precedence.
+        """
         advertised = {address: creator.advertised for address, creator in self._creators.items()}
         if advertised != self._advertised:
             self._advertised = advertised

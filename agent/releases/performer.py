@@ -20,13 +20,17 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class ReleasePerformer:
-    """Passes calls to a release's process, if the policy accepts the release and it compiles to the definition."""
+    """Forwards calls to a release's process. The release must be accepted and must match the on-chain workflow
+    definition.
+    """
 
     creator: CreatorReleases
     digest: bytes
 
     async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
-        """Run the phase's handler. A TaskMailbox task has no creator, so no release may run it."""
+        """Run the phase's handler. TaskMailbox tasks are refused, because releases serve only their creator's
+        workflows.
+        """
         if work.kind is not ContractKind.PHASE:
             raise HandlerError(Reason.UNKNOWN_WORKFLOW, "Releases do not run TaskMailbox tasks.")
         return await self._call(

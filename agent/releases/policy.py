@@ -18,16 +18,18 @@ from messages.releases import ReleaseState, ReleaseStatus
 FIRST_RETRY_S = 2.0
 MAX_RETRY_S = 600.0
 MAX_DOWNLOAD_RETRY_S = 30.0
-"""Lower than MAX_RETRY_S, because a missing bundle is cheap to check and its author is waiting after uploading it."""
+"""Maximum seconds between attempts to download a bundle. It is lower than MAX_RETRY_S, because the check is cheap and
+the author may be waiting.
+"""
 MAX_STEP_S = 300
-"""The most that one read of the chain adds to a review, beyond the poll interval. A longer step means that the agent
-was suspended or that its endpoint lagged.
+"""Limits how much review time one chain read can add: this many seconds plus the poll interval. A longer gap between
+reads means that the agent was suspended or that its endpoint lagged.
 """
 WAITING = frozenset({ReleaseStatus.WAITING_FOR_DELAY, ReleaseStatus.WAITING_FOR_APPROVAL})
 
 
 class Decision(Enum):
-    """An operator's explicit decision. It overrides the delay."""
+    """The operator's approval or rejection of a release. Either one overrides the review delay."""
 
     APPROVED = "approved"
     REJECTED = "rejected"
@@ -39,25 +41,30 @@ class Record:
 
     announced_at: int
     review_s: int = 0
-    """How much of the delay has passed."""
+    """Seconds of the release's review delay that have passed."""
     is_accepted: bool = False
-    """True if the release has run since this announcement. A longer delay then does not stop it."""
+    """True if the release has run since it was announced. It then stays accepted even if the operator lengthens the
+    review delay.
+    """
     is_rejected: bool = False
-    """A copy of the operator's rejection, which outlasts the loss of the decision's file."""
+    """True if the operator rejected the release. This copy keeps the rejection in force if the decision file is lost.
+    """
     secrets: tuple[str, ...] | None = None
-    """The manifest's secret names, or None before the first download."""
+    """The names of the secrets that the release declares. None until the release has been downloaded."""
     hosts: tuple[str, ...] = ()
-    """The manifest's hosts, if it has secrets. A secret counts as supplied only if it is bound to one of them."""
+    """The hosts that the release declares, recorded only if it also declares secrets. The operator must allow each
+    secret for at least one of these hosts.
+    """
     has_loaded: bool = False
     """True if the code has loaded in the sandbox. An evicted release stays ready, and is installed again on demand."""
     failure: tuple[Reason, str] | None = None
-    """The reason and detail of the latest attempt, if it failed."""
+    """The reason code and description of the failure, if the latest attempt to prepare the release failed."""
     used_at: int = 0
     """The Unix time at which the release was last called."""
 
 
 def observe(record: Record | None, announced_at: int) -> Record:
-    """Return a release's record after reading its announcement. A new announcement restarts the delay."""
+    """Return a release's record, updated from its announcement. Announcing a release again restarts its review delay."""
     if record is None:
         return Record(announced_at)
     if record.announced_at == announced_at:
@@ -66,7 +73,7 @@ def observe(record: Record | None, announced_at: int) -> Record:
 
 
 def reviewed(record: Record, step_s: int, poll_interval_s: float) -> Record:
-    """Return the record after two consecutive reads, `step_s` apart, at both of which a review was possible."""
+    """Return the record with `step_s` seconds added to its review time. Unusually long steps are capped."""
     return replace(record, review_s=record.review_s + min(max(step_s, 0), MAX_STEP_S + int(poll_interval_s)))
 
 
@@ -76,7 +83,7 @@ def downloaded(record: Record, manifest: Manifest) -> Record:
 
 
 def hold(record: Record, decision: Decision | None, delay_s: float | None, now: int) -> ReleaseState | None:
-    """Return the state that keeps the release from being installed and run, or None if it is accepted."""
+    """Return the release's state if it is rejected or waiting for review. Return None if it is accepted."""
     if decision is Decision.REJECTED or (decision is None and record.is_rejected):
         return ReleaseState(ReleaseStatus.REJECTED)
     if decision is Decision.APPROVED or delay_s == 0:
@@ -90,7 +97,7 @@ def hold(record: Record, decision: Decision | None, delay_s: float | None, now: 
 
 
 def accepted_state(record: Record, missing_secrets: Collection[str], is_installing: bool) -> ReleaseState:
-    """Return the state of a release that is not on hold."""
+    """Return the state of a release that the operator has accepted."""
     if record.failure is not None:
         return ReleaseState(ReleaseStatus.FAILED, _failure_text(record))
     if missing_secrets:
@@ -113,9 +120,10 @@ def evictions(
     max_releases: int,
     max_bytes: int,
 ) -> tuple[list[bytes], list[bytes]]:
-    """Return the installations and the bundles to delete, given their sizes and the releases that are not in use.
+    """Choose the installations and bundles to delete in order to meet the creator's limits.
 
-    Bundles go last: they are small, and an installation can be rebuilt from one after the bus has lost it.
+    `oldest_first` lists the releases that may be deleted. Installations are deleted before bundles. Bundles are small,
+    and the bus may no longer have a copy from which to reinstall.
     """
     excess = sum(installed.values()) + sum(bundles.values()) - max_bytes
     uninstall: list[bytes] = []

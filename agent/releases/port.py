@@ -13,7 +13,7 @@ from messages.releases import ReleaseState
 
 
 class ReleaseId(NamedTuple):
-    """A workflow's on-chain creator, and the digest in its on-chain definition."""
+    """Identifies a release by its creator's address and its digest, both taken from the on-chain workflow."""
 
     creator: Address
     digest: bytes
@@ -23,15 +23,22 @@ class Releases(Protocol):
     """The releases of the creators that an operator accepts."""
 
     def performer(self, release: ReleaseId) -> Performer:
-        """Return the release's performer. This or any of its calls raises HandlerError if the release may not run."""
+        """Return the performer that runs the release.
+
+        If the release may not run, HandlerError is raised either here or when the performer is called.
+        """
         ...
 
     async def chain(self, creator: Address) -> Chain | None:
-        """Return the connection for all reads that the creator's workflows cause, if it has one. Raises ChainError."""
+        """Return the creator's separate chain connection, or None if there is none. Raises ChainError."""
         ...
 
     def known_secrets(self, creator: Address) -> KnownSecrets:
-        """Return the secrets that the creator's code may have seen. Checking others would confirm guesses."""
+        """Return the secrets that the creator's code may have seen.
+
+        Check the code's output only for these secrets. Checking for other secrets would tell the code whether it had
+        guessed one.
+        """
         ...
 
     def require_accepted(self, release: ReleaseId) -> None:

@@ -40,7 +40,7 @@ class Downloader:
         self._store = store
 
     async def download(self, announcement: Announcement) -> bytes:
-        """Return the announced bytes. Raises RefusedError."""
+        """Download and return the bundle of an announced release. Raises RefusedError."""
         return await fetch_bundle(
             announcement.creator,
             announcement.digest,
@@ -128,7 +128,7 @@ class ConfinedRuntime(Downloader):
 
 
 class ConfinedRuntimes:
-    """Creates a `ConfinedRuntime` for each version of a creator's settings. The arguments are passed on to it."""
+    """A factory that creates a new `ConfinedRuntime` whenever a creator's settings change."""
 
     def __init__(
         self,
@@ -141,5 +141,7 @@ class ConfinedRuntimes:
         self._histories: dict[str, dict[str, SecretHistory]] = {}
 
     def __call__(self, config: CreatorConfig) -> ConfinedRuntime:
-        """Return a runtime that also scrubs the secrets of the creator's earlier runtimes. Raises ConfigError."""
+        """Create a runtime for the creator. It also redacts the secrets from the creator's earlier settings. Raises
+        ConfigError.
+        """
         return ConfinedRuntime(config, *self._shared, self._histories.setdefault(config.address.lower(), {}))

@@ -24,7 +24,10 @@ class Seal(NamedTuple):
 
 
 def measure(folder: Path) -> Seal:
-    """Hash every name and file. The hash also covers the interpreter, which determines the wheels. Raises OSError."""
+    """Return the hash and size of an installation's files. Raises OSError.
+
+    The hash covers file names, contents and the Python interpreter, because another interpreter may need other wheels.
+    """
     total = hashlib.sha256(f"{sys.implementation.cache_tag} {sysconfig.get_platform()}".encode())
     disk_bytes = 0
     for path, status in _entries(folder):

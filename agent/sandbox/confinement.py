@@ -21,7 +21,9 @@ from hourglass.reasons import Reason
 
 LAUNCHER = Path(__file__).with_name("launcher.py")
 PACKAGE = Path(hourglass.__file__).parent
-"""Only this folder is readable in an editable installation, not the checkout around it."""
+"""The folder of the `hourglass` package, which sandboxed code may read. In an editable installation, the rest of the
+checkout stays unreadable.
+"""
 MAX_ABI = 6
 """The latest Landlock ABI whose features the sandbox uses."""
 SYSTEM_PATHS = (
@@ -39,12 +41,14 @@ ENVIRONMENT = {
     "OPENBLAS_NUM_THREADS": "1",
     "OMP_NUM_THREADS": "1",
 }
-"""A confined process gets these variables and the configured ones. It inherits none."""
+"""The base environment variables of a sandboxed process. The configured variables are added, and nothing is inherited
+from the agent.
+"""
 PUBLIC_SETTINGS = frozenset({"ca_file", "readable", "hidden"})
-"""The settings whose paths may lie in a readable folder."""
+"""Names of the settings whose paths are not secret. Sandboxed code may be allowed to read these paths."""
 START_DIRECTORY = "/"
-"""The working directory until the process is confined. The dynamic loader and the C library resolve relative paths in
-their variables against it, so it must hold none of the author's files.
+"""The working directory of a process until its sandbox is applied. It must contain none of the author's files.
+Variables such as LD_LIBRARY_PATH can hold relative paths, which could otherwise load those files outside the sandbox.
 """
 
 
@@ -146,9 +150,9 @@ def _paths_in(value: object) -> Iterator[Path]:
 
 
 def require_not_exposed(protected: Iterable[Path], readable: Iterable[Path]) -> None:
-    """Raise ConfigError(SANDBOX_EXPOSES_SECRET) if a protected path is, or lies below, a readable path.
+    """Raise ConfigError(SANDBOX_EXPOSES_SECRET) if sandboxed code could read a protected path.
 
-    Paths are compared by inode, as Landlock compares them, so symbolic links and bind mounts hide no overlap.
+    Like Landlock, the check compares inodes. It therefore also detects access through symbolic links and bind mounts.
     """
     roots = {identity: path for path in readable if (identity := _identity(path)) is not None}
     for secret in protected:

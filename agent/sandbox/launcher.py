@@ -22,12 +22,17 @@ MIB = 2**20
 ARCHITECTURES = ("x86_64", "aarch64")
 PR_SET_PDEATHSIG, PR_SET_NO_NEW_PRIVS = 1, 38
 NICENESS = 5
-"""Gives each thread a third of the scheduling weight of one of the agent's threads."""
+"""The `nice` value of a sandboxed process. Each of its threads gets about a third of the CPU priority of an agent
+thread.
+"""
 MAX_DESCRIPTORS = 128
 THREAD_STACK_BYTES = 2 * MIB
-"""Stacks count towards the address space, and the default is 8 MiB."""
+"""Stack size of each thread. It is below the default of 8 MiB, because stacks count towards the process's memory limit.
+"""
 SPARE_TASKS = 512
-"""Room in RLIMIT_NPROC for the threads that the user's other processes start later."""
+"""Extra threads allowed by the per-user thread limit (RLIMIT_NPROC). The user's other processes share that limit and
+may start more threads later.
+"""
 
 
 def confine(policy: dict[str, Any]) -> int:

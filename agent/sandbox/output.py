@@ -10,12 +10,16 @@ from hourglass.secrets.redaction import truncate
 
 MAX_LINE_CHARACTERS = 2_000
 BYTES_PER_TOKEN = 200
-"""A long line counts as several, so that the rate limit also bounds the log's growth on disk."""
+"""Number of output bytes that cost one token of the rate limit. Long lines cost more, which limits how fast the log
+grows.
+"""
 DISCARD_BYTES, DISCARD_INTERVAL_S = 65_536, 0.05
-"""Excess output is discarded at this pace. Faster output blocks the process that writes it."""
+"""The number of bytes discarded at a time when output exceeds the rate limit, and the pause between reads. A process
+that writes faster is blocked.
+"""
 DROPPED = "handler output exceeds the rate limit and is dropped"
 DROPPED_TOKENS = 100
-"""The cost of that warning, which keeps it to one in five seconds."""
+"""Rate limit tokens charged for each warning about dropped output. This allows one warning every five seconds."""
 
 log = structlog.get_logger(__name__)
 
@@ -45,7 +49,7 @@ async def log_untrusted_lines(descriptor: int, budget: TokenBucket, **fields: st
 
 
 async def _discard(reader: asyncio.StreamReader, budget: TokenBucket) -> None:
-    """Discard output until the debt is paid and a line has ended."""
+    """Discard output until the rate limit allows logging again and the current line has ended."""
     data = b"\n"
     while budget.debt_s or not data.endswith(b"\n"):
         try:

@@ -1,8 +1,8 @@
 """Enforces the limits that all processes of one author share.
 
-An unprivileged agent has no cgroups, and the kernel's resource limits apply per process or per user. The agent
-therefore samples each process, pauses the processes while they are over their CPU share, and kills one that takes them
-over the memory or thread limit.
+An unprivileged agent cannot use cgroups, and the kernel's other limits apply per process or per user. The agent
+therefore measures each process regularly. It pauses the processes while they exceed their CPU share. If they exceed the
+memory or thread limit, it kills the largest one.
 """
 
 import asyncio
@@ -21,20 +21,26 @@ from agent.sandbox.shared_slots import SharedSlots
 MIB = 2**20
 SAMPLE_INTERVAL_S = 0.1
 CPU_BURST_S = 1.0
-"""CPU time that an idle author may use at once, above the average."""
+"""Seconds of CPU time that an author's processes may use in a burst after being idle."""
 LOG_LINES_PER_S, LOG_BURST = 20, 1_000
 MESSAGES_PER_S, MESSAGE_BURST = 2_000, 2_000
-"""The rate of messages that the agent did not request. At this rate they use a few percent of its event loop."""
+"""The average rate and the burst size of unrequested messages that an author's processes may send to the agent. At this
+rate, handling them takes a few percent of the agent's time.
+"""
 CHAIN_READ_SLOTS = 64
-"""Chain reads in progress for all creators together. The agent has 100 connections to an RPC endpoint."""
+"""Maximum number of concurrent chain reads for all creators together. It stays below the agent's 100 connections to an
+RPC endpoint.
+"""
 CHAIN_READ_BURST_S = 5.0
 MEMORY_FIELDS = re.compile(rb"^Vm(?:RSS|PTE|Swap):\s*(\d+) kB$", re.MULTILINE)
-"""Resident pages, page tables and swapped pages. Scattered mappings need more page tables than pages."""
+"""The process status fields that count as memory use: resident pages, page tables and swapped pages. Page tables count
+because scattered mappings can make them very large.
+"""
 
 
 @dataclass(slots=True)
 class TokenBucket:
-    """A token bucket that may go into debt, because a cost is often known only afterwards."""
+    """A token bucket rate limiter whose balance may go negative, because a cost is often known only after the work."""
 
     rate: float
     capacity: float
@@ -53,7 +59,7 @@ class TokenBucket:
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """One sample of a process."""
+    """One measurement of a process's CPU time, memory and threads."""
 
     cpu_s: float = 0.0
     threads: int = 0
@@ -61,7 +67,7 @@ class Usage:
 
 
 def read_usage(pid: int) -> Usage:
-    """Sample a process. Raises OSError if it, or only its main thread, has exited."""
+    """Measure a process's resource use. Raises OSError if the process or its main thread has exited."""
     # The process chooses its own name, which ends at the last parenthesis. The other fields are in proc_pid_stat(5).
     fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
     if not fields or fields[0] == b"Z":
@@ -81,7 +87,7 @@ class Quota:
     call_slots: dict[str, asyncio.Semaphore] = field(default_factory=dict)
     """The concurrency limit of each service that the agent provides to the processes."""
     chain_slots: SharedSlots = field(default_factory=lambda: SharedSlots(CHAIN_READ_SLOTS))
-    """Pass the same pool for all authors whose reads use the same RPC connections."""
+    """A pool that limits concurrent chain reads. Authors who share RPC connections must share this pool."""
     _cpu: TokenBucket = field(init=False)
     _chain_reads: TokenBucket = field(init=False)
     _chain_turn: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -125,7 +131,10 @@ class Quota:
             self._cpu.spend(0 if is_paused else SAMPLE_INTERVAL_S)
 
     def _excess(self, own: Usage) -> str:
-        """Describe the limit that the processes exceed together, if this process is the largest contributor."""
+        """Describe the thread or memory limit that the author's processes exceed in total.
+
+        Return an empty string if no limit is exceeded, or if another process uses more of that resource.
+        """
         threads = [usage.threads for usage in self._usage.values()]
         if sum(threads) > self.limits.threads and own.threads == max(threads):
             return f"The author's processes had {sum(threads)} threads; the limit is {self.limits.threads}."

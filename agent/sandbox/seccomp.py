@@ -39,16 +39,19 @@ CLONE_THREAD_FLAGS = 0x100 | 0x400 | 0x10000
 """CLONE_VM, CLONE_FILES and CLONE_THREAD: the new task shares this process's memory, descriptors and limits."""
 CLONE_NAMESPACE_FLAGS = 0x7E020000
 MAP_SHARED, MAP_ANONYMOUS, MAP_HUGETLB = 0x1, 0x20, 0x40000
-"""MAP_SHARED_VALIDATE includes the bit of MAP_SHARED."""
+"""Flags of the `mmap` system call. A test for MAP_SHARED also matches MAP_SHARED_VALIDATE, which contains the same bit.
+"""
 AF_UNIX, SOCK_STREAM, SOCKET_TYPE_MASK = 1, 1, 0xF
 FCNTL_COMMANDS = (0, 1, 2, 3, 4, 1030)
-"""F_DUPFD, F_GETFD, F_SETFD, F_GETFL, F_SETFL and F_DUPFD_CLOEXEC. Others take locks or signal other processes."""
+"""The allowed `fcntl` commands: F_DUPFD, F_GETFD, F_SETFD, F_GETFL, F_SETFL and F_DUPFD_CLOEXEC. Other commands can
+take locks or signal other processes.
+"""
 IOCTL_REQUESTS = (0x5401, 0x541B, 0x5421, 0x5450, 0x5451)
-"""TCGETS, FIONREAD, FIONBIO, FIONCLEX and FIOCLEX."""
+"""The allowed `ioctl` requests: TCGETS, FIONREAD, FIONBIO, FIONCLEX and FIOCLEX."""
 PRCTL_OPTIONS = (15, 16)
-"""PR_SET_NAME and PR_GET_NAME."""
+"""The allowed `prctl` options, which set and get a thread's name: PR_SET_NAME and PR_GET_NAME."""
 MEMORY_ADVICE = (0, 1, 2, 3, 4, 8, 14, 15, 16, 17)
-"""From MADV_NORMAL to MADV_DODUMP, the advice that cannot evict or poison pages that other processes share."""
+"""The allowed `madvise` values. None of them can evict or corrupt memory pages shared with other processes."""
 OWN_SIGNALS = ("SIGABRT", "SIGALRM", "SIGINT", "SIGKILL", "SIGSEGV", "SIGTERM", "SIGUSR1", "SIGUSR2")
 
 
@@ -76,7 +79,8 @@ def load_library() -> ctypes.CDLL:
 def restrict_system_calls(library: ctypes.CDLL, *, allow_truncate_flag: bool) -> None:
     """Apply the allowlist to the calling thread and the threads that it starts later. Raises OSError.
 
-    Before ABI 3, Landlock lets `open` truncate a file that is only readable, so the filter must reject the flag.
+    Landlock versions before ABI 3 let `open` truncate a read-only file. On those versions, this filter rejects the
+    O_TRUNC flag instead.
     """
     context = ctypes.c_void_p(library.seccomp_init(ctypes.c_uint32(FAIL_WITH | errno.EPERM)))
 

@@ -7,10 +7,10 @@ from contextlib import asynccontextmanager
 
 
 class SharedSlots:
-    """A pool in which an author gets a slot only while it holds fewer than remain free.
+    """A pool of concurrency slots that authors share fairly.
 
-    One author therefore gets at most half of the pool, and busy authors converge on equal shares with one to spare. A
-    released slot goes to the waiting author that holds the fewest.
+    An author gets another slot only if the free slots outnumber the slots that the author holds. One author therefore
+    gets at most half of the pool. A released slot goes to the waiting author that holds the fewest.
     """
 
     def __init__(self, size: int) -> None:

@@ -90,7 +90,7 @@ class SetMembership:
         }
 
     def alert_cause(self, label: str, value: str) -> HourglassError | None:
-        """Return the membership error behind an `operator_set` alert for the set named by `value`, or None."""
+        """Return the error that caused an `operator_set` alert, or None. `value` names the operator set."""
         rejections: Mapping[str, Rejection | None] = {
             str(operator_set): rejection for operator_set, rejection in self.sets.items()
         }

@@ -66,11 +66,12 @@ class MissedPhases:
     _started: BoundedCache[PhaseAttempt, None] = field(
         default_factory=lambda: BoundedCache(MAX_TRACKED_ATTEMPTS)
     )
-    """Open attempts in this operator's sets for which the agent had received no message when it read their start event.
+    """Open attempts that started on-chain before the agent received any message about them. Only this operator's sets
+    are tracked.
     """
     _completed: tuple[PhaseAttempt, ...] = ()
-    """Attempts that the latest poll found completed. They count as missed one poll later, since a request may be in
-    transit.
+    """Attempts that the latest poll found completed by other operators. They count as missed only at the next poll,
+    because a request may still be on its way.
     """
     _next_block: BlockNumber | None = None
 

@@ -18,8 +18,8 @@ from hourglass.reasons import Reason
 RETRY_S = 0.5
 RETRY_CEILING_S = 10.0
 REQUIRED_SIGHTINGS = 2
-"""Number of consecutive polls, a minute apart, that must find a second subscriber before a duplicate agent is reported.
-One poll is not enough: after a reconnect, the bus server may count this agent twice for half a minute.
+"""Number of consecutive polls that must find a second subscriber before a duplicate agent is reported. Polls are a
+minute apart. After a reconnect, the bus may count this agent twice for half a minute, so one poll is not enough.
 """
 
 CountSubscribers = Callable[[], Awaitable[int]]

@@ -20,12 +20,12 @@ from hourglass.reasons import NODE_BLOCKING_REASONS
 
 CHECK_INTERVAL_S = 60.0
 TABLES_EVERY_POLLS = 600
-"""Poll intervals between reads of the operator tables while membership is healthy. Tables change at most daily, and
-each read takes eight RPC requests.
+"""How often the operator tables are read while the operator is in all of them, in poll intervals. Tables change at most
+daily, and each read takes eight RPC requests.
 """
 RECHECKS_PER_INTERVAL = 6
-"""Number of extra operator table reads per self-check interval while the operator's signature does not count in one of
-its operator sets.
+"""Number of extra reads of the operator tables in each self-check interval. They happen only while an operator set does
+not count this operator's signature.
 """
 
 log = structlog.get_logger(__name__)

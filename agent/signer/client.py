@@ -52,7 +52,7 @@ class RemoteSigner:
     _connect: Connect
     _timeout_s: float
     _is_committed: bool = False
-    """The agent's `committed_to_judge`."""
+    """True if the agent's `committed_to_judge` setting is enabled. Signers of earlier releases are then rejected."""
     _idle: list[socket.socket] = field(default_factory=list)
     _pool_lock: threading.Lock = field(default_factory=threading.Lock)
 

@@ -51,7 +51,7 @@ class OperatorSigner(Protocol):
 
     @property
     def is_remote(self) -> bool:
-        """True if signing depends on another process, such as a remote key. Such calls must not be batched together."""
+        """True if signing calls another process, such as a remote key service. These signing calls must not be batched."""
         ...
 
     def transaction(self) -> AbstractContextManager[None]:
@@ -62,7 +62,9 @@ class OperatorSigner(Protocol):
         ...
 
     def may_have_signed(self, slot: ObservationSlot) -> bool:
-        """Return False if nothing was signed in the slot, so that `recall` can be skipped. Does not block."""
+        """Return False if the slot definitely has no signature, so that reading the journal can be skipped. Does not
+        block.
+        """
         ...
 
     def read_signed_history(self, slot: ObservationSlot) -> SigningHistory:

@@ -45,8 +45,8 @@ from hourglass.workflow.speculation import format_round
 from messages.types import Attestation, Observation
 
 LOCK_STRIPES = 64
-"""Number of locks that slots are distributed over. It is twice the number of signing threads, so that a slow remote key
-blocks few unrelated slots.
+"""Number of locks shared by all signing slots. With twice as many locks as signing threads, a slow remote key rarely
+blocks an unrelated slot.
 """
 
 log = structlog.get_logger(__name__)
@@ -195,8 +195,9 @@ class Signer:
             )
 
     def _check_other_rounds(self, unsigned: UnsignedAttestation) -> None:
-        """Raise SignerError(TICK_SIGNED | RESULT_SIGNED) if a round that must share this slot's result has a different
-        result.
+        """Check that the result matches what was signed in other rounds, where the protocol requires a single result.
+
+        Raises SignerError with TICK_SIGNED or RESULT_SIGNED on a conflict.
         """
         slot = unsigned.slot
         if not is_single_result_round(slot):

@@ -31,8 +31,8 @@ class UnsignedAttestation:
     reference_timestamp: ReferenceTimestamp
     result: bytes
     began: ChainTime
-    """The earliest chain time at which anything could have been signed in this slot. Compared with the journal's
-    watermark.
+    """The earliest chain time at which this slot could have been signed. The signer refuses the slot if its journal may
+    be incomplete for that time.
     """
     ecdsa_domain: bytes | None = None
     """The verifier's domain separator for an ECDSA operator set. None if the operator set signs with BN254 keys."""

@@ -107,7 +107,7 @@ class IdentityResponse:
 
 @dataclass(frozen=True, slots=True)
 class HeartbeatResponse:
-    """The response to a heartbeat. `doubtful` is True if the freshness check raised the journal's watermark."""
+    """The response to a heartbeat. `doubtful` is True if the signer found that its journal may be outdated."""
 
     doubtful: bool
 

@@ -64,16 +64,16 @@ from messages.types import (
 NO_INPUTS = InputsHash(bytes(WORD_BYTES))
 """The inputs hash of a cross-chain report. It is zero because no handler computes a report."""
 ABOVE_ANY_WATERMARK = ChainTime(2**40)
-"""The `began` time used for cross-chain reports. It is high enough to pass any journal watermark. That is safe because
-the watermark only protects against slashing, and reports are not slashable. The value is the largest time that remote
-signers of all releases accept.
+"""A start time so late that the journal's check for outdated history always passes. It is used for cross-chain reports,
+which cannot be slashed and so do not need that check. The value is the largest time that remote signers of all releases
+accept.
 """
 NOT_CERTIFIED = Rejection(Reason.TICK_NOT_CERTIFIED, "The tick's aggregate signature does not verify.")
 
 Message = AggregatorMessage | ReportRequest
 E = TypeVar("E", ChainSnapshot, ReportSnapshot)
 KnownTicks = Callable[[TickScope], Mapping[Tick, CertifiedTick]]
-"""Returns the tick certificates that the agent has already verified under this scope."""
+"""A function that returns the tick certificates that the agent has already verified for a phase attempt."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +90,7 @@ class ExecutionOrigin:
     """
     is_stream: bool = False
     release: ReleaseId | None = None
-    """The release whose creator's budget pays for the chain reads."""
+    """The workflow's release, if any. Chain reads count towards the rate limit of that release's creator."""
 
 
 class SigningIO(Protocol):
@@ -252,7 +252,10 @@ async def _check_tick_signatures(
 def _issue_signing_permit(
     message: Message, snapshot: ChainSnapshot, signing: SigningIO
 ) -> SigningPermit[ChainSnapshot]:
-    """Build the capability that the message needs: to sign a result, to sign an observation, or to sign nothing."""
+    """Create the `SigningPermit` for a verified message.
+
+    Depending on the message, the permit allows signing a result, an observation, or nothing.
+    """
     view, plan, tick = snapshot.view, PLANS[snapshot.view.phase_type], message.slot.tick
     match message:
         case Proposal() | SeriesProposal():

@@ -10,12 +10,14 @@ from dataclasses import dataclass
 MIB = 1024 * 1024
 DEFAULT_BUCKET_BYTES = 128 * MIB
 HEADROOM_BYTES = MIB
-"""How much an author's account may store beyond the bucket's size. NATS checks the account before it evicts."""
+"""Extra bytes that an author's NATS account may store beyond the bucket's size. NATS checks the account's limit before
+it evicts old data, so a full bucket would otherwise reject uploads.
+"""
 BUCKET_REPLICAS = 3
 """The number of copies of a bucket in a cluster."""
 CHUNK_BYTES = 128 * 1024
 MAX_MESSAGE_BYTES = CHUNK_BYTES + 1024
-"""A chunk and its headers."""
+"""Maximum size of one message in a bucket: a chunk of a bundle, plus headers."""
 ACCOUNT_INFO = "$JS.API.INFO"
 """The subject for reading the limits of the caller's account."""
 

@@ -19,8 +19,8 @@ class BusTlsConfig(StrictModel):
     client_key_file: FilePath | None = None
     """The PEM private key of `client_certificate_file`."""
     handshake_first: bool = True
-    """Start TLS from the first byte, which prevents downgrade attacks. The server must also set `handshake_first`, as
-    configurations written by `hourglass bus init` do. Set to false for servers that do not.
+    """Start TLS from the first byte, which prevents downgrade attacks. The server must also enable `handshake_first`.
+    Servers configured by `hourglass bus init` do. For other servers, set this to false.
     """
 
     @model_validator(mode="after")

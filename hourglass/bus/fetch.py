@@ -22,7 +22,9 @@ SOURCE_TIMEOUT_S = 120.0
 IDLE_TIMEOUT_S = 10.0
 """The time limit for connecting to a mirror, and for each read."""
 MIN_READ_BYTES, READ_PAUSE_S = 16 * 1024, 0.005
-"""After a smaller read the download pauses, so a mirror that sends single bytes cannot keep the event loop busy."""
+"""The read size below which a download pauses, and the length of the pause. The pause keeps a mirror that sends single
+bytes from occupying the event loop.
+"""
 
 log = Logger()
 

@@ -67,13 +67,15 @@ from hourglass.reasons import Reason
 TRACEPARENT_BYTES = 128
 """Space reserved in a message for the `traceparent` header, including a margin."""
 READ_TIMEOUT_S = 5.0
-"""How long a reader waits for messages that may have expired."""
+"""Seconds that a stream reader waits for the next message. The wait is limited because the remaining messages may have
+expired.
+"""
 READER_IDLE_TIMEOUT_S = 30.0
 """How long the server keeps an idle ephemeral consumer."""
 PROBE_TIMEOUT_S = 3.0
 PROBE_ON_ATTEMPT = 3
-"""The publish attempt on which the node starts to suspect a full server and probes for it. This attempt comes after
-about four seconds.
+"""The number of the publish attempt at which the node tests whether the server's storage is full. This attempt comes
+after about four seconds.
 """
 
 
@@ -292,7 +294,10 @@ class NatsBus(NatsConnection):
             return None
 
     async def consumer_state(self, stream: str, durable: str) -> ConsumerState | None:
-        """Return a node's consumer state, or None. If key rotation left several, use the most recently active."""
+        """Return the state of a node's consumer, or None.
+
+        A node can have several consumers after a key rotation. The most recently active one is used.
+        """
 
         async def fetch_state() -> ConsumerState | None:
             try:
@@ -350,8 +355,8 @@ async def _read_messages(
 ) -> AsyncGenerator[tuple[NatsDelivery, Msg.Metadata], None]:
     """Yield up to `left` messages from an ephemeral consumer.
 
-    Raises a nats-py error if a message is lost: such a consumer has no redelivery, and a partial result must not look
-    complete.
+    Raises a nats-py error if a message is lost. The server does not resend messages to this consumer, so the result
+    would be incomplete.
     """
     count = 0
     try:

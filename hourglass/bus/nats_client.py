@@ -119,7 +119,9 @@ class NatsDelivery:
 
 RECONNECT_WAIT_S: Any = 0.2  # nats-py declares int but accepts float
 REJECTED_RETRY_DELAY_S = 5.0
-"""Reconnect delay after a rejection. Keys and permissions rarely change, and the server logs every attempt."""
+"""Seconds before reconnecting after the server has rejected this node. Quick retries would rarely help, and would fill
+the server's log.
+"""
 PING_S: Any = 5.0  # nats-py declares int but accepts float
 """Ping interval. Pings detect connections that die silently, for example when a router drops its state."""
 MAX_OUTSTANDING_PINGS = 2
@@ -167,8 +169,8 @@ client_module.TcpTransport = _Transport  # type: ignore[attr-defined]
 async def wait_for(awaitable: Awaitable[T], timeout: float | None) -> T:  # noqa: ASYNC109
     """Backport of Python 3.12's `asyncio.wait_for`.
 
-    Earlier versions swallow a cancellation that arrives together with the result. An enclosing timeout cancels only
-    once, so a retry loop inside it would never end.
+    Earlier Python versions ignore a cancellation that arrives at the same time as the result. A surrounding timeout
+    cancels only once. A retry loop could then run forever.
     """
     async with asyncio.timeout(timeout):
         return await awaitable
@@ -273,7 +275,7 @@ class NodeClient(Client):
         super()._remove_sub(sid, max_msgs)
 
     def _read_creds_user_nkey(self, creds: object) -> bytearray:
-        """Reload the credentials and return the seed. nats-py calls this before it reads the JWT."""
+        """Reread the credentials file and return its private key (seed). nats-py calls this before it reads the JWT."""
         assert self.credentials is not None
         self.credentials.renew()
         return bytearray(self.credentials.seed.encode())

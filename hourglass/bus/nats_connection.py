@@ -36,7 +36,9 @@ from hourglass.errors import BusError, ConfigError
 from hourglass.reasons import Reason
 
 HEARTBEAT_TIMEOUT_S = 2.0
-"""Timeout of four missed heartbeats, after which the server, stream, consumer or subscription is presumed dead."""
+"""Seconds without a server heartbeat after which the subscription counts as broken. This equals four heartbeat
+intervals.
+"""
 RETRY_S = 0.1
 INITIAL_ATTEMPT_TIMEOUT_S = 1.0
 T = TypeVar("T")

@@ -36,17 +36,21 @@ from hourglass.reasons import Reason
 BATCH = 256
 """Messages per request: enough to keep a busy node supplied."""
 BATCH_BYTES = 64 * 1024 * 1024
-"""Bytes per request: half of what the client buffers for a slow reader before it drops messages."""
+"""Maximum bytes in one pull request. The client drops messages when its buffer is full, so this is half of the buffer
+size.
+"""
 PULL_S = 30.0
 """Lifetime of a pull request. When it expires, the next pull request is sent."""
 HEARTBEAT_S = 0.5
 """Interval of the server's heartbeats while a pull is open."""
 NANOSECONDS = 1_000_000_000
 ACK_WAIT_S = 10.0
-"""The server redelivers a message that is unacknowledged for this long, for example after a leaf node crash."""
+"""Seconds after which the server redelivers an unacknowledged message, for example after a leaf node crash."""
 MAX_ACK_PENDING = 4_096
 CHECK_EVERY_S = 30.0
-"""Interval between consumer health checks. Recreating a consumer writes to disk, which reveals a full disk."""
+"""Seconds between health checks of the consumer. Each check recreates the consumer, which fails if the server's disk is
+full.
+"""
 HEARTBEAT = "100"
 EXPIRED = ("404", "408")
 STATUS_CONFLICT = "409"
@@ -152,10 +156,14 @@ class Backlog:
     last_sequence: int
     server_time: datetime
     max_offline_s: float
-    """Upper bound on the node's time offline, by its monotonic clock. Infinite after a process start."""
+    """The longest time for which the node may have been offline, in seconds. Infinite if the process has just started.
+    """
 
     def age_s(self, stored_at: datetime) -> float:
-        """Return a message's age at connection time, capped at `max_offline_s` in case server clocks differ or jump."""
+        """Return how old a message was when the consumer connected.
+
+        The age is capped at `max_offline_s`, because server clocks may differ or jump.
+        """
         return max(0.0, min((self.server_time - stored_at).total_seconds(), self.max_offline_s))
 
 
@@ -185,7 +193,7 @@ class DurableConsumer:
     _backlog: Backlog | None = None
     """The stream's backlog when this subscription began. It is cleared when the first newer message arrives."""
     _caught_up_at: float = -inf
-    """The latest event loop time at which a previous subscription was receiving with no backlog."""
+    """The last time at which an earlier subscription had no messages waiting, in event loop time."""
 
     @property
     def is_unreachable(self) -> bool:
@@ -263,7 +271,7 @@ class DurableConsumer:
             self._next_check_at = clock() + CHECK_EVERY_S
 
     async def create_consumer(self) -> ConsumerInfo:
-        """Create the consumer under whichever of its two names the server's permissions allow."""
+        """Create the consumer on the server. There are two possible names, and the one that the server permits is used."""
         try:
             return await self._create_or_update(self.name)
         except BusError as error:

@@ -19,12 +19,13 @@ from hourglass.reasons import Reason
 NO_RESPONDERS = "503"
 """The status code that the server returns if no stream captures the subject."""
 REJECT_ME_HEADERS = {"Nats-Expected-Stream": "none"}
-"""A header that makes every stream reject the message, by naming a nonexistent expected stream (NATS ADR-22)."""
+"""Headers for a probe message that no stream will store. They require a stream name that does not exist (NATS ADR-22).
+"""
 WRONG_STREAM = 10060
 """JetStream's error code for a message whose expected stream does not match."""
 NO_RESOURCES = 10023
-"""JetStream's "insufficient resources" code. For a publish it means a storage limit; other requests also receive it
-when servers are down.
+"""JetStream's error code for "insufficient resources". For a publish, it means that a storage limit was reached. For
+other requests, it can also mean that servers are down.
 """
 
 

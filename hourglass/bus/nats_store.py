@@ -37,12 +37,14 @@ from hourglass.errors import BusError, RefusedError
 from hourglass.reasons import Reason
 
 MIN_CHUNK_BYTES = 16 * 1024
-"""The smallest average chunk size. It bounds the number of requests for an object."""
+"""The minimum average size of an object's chunks. This limits the number of requests needed to read an object."""
 MAX_METADATA_BYTES = 4096
 MESSAGE_OVERHEAD_BYTES = 1024
 """An upper bound on what a message's subject, headers and record add to a bucket's size."""
 FIRST_SEQUENCE = "first_sequence"
-"""The metadata key for the position of an object's first chunk, which is the first to be evicted."""
+"""The metadata key that stores the sequence number of an object's first chunk. A full bucket evicts that chunk before
+the others.
+"""
 
 
 class _ObjectInfo(BaseModel):
@@ -190,7 +192,7 @@ class NatsStore:
         return capacity if capacity > 0 else bucket.max_bytes
 
     async def _configure_bucket(self, bucket: Bucket) -> int:
-        """Fit the bucket to the account's limit and the cluster. Return its capacity in bytes."""
+        """Configure the bucket's size and replicas to suit the account and the cluster. Return the capacity in bytes."""
         found = await self.connection.fetch_stream_info(bucket.stream)
         limits = (await self._request(ACCOUNT_INFO, None))["limits"]
         replicas = min(self.connection.config.replicas or BUCKET_REPLICAS, BUCKET_REPLICAS)
@@ -231,12 +233,14 @@ class NatsStore:
 
 
 class _NoBucketError(Exception):
-    """No server handles requests for the bucket. Unlike a BusError, it passes through `retry` unchanged."""
+    """Raised when no server responds to requests for the bucket. It is not a BusError, so `retry` does not catch it."""
 
 
 @contextmanager
 def _explain_denial(bucket: Bucket) -> Iterator[None]:
-    """Report a missing permission for the bucket as BUCKET_UNAVAILABLE, since the node's own key is in order."""
+    """Convert a permission error for the bucket to BUCKET_UNAVAILABLE. The usual error would wrongly blame the node's
+    key.
+    """
     try:
         yield
     except _NoBucketError as error:

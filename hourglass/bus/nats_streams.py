@@ -35,7 +35,7 @@ INSUFFICIENT_DISK = 10047
 NO_MEMORY = 10028
 """JetStream's code for a stream that would exceed the server's memory limit for streams."""
 MIN_STREAM_BYTES = 16 * 1024 * 1024
-"""The minimum size to which a stream's limit is reduced. A local network needs far less."""
+"""The smallest size limit that a stream gets when the server is short of space. This is ample for a local network."""
 CONFIG_CONFLICT_CODES = frozenset({10052, 10065})
 """JetStream's codes for an invalid stream configuration and for subjects that overlap another stream's."""
 COMPARED_SETTINGS = (
@@ -61,7 +61,9 @@ class NatsStreams:
     """Replica count per stream. None means three in a cluster, otherwise one."""
     wanted: dict[str, StreamSpec] = field(default_factory=dict)
     _read_only_until: float = 0.0
-    """Event loop time until which the node, having been denied, does not try to create or update streams."""
+    """The event loop time until which the node makes no attempt to create or update streams. Set when the server denies
+    permission.
+    """
     _skip_migration_until: float = 0.0
     """Event loop time until which the node does not try to move streams from disk to memory."""
 

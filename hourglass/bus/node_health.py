@@ -133,9 +133,8 @@ INVALID_JSON = b"{"
 REPLY_TIMEOUT_S = 5.0
 """Timeout for the server's reply. Rejections are immediate, so this only allows for a busy server."""
 REJECTION_WAIT_S = 0.5
-"""How long to wait for further permission errors after the first reply. Subjects that have not been denied by then
-count as permitted. A timeout is needed because a leaf node reports denied subjects but sends no reply for permitted
-ones.
+"""Seconds to wait for more permission errors after the first reply. Subjects without an error by then count as
+permitted. A leaf node sends no reply for permitted subjects, so only a timeout can end the wait.
 """
 
 
@@ -156,7 +155,9 @@ async def find_denied_subjects(bus: NatsConnection, access: Access) -> tuple[str
 
 
 def _alternate_subject(subject: str, access: Access, inbox: str) -> str:
-    """Return the equivalent subject for the consumer's alternative name. A node needs only one of the two."""
+    """Return the same subject with the consumer's other possible name. A node needs permission for only one of the
+    names.
+    """
     for _, durable in access.consumers:
         keyed_name = consumer_name(durable, inbox)
         if keyed_name in subject:

@@ -10,7 +10,9 @@ from hourglass.bus.buckets import ACCOUNT_INFO, Bucket, get_message
 INBOX = "_INBOX"
 """The default subject prefix on which NATS clients receive replies."""
 ACK_V2_SERVER_VERSION = (2, 16)
-"""The NATS release whose ack subjects include the account by default. Older ones enable this in `feature_flags`."""
+"""The first NATS version whose acknowledgement subjects include the account by default. Older versions need a setting
+in `feature_flags`.
+"""
 JS_API_PREFIX, FORWARDED_JS_API_PREFIX = "$JS.API.", "$JS.hourglass.API."
 """Subject prefixes of JetStream requests: as a client sends them, and as a leaf node forwards them."""
 
@@ -34,9 +36,11 @@ class Access:
     lists: tuple[str, ...] = ()
     """The streams whose consumers the node may list and inspect, without reading any message."""
     bucket: Bucket | None = None
-    """The bucket that the node may write. `server_users` confines such a node to the bucket's account."""
+    """The bucket to which the node may upload releases. Such a node belongs to the bucket's own NATS account."""
     configures_bucket: bool = False
-    """True if the node may also create and update the bucket. Some stream options escape the storage limit."""
+    """True if the node may also create and configure the bucket. Grant this with care, because some bucket options
+    bypass the storage limit.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +79,10 @@ def permissions_for(access: Access, inbox: str) -> Permissions:
 
 
 def bucket_subjects(bucket: Bucket, *, configures: bool) -> tuple[str, ...]:
-    """Return the subjects for using a bucket. Configuring it is safe only in an account with no other stream."""
+    """Return the subjects that a node needs in order to use a bucket.
+
+    Allow a node to configure the bucket only if the NATS account contains no other stream.
+    """
     stream = bucket.stream
     upload = (*bucket.subjects, stream_info_subject(stream), get_message(stream))
     configure = (ACCOUNT_INFO, stream_create_subject(stream), stream_update_subject(stream))
@@ -95,8 +102,8 @@ def ephemeral_consumer_name(inbox: str) -> str:
 def consumer_name(durable: str, inbox: str) -> str:
     """Return the server-side name of a node's durable consumer. Deriving the name requires the node's public key.
 
-    An attacker who knew the name could set the consumer's pull subject as the reply subject of a request. The server's
-    replies would then count as pull requests and divert messages from the node.
+    The name must be hard to guess. An attacker who knew it could direct the server's replies to the consumer's pull
+    subject. The server would treat those replies as pull requests, and the node would lose messages.
     """
     return durable if inbox == INBOX else f"{durable}-{inbox.rpartition('.')[2]}"
 

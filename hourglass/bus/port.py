@@ -58,7 +58,7 @@ class Delivery(Protocol):
 
     @property
     def backlog_age_s(self) -> float:
-        """How long the message had been stored when the subscriber connected or reconnected; 0 for later messages.
+        """Seconds that the message had already been waiting when the subscriber last connected. 0 for newer messages.
 
         The age is the difference of two readings of the server's clock, so clock skew does not affect it.
         """

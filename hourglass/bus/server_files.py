@@ -44,8 +44,8 @@ class ServerFiles:
     topology: Topology
     now: datetime
     authority: str | None
-    """The CA certificate that signed the server certificates. None if a single server uses a user-supplied certificate,
-    which nodes verify against the system trust store.
+    """The certificate of the CA that signed the server certificates. None if the user supplied the server's
+    certificate. Nodes then verify it against the system trust store.
     """
     authority_key: bytes | None
     """The CA's private key, or None if absent. The key may be kept offline until a certificate needs signing."""

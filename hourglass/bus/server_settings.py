@@ -38,8 +38,8 @@ http: "127.0.0.1:{port}"
 # After `--signal ldm` the server hands over its streams, and starts to close connections after this time.
 lame_duck_grace_period: "2s"
 """
-"""The monitoring settings of a NATS server. They are kept out of `links.conf`, which is rewritten on each run, because
-a running server rejects a reload that changes them.
+"""The monitoring settings of a NATS server. A running server refuses to reload if these settings change. They are
+therefore not in `links.conf`, which `hourglass bus init` rewrites on every run.
 """
 MONITORING_SETTING = re.compile(r"^\s*(https?(_port)?|monitor_port)\b", re.MULTILINE | re.IGNORECASE)
 STORE = """\

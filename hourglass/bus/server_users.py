@@ -186,7 +186,7 @@ def _author_account(
     readers: Iterable[str],
     replicas: int,
 ) -> str:
-    """Render an author's account. Requests on `imported` go to the main account, and all others stay in this one."""
+    """Render the NATS account of an author. Only requests on the `imported` subjects are forwarded to the main account."""
     users = {}
     for name, user in owners.items():
         publish = (
@@ -212,8 +212,7 @@ def _author_account(
 def has_new_accounts(users: str, before: str) -> bool:
     """Return True if `users` defines an account that `before` lacks.
 
-    This requires a restart: nats-server 2.15.1 drops the messages of an account added by a reload until the next
-    reload.
+    A new account needs a server restart. After only a reload, nats-server 2.15.1 drops the new account's messages.
     """
     return not set(ACCOUNT.findall(users)) <= set(ACCOUNT.findall(before))
 
@@ -235,7 +234,11 @@ def render_leaf_users(users: Mapping[str, User]) -> str:
 
 
 def _with_forwarded_subjects(user: User, downloads: tuple[str, ...]) -> User:
-    """Return a copy of the user that may also read buckets, with JetStream permissions under the forwarded prefix."""
+    """Return a copy of the user with the permissions needed behind a leaf node.
+
+    The copy may also read buckets. Its JetStream permissions use the subject prefix under which a leaf node forwards
+    requests.
+    """
     publish = tuple(map(forwarded_subject, (*user.permissions.publish, *downloads)))
     return replace(user, permissions=replace(user.permissions, publish=publish))
 

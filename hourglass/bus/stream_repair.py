@@ -26,12 +26,12 @@ UNREPLICATED_POLL_S = 30.0
 STUCK_S = 15.0
 """How long the stream must be unusable before it is replaced. An election after losing one server takes 4 to 9 s."""
 MAX_STUCK_S = 600.0
-"""The maximum wait before a stream is replaced. The wait doubles after each replacement that did not help, so that a
-node with a bad link cannot keep deleting the stream.
+"""The longest wait before a stuck stream is replaced. The wait doubles after each replacement that did not help. This
+keeps a node with a bad connection from deleting the stream again and again.
 """
 MAJORITY_GRACE_S = 7.0
-"""How long to wait after a majority of servers is reachable again. Servers that were only partitioned still have their
-logs, and can elect a leader in this time.
+"""Seconds to wait before replacing a stream once a majority of the servers is reachable again. After a network
+partition, the servers can elect a leader by themselves in this time.
 """
 FOLLOWER_TIMEOUT_NS = 3_000_000_000
 """A follower that is silent for this long counts as down. Followers contact the leader every second."""

@@ -11,10 +11,10 @@ from hourglass.workflow.identifiers import Address, Digest
 MAX_CHECKS_PER_ACCOUNT = 4
 """Maximum number of RPC signature checks per contract account in one list of approvals."""
 RECOVERIES_PER_STEP = 16
-"""Signers recovered before other tasks may run, which takes about a millisecond."""
+"""Number of signatures to verify before letting other asyncio tasks run. This many take about a millisecond."""
 
 CheckContract = Callable[[Digest, Address, bytes], Awaitable[bool]]
-"""`Chain.is_contract_approval_valid`, bound to a block."""
+"""A function that checks a contract account's approval at a fixed block. See `Chain.is_contract_approval_valid`."""
 
 
 async def verified_approvals(

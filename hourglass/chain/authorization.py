@@ -71,12 +71,11 @@ class Authorization:
         return owner == creator or await self.has_authorized_any(creator, account, owner)
 
     async def is_sponsored_execution(self, creator: Address, execution: ExecutionView) -> bool:
-        """Return True if the creator sponsors the execution.
+        """Return True if the execution was started by the workflow's creator, or on the creator's behalf.
 
-        The execution's initiator must pass `acts_for_creator`. If the initiator is an event schedule, the account
-        that called
-        the schedule is checked too. A third party can make that call, and the schedule's daily limit does not apply to
-        the executions that a third party starts.
+        The execution's initiator must pass `acts_for_creator`. If the initiator is an event schedule, the account that
+        called the schedule must pass too. Anyone can call a schedule, and calls by third parties bypass the schedule's
+        daily limit.
         """
         initiator, event = execution.initiator, decode_event_payload(execution.payload)
         if not await self.acts_for_creator(creator, initiator):

@@ -43,7 +43,7 @@ class HeaderSource(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class BlockSpan:
-    """A duration that converts to at least `min_blocks` blocks, however slow the chain is."""
+    """A duration that can be converted to a number of blocks. The result is at least `min_blocks`."""
 
     seconds: float
     min_blocks: int
@@ -99,9 +99,10 @@ async def estimate_span_start_block(chain: HeaderSource, head: Block, span: Bloc
 
 
 async def first_block_since(chain: HeaderSource, last: Block, timestamp: int, floor: int = 0) -> BlockNumber:
-    """Return the first block from `floor` to `last` whose timestamp is at least `timestamp`, or `last` if none is.
+    """Return the first block whose timestamp is at least `timestamp`.
 
-    The result is exact, so all nodes agree on it. Raises ChainError if the endpoint lacks a header.
+    The search covers the blocks from `floor` to `last`, and returns `last` if no block qualifies. The result is exact,
+    so all nodes agree on it. Raises ChainError if the endpoint lacks a header.
     """
     early, late, step = last, last, SAMPLE_BLOCKS
     while early.timestamp >= timestamp:

@@ -46,8 +46,8 @@ class BaseCall:
 
     @property
     def is_reimbursed_in_full(self) -> bool:
-        """True if a successful transaction is fully reimbursed in ether, and so is exempt from the spending limit for
-        third-party executions.
+        """True if a successful transaction is fully reimbursed in ether. Such a call does not count towards the
+        spending limit for executions that third parties start.
         """
         return False
 
@@ -73,7 +73,7 @@ class RegisterWorkflow(BaseCall):
 
 @dataclass(frozen=True, slots=True)
 class StoreHashesOnly(BaseCall):
-    """A `storeHashesOnly` call, which selects the phases whose results are stored as hashes if longer than 32 bytes.
+    """A `storeHashesOnly` call. For the selected phases, the contract stores only the hash of a result above 32 bytes.
 
     Only the workflow's creator may make this call, and only before the first execution.
     """
@@ -105,13 +105,15 @@ class SubmitPhaseResult(BaseCall):
     result: bytes
     certificate: "AnyCertificate"
     is_contested: bool = field(default=True, compare=False, repr=False)
-    """True if another aggregator may have submitted the same result. The call is then simulated against the pending
-    block, which is more expensive because the endpoint re-executes the pending transactions.
+    """True if another aggregator may already have submitted the same result. The call is then simulated against the
+    pending block. That simulation is slower, because the endpoint must execute all pending transactions.
     """
     place: int = field(default=0, compare=False, repr=False)
     """The call's sort key within a batch. A phase's result must follow the results of the phases that it depends on."""
     gas_profile_key: Hashable = field(default=None, compare=False, repr=False)
-    """Key for reusing gas estimates: results with the same key and length use the same gas. None disables reuse."""
+    """A cache key for gas estimates. Results with the same key and the same length share one estimate. None disables
+    the cache.
+    """
 
     @cached_property
     def calldata(self) -> bytes:

@@ -29,9 +29,9 @@ def fingerprint(runtime_code: bytes) -> str:
 
 
 def find_bundled_contract_name(runtime_code: bytes, names: Iterable[str]) -> str | None:
-    """Return the name of the first bundled contract whose creation code contains this runtime code, or None.
+    """Return the name of the packaged contract that matches this deployed code, or None.
 
-    Only the contracts in `names` are searched, and the values of immutables are ignored.
+    Only the contracts in `names` are searched, and the first match wins. The values of immutable variables are ignored.
     """
     if len(runtime_code) < PREFIX_BYTES:
         return None

@@ -51,8 +51,8 @@ class EigenLayerConfig(StrictModel):
     fallback_rpc_headers: tuple[HeadersConfig | None, ...] = ()
     """HTTP headers for each fallback endpoint, in the same order. Use null for an endpoint that needs none."""
     quorum: int = Field(default=1, ge=1)
-    """Number of these endpoints that must return the same response. They supply the operator addresses of an operator
-    table, which the table's root does not commit to, so use the same value as for `chain.quorum`.
+    """Number of these endpoints that must return the same response. Use the same value as for `chain.quorum`. The
+    endpoints supply the operators' addresses, which cannot be verified against the operator table's root.
     """
     key_registrar: ChecksummedAddress | None = None
     """Address of EigenLayer's `KeyRegistrar`. Required only on chains other than Ethereum mainnet and Sepolia."""
@@ -105,8 +105,9 @@ class ConnectionConfig(StrictModel):
     endpoint from making an agent sign.
     """
     max_lag_s: float | None = Field(default=None, gt=0)
-    """An endpoint is not used while its head block is more than this many seconds, and more than one block, behind the
-    other endpoints. Default: 10 s, but at least 5 blocks, which is 60 s on Ethereum.
+    """Maximum seconds by which an endpoint's head block may lag behind the other endpoints. An endpoint that lags more
+    is not used. A lag of one block is always allowed. Default: 10 s or 5 blocks, whichever is longer (60 s on
+    Ethereum).
     """
     max_lag_blocks: int | None = Field(default=None, ge=1)
     """Maximum endpoint lag in blocks, as an alternative to `max_lag_s`."""
@@ -222,19 +223,19 @@ class ChainConfig(TransactionsConfig, ConnectionConfig):
     other chains, such as Base, set `rpc_url` in this block.
     """
     poll_interval_s: float = Field(default=1.0, gt=0)
-    """Seconds between an aggregator's polls for the head block when the endpoint does not push new blocks. At 1 s or
-    more, polls between the expected block times of a regular chain are skipped. Below 1 s, nodes also refresh cached
-    lists and tables more often.
+    """Seconds between an aggregator's polls for the head block, if the endpoint does not push new blocks. With 1 s or
+    more, the aggregator skips polls while no new block is expected. Below 1 s, nodes also refresh cached lists and
+    tables more often.
     """
     confirmations: int = Field(default=0, ge=0)
-    """Number of confirmations that an event needs before a node acts on it. With 0, an aggregator risks only repeated
-    work. An agent, however, cannot revoke a signature if a reorg changes an attempt's inputs or removes the event that
-    satisfied a trigger condition.
+    """Number of confirmations that an event needs before a node acts on it. With 0, a reorg only makes an aggregator
+    repeat work. An agent risks more, because it cannot revoke a signature. A reorg can change the inputs that it signed
+    for, or remove the event that triggered the phase.
     """
     budget_ether_per_day: float | None = Field(default=None, gt=0)
-    """Maximum ether that this process may spend on gas in any 24 hours, including rollup fees and net of the fee
-    vault's reimbursements in ether. At the limit, the node sends no new transactions (`spend_capped`) until earlier
-    costs are 24 hours old. Default: no limit.
+    """Maximum ether that this process may spend on gas in any 24 hours. Rollup fees count, and the fee vault's
+    reimbursements in ether are subtracted. At the limit, the node sends no new transactions (`spend_capped`) until
+    earlier costs are 24 hours old. Default: no limit.
     """
 
 

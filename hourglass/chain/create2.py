@@ -30,10 +30,10 @@ def compute_create2_address(code: bytes, salt: bytes = SALT) -> Address:
 async def deploy_if_missing(
     chain: EvmChain, sender: TransactionSender, code: bytes, salt: bytes = SALT
 ) -> int:
-    """Deploy the contract unless it exists; returns the gas used, 0 if nothing was sent.
+    """Deploy the contract if it does not exist yet. Return the gas used, or 0 if it already existed.
 
-    The factory is the contract's creator, so its constructor must not depend on the caller. Raises
-    ConfigError(INVALID_CONFIG) on a chain without the factory, and ChainError.
+    The constructor sees the CREATE2 factory as its caller, so it must not rely on `msg.sender`. Raises
+    ConfigError(INVALID_CONFIG) if the chain has no factory, and ChainError for other failures.
     """
     address = compute_create2_address(code, salt)
     if await chain.has_code(address):

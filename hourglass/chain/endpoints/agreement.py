@@ -14,7 +14,7 @@ MALFORMED = "malformed"
 MAX_HEAD_AGE_S = 60
 """Maximum age of a block that the endpoint quorum can accept as the head, in seconds.
 
-An endpoint votes for a block only if its own head block is at most this much newer.
+An endpoint supports a proposed head block only if the endpoint's own head is at most this many seconds newer.
 """
 
 V = TypeVar("V")
@@ -52,10 +52,11 @@ def tally_votes(
 
 
 def canonicalize_response(response: Any, voted: Callable[[Any], Any]) -> tuple[str, Any]:
-    """Return a response's canonical form for comparison (its ballot), and the response to use if that ballot wins.
+    """Return two values: a normalized string for comparing this response with others, and the response to use.
 
-    `voted` extracts the fields that all clients agree on. These normalized fields replace the endpoint's own, so that
-    the caller acts on values that the whole quorum confirmed. A malformed response never matches a valid response.
+    `voted` extracts the fields that all Ethereum clients report alike. These fields replace the originals in the
+    returned response, so the caller sees the values that the quorum confirmed. A malformed response never matches a
+    valid response.
     """
     try:
         fields = None if response is None else voted(response)
@@ -105,8 +106,8 @@ def comparable_header(block: Any) -> dict[str, Any]:
 def comparable_simulation(blocks: Any) -> tuple[list[str | None], ...]:
     """Return each simulated call's return data, or None if it failed. Clients differ in revert data and gas.
 
-    Returning a tuple signals to `canonicalize_response` that the value is only for comparison, so callers get the
-    full response.
+    The result is a tuple, which tells `canonicalize_response` to use it only for comparison. Callers still get the full
+    response.
     """
     return tuple(
         [call["returnData"].lower() if int(call["status"], 16) else None for call in block["calls"]]

@@ -18,7 +18,7 @@ class HttpResponse(NamedTuple):
 
     status: int
     body: bytes | None
-    """None if the body exceeds the size limit."""
+    """The response body, or None if it exceeds the size limit."""
     retry_after: str = ""
     location: str = ""
     """The target of a redirect."""

@@ -12,9 +12,13 @@ FIRST_RANGE = 1_000
 MAX_RANGE = 10_000
 """The usual block range limit of providers' free plans. Some providers allow only 10 blocks."""
 WIDEST_RANGE = 1_000_000
-"""The largest block range for sparse events. Endpoints without a range limit search this many blocks in seconds."""
+"""Maximum number of blocks in one query for rare events. An endpoint without a range limit can search this many blocks
+in seconds.
+"""
 MANY_EVENTS = 1_000
-"""If a response has at least this many events, the next range does not exceed MAX_RANGE."""
+"""The number of events that makes a response count as large. After a large response, the next query covers at most
+MAX_RANGE blocks.
+"""
 SUCCESSES_BEFORE_PROBE = 64
 """Number of successful requests after which a larger block range is tried again. The number doubles each time.
 
@@ -40,8 +44,9 @@ class RangeSize:
     _probe_after: int = SUCCESSES_BEFORE_PROBE
 
     def record_success(self, events: int = 0) -> None:
-        """Record a successful request and grow the range, unless that size was rejected or the response had many
-        events.
+        """Record a successful request, and enlarge the next block range if possible.
+
+        The range does not grow to a size that the endpoint has rejected, or after a response with many events.
         """
         self._last_accepted = self.blocks
         if self.blocks >= MAX_RANGE and self.max_blocks > MAX_RANGE:

@@ -31,7 +31,7 @@ from hourglass.reasons import Reason
 from hourglass.secrets.redaction import truncate
 
 REQUEST_ID = 1
-"""A constant JSON-RPC request ID is enough, because each in-flight request has its own connection."""
+"""The ID of every JSON-RPC request. A constant is enough, because concurrent requests use separate connections."""
 MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 """Maximum response size. Only log queries over many blocks can reach it, and those are retried with smaller ranges."""
 FIRST_REDIRECT, FIRST_SERVER_ERROR = 300, 500
@@ -41,8 +41,8 @@ which RPC endpoints do not accept.
 """
 MAX_REDIRECTS = 5
 ACCESS_DENIED_STATUSES = frozenset({401, 402, 403, TOO_MANY_REQUESTS})
-"""HTTP statuses for a rejected or rate-limited API key. Other statuses below 500 concern the request itself: providers
-reject an `eth_getLogs` range that is too large with 400 or 413 and a JSON-RPC error.
+"""HTTP statuses which mean that the API key is rejected or rate-limited. Other statuses below 500 indicate a problem
+with one request. For example, providers return 400 or 413 if an `eth_getLogs` range is too large.
 """
 MAX_MESSAGE_CHARS = 300
 """Maximum number of characters shown from a provider's error message."""

@@ -16,13 +16,16 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
 MIN_LAG_S = 30.0
-"""A head block up to this age never indicates lag, because clocks drift and rollups pause for a few seconds."""
+"""The age in seconds up to which a head block always counts as current. It allows for clock drift and for short pauses
+of rollups.
+"""
 BLOCK_TIME_SAMPLE_BLOCKS = 1_000
 """Number of blocks over which the average block time is measured."""
 LATE_BLOCK_EXPIRY_S = 60.0
-"""Seconds for which a block that was reported late marks the endpoint as lagging.
+"""Seconds for which an endpoint counts as lagging after it has reported a block late.
 
-The mark expires because an idle chain produces no new block that could show that the endpoint has caught up.
+A time limit is needed because an idle chain produces no new blocks. The endpoint could then never show that it has
+caught up.
 """
 DEVELOPMENT_CLIENTS = ("anvil", "hardhat")
 """Prefixes of the `web3_clientVersion` of development nodes, including nodes that fork a real chain."""
@@ -49,7 +52,9 @@ class BlockDelayTracker:
         self._newest, self._seen_at = newest, now
 
     def block_delay_s(self, now: float) -> float:
-        """Return a lower bound on how late the most recent block was reported, or 0 if that measurement has expired."""
+        """Return the minimum number of seconds by which the latest block was reported late. Old measurements count as
+        0.
+        """
         return self._late_s if now - self._late_at < LATE_BLOCK_EXPIRY_S else 0.0
 
 

@@ -28,16 +28,16 @@ HEAD_CACHE_S = 0.3
 HEAD_CACHE_ROUND_TRIPS = 2
 """Maximum time for which the head block is cached, measured in RPC round trips.
 
-Sending a transaction takes more round trips than this. The cache therefore expires before a transaction that another
-program starts in the meantime can be mined.
+Another program may send a transaction while the head block is cached. Sending takes more round trips than this limit,
+so the cache expires before that transaction is mined.
 """
 INITIAL_BACKOFF_S, MAX_BACKOFF_S = 0.1, 5.0
 INITIAL_HEAD_POLLS = 3
 ATTEMPTS_PER_HEAD = 3
-"""Number of attempts at one block before the head block is fetched again."""
+"""Number of times that a request is tried at the same block. After that, the head block is fetched again."""
 MAX_NODE_LAG_S = 15.0
-"""Maximum expected lag between the nodes behind one URL. If the head stays lower for longer, the chain is assumed to
-have rolled back.
+"""Maximum expected lag between the nodes behind one URL, in seconds. If the reported head block stays below an earlier
+head for longer, the chain is assumed to have rolled back.
 """
 RETRY_TIMEOUT_S = 60.0
 """Maximum time for which a request is retried."""

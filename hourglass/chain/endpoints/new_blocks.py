@@ -53,8 +53,8 @@ class HeadNotifier:
     ) -> None:
         """Wait until a block newer than `seen` is likely to exist.
 
-        `count` is the value of `self.count` from before `seen` was read. Without a subscription, `poll_at` overrides
-        the time of the next regular poll.
+        Read `self.count` before reading the block `seen`, and pass that value as `count`. If there is no subscription,
+        `poll_at` sets the time of the next poll.
         """
         if self.subscriptions and self._listening is None:
             self._listening = asyncio.create_task(self._listen())

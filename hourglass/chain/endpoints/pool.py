@@ -108,8 +108,8 @@ class EndpointPool:
     they follow the history of a single endpoint.
     """
     is_isolated: bool = False
-    """If True, the pool serves untrusted requests. Failures are not logged, and an outvoted endpoint stays in use,
-    because a contract can return different results on honest endpoints.
+    """True if the pool serves calls to untrusted contracts. Such a contract can make honest endpoints return different
+    results. An endpoint that disagrees therefore stays in use, and failures are not logged.
     """
     _current: Endpoint | None = None
     _compare_at: float = 0.0
@@ -218,8 +218,10 @@ class EndpointPool:
         raise failed
 
     def _failover_order(self) -> list[Endpoint]:
-        """Return the healthy endpoints, active endpoint first. If none is healthy, return the one whose backoff ends
-        first.
+        """Return the endpoints in the order in which to try them.
+
+        These are the healthy endpoints, starting with the active one. If none is healthy, the result is the endpoint
+        that is due for a retry first.
         """
         healthy = [member for member in self.members if self._is_healthy(member)]
         if not healthy:
@@ -308,9 +310,7 @@ class EndpointPool:
     async def _quorum_read_at_head(
         self, request_at: Callable[[Head], tuple[Any, ...]], voted: FieldExtractor
     ) -> Any:
-        """Return the quorum's response at the highest block that a quorum shares, even if the endpoints are on two
-        forks.
-        """
+        """Read state at the highest block that a quorum of endpoints has in common, and return the agreed response."""
         heads = sorted(await self._fetch_heads(self._voting_endpoints()), key=lambda head: -head.number)
         # Query all endpoints, because others may have received the block since. An endpoint without it does not vote.
         voters = [head.endpoint for head in heads]
@@ -342,7 +342,7 @@ class EndpointPool:
         raise self._no_quorum_error(min(len(heads), self.quorum - 1))
 
     async def _count_agreeing_endpoints(self, head: Head, heads: Sequence[Head]) -> int:
-        """Count the endpoints that have the block `head` and whose own head block is not much newer.
+        """Count the endpoints that have the block `head` and consider it recent.
 
         All endpoints agree on old blocks. Without the age limit, a malicious endpoint could report an old block as its
         head and make the pool read outdated state.
@@ -540,8 +540,8 @@ class EndpointPool:
     async def _compare_heads(self) -> None:
         """Mark endpoints as unhealthy if they lag too far behind the others or have switched to another chain.
 
-        If three or more endpoints respond, a single endpoint cannot make the others appear to lag. The reference block
-        must have been reached by a quorum of endpoints, and by at least two.
+        Endpoints are compared with a block that a quorum has reached, and at least two endpoints. If three or more
+        endpoints respond, one endpoint alone therefore cannot make the others appear to lag.
         """
         if loop_time() < self._compare_at:
             return

@@ -13,7 +13,8 @@ REVERT_CODES = (3, -32015)
 REVERT_DATA = re.compile(r"(?:Reverted |err: )?0x([0-9a-fA-F]*)(?: \(supplied gas \d+\))?")
 """Matches revert data, including the text that many Nethermind releases put around it.
 
-A repeated group would need memory for each repetition, and the contract chooses the length.
+The pattern avoids repeated groups, which use memory for each repetition. A contract could exploit that with very long
+revert data.
 """
 RESPONSE_TOO_LONG = "the response is longer than"
 """The start of this package's own message for a response that exceeds the size limit."""
@@ -24,7 +25,8 @@ BLOCK_MISSING = ("header not found", "block not found", "unknown block", "missin
 NO_SUCH_BLOCK = re.compile(
     r"unknown block|not currently canonical|block ?(?:out ?of ?range|height)|(?:header|block)\b.*\bnot (?:be )?found"
 )
-"""Matches errors which mean that the block itself is missing, as on a lagging node, and not only its state."""
+"""Matches errors that report a missing block, as on a lagging node. Errors about a block's missing state do not match.
+"""
 NON_NULL_METHODS = frozenset({"eth_call", "eth_getBalance", "eth_getCode", "eth_getLogs"})
 """Methods for which null is never a valid result. Besu returns null for them when it lacks the block."""
 OUT_OF_GAS = ("out of gas", "outofgas")
@@ -45,8 +47,8 @@ EVM_FAILURE_MESSAGES = (
     "write protection",
     "return data out of bounds",
 )
-"""Message fragments for a call that reverted without data or halted. Contracts from older compilers halt where newer
-ones revert. In both cases, geth and its forks return neither a revert code nor revert data.
+"""Error message fragments for a contract call that failed without revert data. This includes the invalid instructions
+that older compilers use instead of a revert. geth and its forks return no revert code for these failures.
 """
 TOO_MANY_REQUESTS = 429
 """The HTTP status for rate limiting. Some providers also use it as a JSON-RPC error code, notably over WebSocket."""

@@ -54,7 +54,7 @@ class ResponseBudget(Protocol):
 
     @property
     def max_bytes(self) -> int:
-        """The size at which a response is abandoned."""
+        """Maximum size of a response in bytes. Reading stops at this size."""
         ...
 
     async def charge(self, size: int) -> None:

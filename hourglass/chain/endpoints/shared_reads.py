@@ -36,8 +36,8 @@ class CoalescedReads(Generic[K, T]):
     """Coalesces concurrent reads with the same key. Nothing is cached, so a later caller starts a new read."""
 
     requires_fresh: bool = False
-    """If True, callers share a read only if it has not started yet, so a result is never older than the call. Use this
-    for values that the caller's own actions change, such as the head block.
+    """If True, a caller never joins a read that has already started, so the result is never older than the call. Use
+    this for values that the caller's own actions can change, such as the head block.
     """
     _in_flight: dict[K, _InFlightRead[T]] = field(default_factory=dict)
 
