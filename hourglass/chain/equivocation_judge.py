@@ -40,7 +40,9 @@ class Judge:
         return ChainTime(time) if time else None
 
     def build_commit_call(self) -> CallContract:
-        """Build a `commit` call, which irrevocably makes the sender slashable for equivocation across rounds."""
+        """Build a `commit` call. With it, the sender permanently accepts slashing for conflicting results in different
+        rounds.
+        """
         return CallContract(self.address, load_contract("EquivocationJudge").encode_call("commit"))
 
     async def has_judged(self, evidence: Equivocation) -> bool:
@@ -75,8 +77,8 @@ class Judge:
     async def check_key_owner(self, evidence: Equivocation) -> None:
         """Check that the key in the evidence belongs to the operator that the evidence names.
 
-        The contract slashes the key's owner, whichever operator is named. Raises RefusedError(EVIDENCE_VOID) on a
-        mismatch, or ChainError if the simulated call reverts.
+        The contract slashes the key's owner, even if the evidence names another operator. Raises
+        RefusedError(EVIDENCE_VOID) if the two differ, or ChainError if the simulated call reverts.
         """
         (judged,) = await self._call_view(*_judge_function_and_args(evidence))
         slot = evidence.slot if evidence.second_round is None else evidence.offence_slot

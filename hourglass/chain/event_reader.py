@@ -32,7 +32,7 @@ class FollowedEvents(NamedTuple):
 
 @dataclass
 class EventReader:
-    """Reads blocks, and the events of a state machine and of other contracts that are followed with it."""
+    """Reads blocks and contract events. It covers one state machine, plus any other contracts that the node follows."""
 
     calls: ContractCalls
     _head_reads: CoalescedReads[None, Block] = field(
@@ -51,7 +51,7 @@ class EventReader:
     _blooms_are_reliable: bool | None = field(default=None, init=False)
     """True if the chain's Bloom filters have proved reliable, False if not, and None before the first event is seen."""
     _ruled_out: deque[str] = field(default_factory=lambda: deque(maxlen=MAX_REWIND_BLOCKS), init=False)
-    """Numbers of recent blocks whose logs were not requested because the Bloom filter ruled out any events."""
+    """Numbers of recent blocks whose Bloom filter showed no relevant events. Their logs were not requested."""
     _others: list[Address] = field(default_factory=list, init=False)
     """Other followed contracts. Their events are read in the same request as the state machine's."""
 

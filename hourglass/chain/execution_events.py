@@ -63,7 +63,11 @@ async def _find_start_block(chain: Chain, execution: ExecutionView, phases: list
 
 
 async def find_block_at_time(chain: Chain, time: ChainTime) -> BlockNumber:
-    """Return the first block since deployment with a timestamp of at least `time`, or the head if all are older."""
+    """Return the first block whose timestamp is at least `time`.
+
+    The search starts at the state machine's deployment. If all blocks are older than `time`, the head block is
+    returned.
+    """
     first, last = await chain.start_block(), (await chain.head()).number
     while first < last:
         middle = BlockNumber((first + last) // 2)

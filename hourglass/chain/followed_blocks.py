@@ -62,15 +62,18 @@ Step = ReadSettledRange | ReadEachBlock | ReadRecentRange | FindCommonAncestor |
 
 @dataclass(slots=True)
 class FollowedBlocks:
-    """The blocks processed so far, oldest first: every block near the head, and the last block of each older range."""
+    """A record of the blocks that a watcher has processed, oldest first.
+
+    It holds every block near the head. For older blocks, which are read in ranges, it holds only the end of each range.
+    """
 
     first: BlockNumber
     range_size: RangeSize = field(default_factory=RangeSize)
     poll_interval_s: float = 1.0
     unchecked: Block | None = None
-    """The last block of a range after `tip` that was read without checking block hashes, because it had no events.
+    """The end of the latest block range that had no events. Block hashes were not checked for that range.
 
-    The next range includes those blocks again.
+    The range is not recorded as processed, so the next read covers it again.
     """
     block_s: float = 0.0
     """The block time in seconds, measured on the processed blocks, or 0 if unknown."""
@@ -140,7 +143,9 @@ class FollowedBlocks:
             self._blocks.popleft()
 
     def rewind_to(self, ancestor: Block | None) -> BlockNumber:
-        """Discard all blocks after the canonical `ancestor` (all blocks if None). Return the first removed number."""
+        """Discard the blocks after `ancestor`, or all blocks if it is None. Return the number of the first discarded
+        block.
+        """
         self.unchecked = None
         while self.tip is not None and self.tip != ancestor:
             self._blocks.pop()

@@ -3,15 +3,16 @@
 GAS_MARGIN_PERCENT = 25
 """Safety margin added to a gas estimate, in percent.
 
-The gas can rise before the transaction is mined, for example if the verifier must cache another non-signer.
+A transaction can need more gas when it is mined than when it was estimated. For example, the verifier may have to store
+another operator that did not sign.
 """
 GAS_CAP = 2**24
-"""The per-transaction gas cap (EIP-7825), also the initial limit for simulations. A limit is needed because a
-certificate with a point off the curve consumes all available gas.
+"""The maximum gas per transaction (EIP-7825). Simulations also start with this limit, because an invalid certificate
+can consume all available gas.
 """
 MAX_SIMULATION_GAS = 50_000_000
-"""Gas limit for a simulation when GAS_CAP is not enough; the default maximum of RPC endpoints. Chains that meter new
-storage separately (EIP-8037) also allow transactions to exceed GAS_CAP.
+"""The gas limit for simulating a call that needs more than GAS_CAP. It equals the default maximum of RPC endpoints.
+Chains that charge separately for new storage (EIP-8037) allow such large transactions.
 """
 OUT_OF_GAS_FRACTION = 7 / 8
 """A call that fails after using this fraction of GAS_CAP is treated as out of gas. The fraction is below 1 because each

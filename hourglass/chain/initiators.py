@@ -53,8 +53,8 @@ class EvmInitiators:
     async def event_starter(self, schedule: Address, event: StartingEvent) -> Address | None:
         """Return the account that triggered a schedule's execution for this event.
 
-        Returns the zero address if no account did, or if the event is referenced by hash and is not on the chain.
-        Returns None if `schedule` is not an event schedule.
+        Returns the zero address if no account did. The same applies if the payload holds only the event's hash and the
+        event is not on the chain. Returns None if `schedule` is not an event schedule.
         """
         if event.is_by_hash:
             found = await find_starting_event(self.chain, event)
@@ -78,7 +78,9 @@ class EvmInitiators:
         return vault is not None and await vault.escrow(execution_id) is not None
 
     async def pays_for_deliveries(self, creator: Address) -> bool:
-        """Return True if the creator has any credit and daily allowance left for reimbursing delivery gas."""
+        """Return True if the creator can still reimburse the gas for deliveries. This needs both credit and daily
+        allowance.
+        """
         vault = await FeeVault.find(self.chain)
         if vault is None or self.deliveries is None:
             return False

@@ -106,7 +106,8 @@ def _has_ended(
 ) -> bool:
     """Return True if the contract has recorded the end of the phase.
 
-    A phase past its deadline reads as timed out before any transaction records the timeout and emits an event.
+    A phase's status alone is not enough. After the deadline, the contract reports a timeout even before a transaction
+    has recorded it and emitted an event.
     """
     status = phases[index].status
     if status is not PhaseStatus.TIMED_OUT:

@@ -144,7 +144,9 @@ class OperatorKeys:
         return calls
 
     async def _registration_data(self) -> bytes:
-        """Return the registration data for the AVS registrar: the operator's existing socket, if it has one."""
+        """Return the data to send to the AVS registrar when rejoining: the operator's registered network address
+        (socket), if any.
+        """
         registrar = await self._read_one(self.manager, "getAVSRegistrar", self.operator_set.avs)
         socket = ""
         if registrar != ZERO_ADDRESS:

@@ -1,4 +1,4 @@
-"""Follows new events from the head while backfilling past events, latest first, in a single stream.
+"""Yields new events and past events in one stream. Past events are loaded in the background, latest first (backfill).
 
 Startup time therefore does not depend on the length of the chain. Consumers must be able to work with an incomplete
 history until the backfill finishes.
@@ -88,8 +88,8 @@ FIRST_BLOCKS = 2
 These blocks are enough to measure the block time and to undo a typical reorg.
 """
 OLD_BLOCKS_DELAY_S = 2.0
-"""Delay between backfill requests for blocks too old to affect open work. These are not urgent, and endpoints have rate
-limits.
+"""Seconds between requests for old past events, which cannot affect any open phase or task. The delay spares the
+endpoint's rate limit.
 """
 PRUNED_BLOCKS_BACKOFF_S = 3_600.0
 """Maximum backoff between requests for blocks that the endpoint has pruned."""
@@ -99,19 +99,19 @@ log = Logger()
 
 @dataclass(frozen=True, slots=True)
 class BackfillBatch(Generic[E]):
-    """A batch of backfilled events, from block `first` up to the previous batch."""
+    """A batch of past events. It starts at block `first` and ends just before the previous, more recent batch."""
 
     first: BlockNumber
     events: tuple[E, ...]
     is_old: bool = False
-    """True if the batch is so old that no phase or task that started before it can still be open."""
+    """True if the batch is so old that every phase or task from that time has ended."""
     is_last: bool = False
     """True if this is the final batch of the backfill."""
 
 
 @dataclass(slots=True)
 class BackfillHorizon:
-    """Finds the oldest block in which a phase or task that is still open can have started.
+    """Finds how far back to read past events in order to see every phase or task that is still open.
 
     The search reads the timestamps of a few sample blocks.
     """
@@ -123,7 +123,7 @@ class BackfillHorizon:
     def is_reached(self, block: Block) -> bool:
         """Return True if the block is older than the longest phase timeout.
 
-        Otherwise choose the next block to check.
+        If it is not, set `next_to_check` to an older block.
         """
         age, depth = self.newest.timestamp - block.timestamp, self.newest.number - block.number
         if age >= MAX_TIMEOUT_S:

@@ -1,9 +1,8 @@
 """Schedules polls for a chain that produces blocks in fixed slots, such as Ethereum. Times are event loop times.
 
-No block can appear between two slots, so the first poll of a slot is delayed until the block is likely to exist. The
-delay between a block's timestamp and its arrival is learned, which also absorbs clock skew. The delay shrinks at an
-increasing rate while first polls find their block, and grows when a first poll misses. Later polls in the same slot use
-the regular interval.
+No block can appear between two slots. The first poll in a slot therefore waits until the block is likely to exist. The
+length of this wait is learned from earlier blocks, which also corrects for clock skew. The wait gets shorter when the
+first poll finds the block, and longer when it does not. Later polls in the same slot use the regular interval.
 """
 
 from collections import deque
@@ -35,7 +34,9 @@ if the poll came too early.
 """
 DELAY_SAMPLE_COUNT = 256
 MAX_ADDED_S = 0.2
-"""Maximum amount by which the delay may exceed the shortest recently observed delay."""
+"""Limits the wait before the first poll for a new block. The wait may exceed the fastest recent block arrival by at
+most this many seconds.
+"""
 
 
 @dataclass(slots=True)
@@ -48,9 +49,11 @@ class PollSchedule:
     _streak: int = 0
     _required: int = MIN_STREAK
     _observed_delays: deque[float] = field(default_factory=lambda: deque(maxlen=DELAY_SAMPLE_COUNT))
-    """For each recent block, the time of the poll that found it minus the block's timestamp."""
+    """How many seconds after its timestamp each recent block was found by a poll."""
     _delay_s: float | None = None
-    """The delay from a slot's timestamp to its first poll, or None while polls are not being skipped."""
+    """Seconds to wait after a block's expected timestamp before polling for it. None while the regular interval is
+    used.
+    """
     _earlier_s: float = EARLIER_S
     _has_missed: bool = False
 

@@ -74,13 +74,14 @@ class PhaseView:
     """The block in which the attempt started."""
     inputs_hash: InputsHash
     result: bytes
-    """The phase's result. Empty until the phase is COMPLETED, and if only the hash is stored: for results longer than
-    MAX_STORED_RESULT_BYTES, or longer than 32 bytes in a phase selected with `StoreHashesOnly`.
+    """The phase's result. It is empty until the phase is COMPLETED. It is also empty if the contract stores only the
+    result's hash. That applies above MAX_STORED_RESULT_BYTES, or above 32 bytes for a phase selected with
+    `StoreHashesOnly`.
     """
     result_hash: bytes
     """keccak256 of the result; zero until COMPLETED."""
     aggregators: tuple[Address, ...]
-    """The aggregators that may propose results, in their order of submission as listed by the contract."""
+    """The aggregators that may propose results, in the order in which they take turns. The contract sets the order."""
 
 
 NO_TRANSACTION = TxHash(bytes(WORD_BYTES))
@@ -208,8 +209,8 @@ class Chain(Protocol):
     ) -> tuple[PhaseView, ...] | None:
         """Simulate submitting the `certified` results in order, and return the resulting state of the phases `indices`.
 
-        The returned tuple starts with the phases in `before`, as they are in the same block before the submissions.
-        Submissions that revert have no effect.
+        The result first lists the states of the phases in `before`, read before any submission. A submission that
+        reverts has no effect.
 
         Returns None if the state machine does not support speculative execution, or the endpoint does not support
         `eth_simulateV1`. Raises ChainError(UNKNOWN_EXECUTION) if the execution is unknown.
@@ -262,7 +263,7 @@ class Chain(Protocol):
         ...
 
     async def aggregators(self) -> tuple[Address, ...]:
-        """Return the aggregators that may propose results, in the contract's base order of submission."""
+        """Return the aggregators that may propose results, in the order in which the contract lists them."""
         ...
 
     async def operator_table(
@@ -274,9 +275,10 @@ class Chain(Protocol):
     async def stored_non_signers(
         self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, indices: Collection[int]
     ) -> frozenset[int]:
-        """Return the operator indices in `indices` that the BN254 verifier has cached as non-signers for this table.
+        """Return those of the operator `indices` that the BN254 verifier has already stored for this table.
 
-        Certificates do not need Merkle proofs for cached operators.
+        The verifier stores an operator the first time that a certificate lists it as a non-signer. Later certificates
+        need no Merkle proof for that operator.
         """
         ...
 

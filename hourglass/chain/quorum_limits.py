@@ -2,7 +2,9 @@
 
 DAY_S = 86_400
 MAX_TABLE_AGE_S = 13 * DAY_S
-"""The maximum operator table age that contracts permit. Stake stays slashable for 14 days after an operator leaves."""
+"""The maximum operator table age that contracts permit, in seconds. An operator's stake stays slashable for only 14
+days after it leaves, so older tables are unsafe.
+"""
 DEFAULT_TABLE_AGE_S = 10 * DAY_S
 """The default maximum age of an operator table.
 

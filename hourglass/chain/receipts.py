@@ -37,10 +37,10 @@ def rollup_fee(raw_receipt: dict[str, Any]) -> int:
 
 
 def _operator_fee(raw_receipt: dict[str, Any]) -> int:
-    """Return the OP Stack's operator fee in wei. Receipts have its parameters, but not the amount.
+    """Compute the OP Stack's operator fee in wei from the parameters in a receipt.
 
-    The Jovian upgrade changed Isthmus's formula, and added `daFootprintGasScalar` to receipts
-    (ethereum-optimism/specs, `exec-engine.md` of both upgrades).
+    The Isthmus and Jovian upgrades use different formulas. Only Jovian receipts contain `daFootprintGasScalar`. See
+    `exec-engine.md` for both upgrades in ethereum-optimism/specs.
     """
     scaled = _parse_quantity(raw_receipt, "gasUsed") * _parse_quantity(raw_receipt, "operatorFeeScalar")
     is_jovian = raw_receipt.get("daFootprintGasScalar") is not None

@@ -1,7 +1,7 @@
-"""Registers workflows. Selecting hash-only result storage takes a second transaction after the registration.
+"""Registers workflows on-chain.
 
-If the process stops between the two transactions, `sync_hash_only_phases` detects the difference and sends the second
-one.
+If some phases store only the hash of their result, a second transaction selects those phases. The process may stop
+before that transaction. `sync_hash_only_phases` detects this and sends it later.
 """
 
 from dataclasses import dataclass

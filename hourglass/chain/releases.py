@@ -12,7 +12,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainTime
 
 MAX_ANNOUNCEMENTS = 64
-"""Announcements per creator. This and the following limits are the contract's."""
+"""Maximum number of announcements per creator. The `Releases` contract enforces this limit and the limits below."""
 MAX_PROJECT_BYTES = 64
 MAX_MIRRORS = 4
 MAX_MIRROR_BYTES = 256
@@ -20,7 +20,9 @@ MAX_MIRROR_BYTES = 256
 
 @dataclass(frozen=True, slots=True)
 class Announcement:
-    """A release that its creator has announced and not withdrawn. The creator chose every field but the time."""
+    """A release that its creator has announced and not withdrawn. The creator chooses every field except
+    `announced_at`.
+    """
 
     creator: Address
     project: str
@@ -46,7 +48,9 @@ class Announcements(Protocol):
 
 @dataclass(slots=True)
 class EvmReleases:
-    """A deployed `Releases` contract. Polling a creator whose announcements are unchanged reads one storage slot."""
+    """A client for the `Releases` contract. Announcements are cached, so a poll that finds no change reads one storage
+    slot.
+    """
 
     chain: EvmChain
     address: Address

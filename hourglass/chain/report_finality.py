@@ -30,13 +30,10 @@ async def is_completed_by_block(
     result: bytes,
     last: BlockNumber,
 ) -> bool:
-    """Return True if the phase completed with `result` in block `last` or earlier.
+    """Return True if the phase completed with `result` in block `last` or earlier. Raises ChainError.
 
-    This reads the `PhaseCompleted` event, because most endpoints keep only 128 blocks of state and a rollup's finalized
-    block is thousands of blocks old.
-
-    Raises:
-        ChainError: If the events cannot be read.
+    The check reads the `PhaseCompleted` event instead of the contract's state. A rollup's finalized block is thousands
+    of blocks old, and most endpoints keep the state of only 128 blocks.
     """
     ranges = read_in_ranges(
         partial(chain.execution_events, execution_id),

@@ -13,7 +13,11 @@ from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, PHASE_COMPLETE
 async def read_phase_result(
     chain: Chain, execution_id: ExecutionId, index: PhaseIndex, view: PhaseView
 ) -> bytes | None:
-    """Return a completed phase's result, or None if only its hash is stored and the endpoint lacks the event."""
+    """Return a completed phase's result.
+
+    If the contract stores only the result's hash, the result is read from an event. Returns None if the endpoint lacks
+    that event.
+    """
     if keccak(view.result) == view.result_hash:
         return view.result
     # The contract stores only the hash of a long result, so read the bytes from the event.
@@ -31,7 +35,8 @@ async def read_phase_result(
 async def add_origin_topics(chain: Chain, log: ChainLog) -> ChainLog:
     """Append topics that identify the workflow and phase to a `PhaseCompleted` log. Raises ChainError.
 
-    Other logs are returned unchanged, as are logs whose execution the emitting state machine does not know.
+    Other logs are returned unchanged. A log is also unchanged if the contract that emitted it does not know the
+    execution.
     """
     if log.topics[:1] != (PHASE_COMPLETED_TOPIC,) or len(log.topics) != LOGGED_TOPIC_COUNT:
         return log

@@ -35,7 +35,7 @@ def transaction_fields(transaction: Transaction) -> dict[str, Any]:
 def recover_sender(raw: bytes, transaction: Transaction) -> Address:
     """Recover the signer of a raw transaction.
 
-    Raises ValueError, naming the fields, if it differs from `transaction`.
+    Raises ValueError if the raw transaction does not match `transaction`. The error names the fields that differ.
     """
     try:
         found = TypedTransaction.from_bytes(HexBytes(raw)).as_dict()

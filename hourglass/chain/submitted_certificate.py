@@ -26,7 +26,10 @@ def extract_certificate(
     table: AnyTable,
     backend: Backend,
 ) -> AnyCertificate | None:
-    """Return the certificate over `expected` that completed the phase, or None if the calldata does not contain it."""
+    """Find the certificate that completed the phase in the transaction's calldata.
+
+    Returns None if the calldata contains no valid certificate that signs `expected`.
+    """
     machine = load_contract("WorkflowStateMachine")
     head = machine.encode_call(
         SUBMIT, completed.execution_id, completed.phase_index, completed.round, b"", b""

@@ -22,7 +22,9 @@ MACHINE, PARTS = "WorkflowStateMachine", ("WorkflowRegistry", "TriggerConditions
 """Names of the implementation contract and of the helper contracts that it calls."""
 TRUE = (1).to_bytes(WORD_BYTES, "big")
 VERSIONS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0")
-"""All released contract versions. Each can read the storage of earlier versions, but not necessarily of later ones."""
+"""All released contract versions. Upgrading to a later version is always compatible with existing storage, but
+downgrading may not be.
+"""
 SAME_STORAGE_LAYOUT = {"0.5.0": "0.4.0", "0.6.0": "0.4.0"}
 """Maps a version to an earlier version with the same storage layout. Such versions can read each other's storage."""
 WITH_NUMBERED_VAULTS = "0.4.0"
@@ -87,7 +89,8 @@ class UpgradePlan:
     async def build_upgrade_call(self, chain: EvmChain, by: Address) -> CallContract:
         """Build the call that upgrades the state machine.
 
-        If the fee vault still needs a number and the sender `by` is an admin, the call also assigns that number.
+        Newer contract versions refer to the fee vault by a number. If the vault has no number yet and the sender `by`
+        is an admin, the call also assigns one.
         """
         assert self.then is not None
         data = b""

@@ -37,15 +37,16 @@ RETRY_CEILING_S = 5.0
 REREAD_BLOCKS = 16
 """Number of newer blocks that must follow a block before its events are read a second time.
 
-The second read is needed because some endpoints publish a block before they have indexed its logs, and report no events
-for it. On a fast chain, each range of blocks that was read together counts as one block.
+Some endpoints publish a block before they have indexed its logs. The first read then wrongly finds no events. On a fast
+chain, blocks that were read in one request count as one block.
 """
 MAX_REREAD_BACKLOG = 8 * REREAD_BLOCKS
 """Maximum backlog of blocks awaiting their second read while the endpoint fails. Older blocks are not read again."""
 IDLE_HASH_CHECK_S = 6
 """Seconds between block hash checks on a fast chain while there are no events."""
 ACTIVE_WINDOW_S = 60
-"""Seconds after an event during which block hashes are checked at every poll, to detect a reorg of that event quickly.
+"""Seconds after an event during which every poll checks for a reorg. A reorg that removes the event is then noticed
+quickly.
 """
 MIN_POLL_GAP_S = 0.4
 """Minimum seconds between reads on a fast chain. Blocks announced in between are read together."""
@@ -65,7 +66,9 @@ class Reorged:
 
 @dataclass(frozen=True, slots=True)
 class HeadAdvanced:
-    """Signals that all events up to this block, the latest with enough confirmations, have been yielded."""
+    """Signals that all events up to this block have been yielded. The block is the latest one with enough
+    confirmations.
+    """
 
     block: Block
     now: ChainTime
@@ -155,18 +158,18 @@ class _Watcher(Generic[E]):
     seen: BlockNumber = BlockNumber(0)
     """The number of the latest head block."""
     announced_before: int = 0
-    """The number of new-block notifications that had been received when the head block was last requested."""
+    """The count of new-block notifications at the time of the last request for the head block."""
     announced: Block | None = None
     concurrency: int = MAX_CONCURRENT_BLOCKS
     """Number of blocks near the head to read concurrently. Drops to one after a failure, which may be a rate limit."""
     polled_at: float = 0.0
     busy_until: int = 0
-    """The block timestamp up to which hashes are checked at every poll."""
+    """The block timestamp until which every poll checks block hashes for a reorg."""
     read_once: list[_PendingReread] = field(default_factory=list)
     read_again_at: int = 2 * REREAD_BLOCKS
-    """The number of entries that `read_once` must reach before its oldest blocks are read a second time.
+    """The number of entries in `read_once` that triggers a second read of the oldest blocks, to catch missed events.
 
-    The number increases if a second read fails.
+    The number increases if that second read fails.
     """
 
     @property

@@ -52,10 +52,12 @@ NON_PUBLIC = tuple(
 )
 GLOBAL_UNICAST = ip_network("2000::/3")
 EMBEDS_IPV4 = (ip_network("::ffff:0:0/96"), ip_network("64:ff9b::/96"))
-"""IPv4-mapped addresses, and the NAT64 prefix through which IPv6-only hosts reach IPv4 servers."""
+"""The IPv6 networks whose addresses contain an IPv4 address: the IPv4-mapped range and the NAT64 range."""
 
 HOST_NAME = re.compile(r"(?:[a-z0-9_-]{1,63}\.)*(?!(?:\d+|0x[0-9a-f]*)\Z)[a-z0-9_-]{1,63}")
-"""A DNS name. Its last label is not a number, because resolvers read `0x7f.1` and `2130706433` as IP addresses."""
+"""Matches a DNS name. The last label must not be a number, because resolvers treat `0x7f.1` and `2130706433` as IP
+addresses.
+"""
 UNSAFE_CHARACTER = re.compile(r"[\x00-\x20\x7f]")
 
 
@@ -115,10 +117,11 @@ class AddressGuard:
         self._allow_plain_http = allow_plain_http
 
     def check_url(self, url: str | URL) -> URL:
-        """Parse a URL and check all that does not need DNS. Send the returned URL, so that no other parser is involved.
+        """Parse a URL and run the checks that need no DNS lookup.
 
-        Raises:
-            RefusedError: With ADDRESS_FORBIDDEN. The message omits the URL's path and query, which may hold a secret.
+        Use the returned URL for the request, because another parser could read the original text differently.
+
+        Raises RefusedError(ADDRESS_FORBIDDEN). The message omits the URL's path and query, which may hold a secret.
         """
         try:
             text = str(url)

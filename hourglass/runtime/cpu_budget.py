@@ -12,14 +12,16 @@ from typing import TypeVar
 
 T = TypeVar("T")
 Steps = Generator[None, None, T]
-"""Work that yields wherever it may be paused, and returns its result."""
+"""A generator that does CPU work in short steps. It yields wherever it may be paused, and returns the result."""
 
 DEFAULT_SHARE = 0.2
 BURST_S = 0.02
 """The CPU time that may be used without a pause."""
 TURN_S = 0.001
 OVERHEAD_S = 50e-6
-"""Charged for each turn, for the system calls and scheduling that are not measured."""
+"""CPU seconds added to the measured cost of each step of work. They cover system calls and scheduling, which are not
+measured.
+"""
 
 
 class CpuBudget:
@@ -51,7 +53,7 @@ class CpuBudget:
 
     @contextmanager
     def charging(self) -> Iterator[None]:
-        """Charge the CPU time of a block that does not await."""
+        """Measure the CPU time of the `with` block and subtract it from the budget. The block must not await."""
         now, started = asyncio.get_running_loop().time(), self._cpu_clock()
         try:
             yield

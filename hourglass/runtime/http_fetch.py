@@ -95,7 +95,10 @@ async def _fetch(request: Request, silence_s: float, most_s: float, any_status: 
 
 
 def proxy_for(url: str) -> str | None:
-    """Return the environment's proxy for the URL. aiohttp's `trust_env` would also send passwords from ~/.netrc."""
+    """Return the proxy that the environment variables set for this URL.
+
+    aiohttp's `trust_env` option is not used for this, because it would also send passwords from ~/.netrc.
+    """
     from urllib.request import getproxies, proxy_bypass
 
     parts = urlsplit(url)

@@ -1,8 +1,8 @@
 """An aiohttp connector for untrusted servers.
 
-aiohttp parses whatever arrives at once, also on idle connections, and keeps any number of those. It has no public hook
-for either, so this module overrides `_factory` and `_release`. tests/unit/runtime/test_metered_connector.py fails if an
-upgrade changes them.
+By default, aiohttp parses all incoming data immediately, even on idle connections. It also keeps unlimited idle
+connections. No public option changes this, so this module overrides `_factory` and `_release`.
+tests/unit/runtime/test_metered_connector.py fails if an aiohttp upgrade changes these two.
 """
 
 import asyncio
@@ -16,7 +16,9 @@ from aiohttp.client_reqrep import ConnectionKey
 from hourglass.runtime.cpu_budget import CpuBudget
 
 SLICE_BYTES = 8 * 1024
-"""The most that is parsed in one step. As one-byte chunks, this takes a few milliseconds."""
+"""Maximum number of bytes parsed in one step. In the worst case, a response made of one-byte chunks, a step takes a few
+milliseconds.
+"""
 MAX_RESPONSES = 16
 """The limit on responses to one request, including interim (1xx) ones."""
 
@@ -47,7 +49,7 @@ class MeteredConnector(aiohttp.TCPConnector):
 
 
 class _MeteredHandler(ResponseHandler):
-    """Holds received data back from the parser until the budget allows it, and reads no more in the meantime."""
+    """A response handler that delays parsing until the CPU budget allows it. Reading from the socket pauses meanwhile."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, budget: CpuBudget) -> None:
         super().__init__(loop)

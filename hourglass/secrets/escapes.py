@@ -6,7 +6,7 @@ from html.entities import html5
 
 ALPHANUMERIC = re.compile(r"[0-9A-Za-z]+")
 BACKSLASHES = r"\\{1,8}"
-"""Matches the backslashes of nested escaping, such as a repr inside JSON inside a JSON log line."""
+"""Matches the run of backslashes that results from escaping a text several times, as with JSON inside JSON."""
 SHORT_ESCAPES = {"\n": "n", "\r": "r", "\t": "t", "\b": "b", "\f": "f"}
 MAX_ESCAPE_LENGTH = 64
 
@@ -25,7 +25,7 @@ def escape_tolerant_pattern(piece: str) -> str:
 
 @cache
 def escaped_pattern(character: str) -> str:
-    """Return a pattern for the escapes of a character other than a letter, digit or backslash."""
+    """Return a pattern that matches the escaped forms of a character. It must not be a letter, digit or backslash."""
     code, utf16 = ord(character), character.encode("utf-16-be", "replace").hex()
     names = {name[:-1].lower() for name, text in html5.items() if text == character and name.endswith(";")}
     escapes = [

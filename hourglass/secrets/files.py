@@ -65,7 +65,9 @@ def register_secret_file(path: Path) -> None:
 
 
 def register_environment_secrets(setting: str, environment: Mapping[str, str]) -> None:
-    """Register the secrets in the handlers' or performer's environment variables, and in the files that they name."""
+    """Register the secrets in environment variables for redaction. Secret files that the variables point to are
+    included.
+    """
     for name, secrets in secrets_in_environment(environment).items():
         KNOWN.register(f"{setting}.{name}", secrets)
         if is_secret_file_variable(name, environment[name]):
@@ -73,7 +75,10 @@ def register_environment_secrets(setting: str, environment: Mapping[str, str]) -
 
 
 def decode_secret_text(path: Path, data: bytes) -> str:
-    """Decode file contents that were already read (a pipe can be read only once). Raises ConfigError(KEY_UNUSABLE)."""
+    """Decode the contents of a secret file as text. Raises ConfigError(KEY_UNUSABLE).
+
+    The caller passes the contents, because the file may be a pipe that can be read only once.
+    """
     try:
         return decode_text(data).strip()
     except ValueError as error:
@@ -179,7 +184,9 @@ def copy_permissions(path: Path, like: Path, but: int = 0) -> None:
 
 
 def is_world_accessible(path: Path) -> bool:
-    """Return True if the file is world-readable or world-writable. Group access is allowed, as supervisors use it."""
+    """Return True if all users may read or write the file. Group permissions are ignored, because process supervisors
+    need them.
+    """
     return POSIX and bool(path.stat().st_mode & (stat.S_IROTH | stat.S_IWOTH))
 
 

@@ -19,16 +19,18 @@ MIN_DISTINCT = 4
 they are not treated as secrets.
 """
 MIN_LENGTH_IN_RESULTS = 8
-"""The minimum length of a secret for which a result that contains it is rejected. This exceeds `MIN_LENGTH`, because a
-false positive would stop a phase.
+"""Minimum length of a secret that causes a handler's result to be rejected if the result contains it. Shorter secrets
+could match by chance and stop a phase, so this limit is above `MIN_LENGTH`.
 """
 HEXADECIMAL = re.compile(r"(?:0x)?((?:[0-9a-fA-F]{2}){8,64})")
 PIECE = re.compile(r"[0-9A-Za-z]+|\\+|.", re.DOTALL)
 URL_SAFE = str.maketrans("+/", "-_")
 MAX_NUMBER_BYTES = 64
-"""Longer values are not searched as decimal numbers. Python refuses to format very large integers."""
+"""Maximum size in bytes of a secret that is also searched for as a decimal number. Python refuses to format very large
+integers.
+"""
 WINDOW = 32 * 1024
-"""The number of positions that one step of `search` tries."""
+"""Number of text positions that `search` examines before it pauses."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -56,7 +58,7 @@ class _SecretEncoding:
     anchor: str
     """A substring that escaping never changes. Searching for it first is much faster than running the pattern."""
     is_wrapped: bool = False
-    """True if `search` also looks for the text in `UnwrappedText`."""
+    """True if this encoding is also searched for with line breaks removed from the text. See `UnwrappedText`."""
 
     @cached_property
     def max_length(self) -> int:
@@ -108,7 +110,9 @@ class KnownSecrets:
         return merged
 
     def search(self, text: str) -> Generator[list[tuple[int, int]], None, None]:
-        """Search a long text in short steps. Each yields the spans that it found, which may overlap others."""
+        """Search a long text for secrets, in short steps. Each step yields the positions of its matches, which may
+        overlap.
+        """
         forms = [form for form in self._forms if len(form.text) <= len(text)]
         for form in forms:
             for start in range(0, len(text), WINDOW):
@@ -122,11 +126,11 @@ class KnownSecrets:
             yield from _search_unwrapped(text, wrapped)
 
     def find_leaked_secret_source(self, result: bytes, inputs: Iterable[bytes] = ()) -> str | None:
-        """Return the source of a secret that the result contains, or None.
+        """Return the file or setting whose secret appears in the result, or None.
 
-        Secrets that also occur in the public `inputs` are ignored. Otherwise an attacker could put guesses in the
-        payload of a handler that echoes it, and learn which guess is rejected. A key that several operators share could
-        also be used to stop the phase.
+        Secrets that also occur in the public `inputs` are ignored, for two reasons. An attacker could send guesses to a
+        handler that returns its payload, and see which guess is rejected. An attacker who knows a key shared by several
+        operators could also make them all reject the result.
         """
         leaked = self._find_secrets(result)
         if leaked:

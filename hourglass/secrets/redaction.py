@@ -17,7 +17,9 @@ from hourglass.secrets.known import KNOWN, KnownSecrets
 
 REDACTED = "…"
 LOOKAHEAD = 16 * 1024
-"""How far past a truncation point to search for the rest of a secret. Longer secrets are also registered by line."""
+"""Number of characters past a cut that are searched for secrets when a text is truncated. This finds a secret that
+spans the cut. Longer secrets are also registered line by line.
+"""
 KEPT_AT_EACH_END = 2_048
 """Characters kept at each end when a very long text is shortened for other parties."""
 JSON_STRING = re.compile(r'("[^"\\]*(?:\\.[^"\\]*)*")(:?)')
@@ -49,9 +51,10 @@ TOKEN = re.compile(r"(?<![\w-])(?!0x[0-9a-fA-F]+\b)(?=[\w-]*[A-Za-z])(?=(?:[\w-]
 
 
 class ConfinedText(str):
-    """Text from confined code, from which the secrets that the code can know have been removed.
+    """Text from sandboxed code. The secrets that this code could know have already been removed.
 
-    `redact_for_publication` does not search it for the node's other secrets, because a redaction would confirm a guess.
+    `redact_for_publication` does not search this text for the node's other secrets. Otherwise the code could print a
+    guess and see whether it is redacted.
     """
 
     __slots__ = ()
@@ -69,7 +72,7 @@ def truncate(text: str, limit: int, known: KnownSecrets = KNOWN) -> str:
 
 
 def split_outside_secrets(text: str, at: int, known: KnownSecrets = KNOWN) -> tuple[str, str]:
-    """Split the text at this index, or at the end of a secret that covers it."""
+    """Split the text at the given index. If the index is inside a secret, split after that secret instead."""
     at = next((end for start, end in known.find_secret_spans(text[: at + LOOKAHEAD]) if start < at < end), at)
     return text[:at], text[at:]
 

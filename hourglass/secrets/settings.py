@@ -1,7 +1,8 @@
 """Decides which parts of an operator's settings are secrets. docs/operators/keys.md states the rules for operators.
 
-Keys, passwords and tokens are secrets by their role. URLs, commands and the handlers' environment mix secrets with
-ordinary values such as `ETH/USD`, which honest handlers return and messages quote.
+Keys, passwords and tokens are always secrets. URLs, commands and environment variables can contain both secrets and
+ordinary values, such as `ETH/USD`. Ordinary values must not count as secrets, because they appear in results and
+messages.
 """
 
 import re
@@ -16,8 +17,8 @@ MIN_HIDDEN = 12
 MIN_OPAQUE = 8
 MAX_WORD = 15
 MAX_MIXED = 2
-"""The maximum number of segments that mix letters and digits in an ordinary value. A value with more, such as
-`AB12-CD34-EF56`, is treated as a key.
+"""Maximum number of parts with both letters and digits that a non-secret value may have. A value with more such parts,
+like `AB12-CD34-EF56`, is treated as a key.
 """
 
 SECRET_NAME = re.compile(
@@ -25,10 +26,14 @@ SECRET_NAME = re.compile(
     r"|(?:key|(?<![a-z])(?:pass|pwd|pk|seed|auth|authorization))s?[_-]?\d*$",
     re.IGNORECASE,
 )
-"""Matches names of secret variables. A bare `token` usually means an ERC-20 token; access tokens are found by value."""
+"""Matches the names of variables that hold secrets. The name `token` alone does not match, because it usually means an
+ERC-20 token. Access tokens are recognized by their values instead.
+"""
 URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://(?:(?!,[a-z]+://)[^\s\"<>])+")
 ASSIGNMENT = re.compile(r"""(?<![\w-])(?=([\w-]+)["']?\s*[:=]\s*(?:"([^"]+)"|'([^']+)'|([^\s,;&"']+)))""")
-"""`password=…` in a connection string or a query, `"key": "…"` in JSON, `--api-key=…` in a command."""
+"""Matches a name with an assigned value. Examples are `password=…` in a URL, `"key": "…"` in JSON, and `--api-key=…` in
+a command.
+"""
 SEPARATORS = re.compile(r"""\\n|[\s,;:=&?#@|"'()\[\]{}]+""")
 ADDRESS = re.compile(r"0x[0-9a-fA-F]{40}")
 HASH = re.compile(r"0x[0-9a-fA-F]{64}")
@@ -51,7 +56,7 @@ def secrets_in_credential(text: str) -> Iterator[Secret]:
 
 
 def secrets_in_header(name: str, value: str) -> Iterator[Secret]:
-    """Yield the secrets in an HTTP header's value. A file of headers may also have `Accept: application/json`."""
+    """Yield the secrets in an HTTP header's value. Ordinary headers, such as `Accept: application/json`, have none."""
     if _has_secret_like_name(name, value) or name.lower().endswith(("token", "cookie")):
         return secrets_in_credential(value)
     return _secrets_in_variable(name, value)
@@ -161,7 +166,10 @@ def _token_like_parts(text: str) -> Iterator[Secret]:
 
 
 def _looks_like_token(text: str) -> bool:
-    """Return True unless the text is short, or made of words, numbers, addresses and names like `v3` or `erc20`."""
+    """Return True if the text looks like a random key or access token.
+
+    Short texts do not count. Neither do texts made of words, numbers, addresses and names such as `erc20`.
+    """
     pieces = [piece for piece in re.split(r"[^0-9A-Za-z]+", text) if not ADDRESS.fullmatch(piece)]
     is_plain = sum(map(_has_letters_and_digits, pieces)) <= MAX_MIXED and all(
         SHORT_OR_NUMERIC.fullmatch(piece) or (len(piece) <= MAX_WORD and WORD.fullmatch(piece))

@@ -36,7 +36,7 @@ def log_slow_keystores() -> None:
 
 @contextmanager
 def warn_if_slow(file: Path) -> Iterator[None]:
-    """Warn if the block, which decrypts the keystore, takes too long. Works in any thread."""
+    """Warn the user if decrypting a keystore inside the `with` block takes too long. Works in any thread."""
     timer = Timer(WARN_AFTER_S, lambda: _warning_handler[0](file))
     timer.daemon = True
     timer.start()

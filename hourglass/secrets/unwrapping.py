@@ -19,7 +19,10 @@ BLOCK = 2_048
 
 
 class UnwrappedText:
-    """A text without whitespace and with base64's symbols unescaped. Exhaust `build` before using it."""
+    """A copy of a text with whitespace removed and escaped base64 characters restored.
+
+    Run the `build` generator to its end before using the copy.
+    """
 
     def __init__(self, original: str) -> None:
         self.text = ""
@@ -27,7 +30,7 @@ class UnwrappedText:
         self._starts, self._original_starts = [0], [0]
 
     def build(self) -> Iterator[None]:
-        """Compute `text`, one block per step."""
+        """Compute the `text` attribute in steps, yielding after each block of input."""
         blocks: list[str] = []
         while (start := self._original_starts[-1]) < len(self._original):
             end = start + BLOCK
@@ -40,7 +43,7 @@ class UnwrappedText:
         self.text = "".join(blocks)
 
     def original_span(self, start: int, end: int) -> tuple[int, int]:
-        """Return the part of the original text from which a non-empty span of `text` comes."""
+        """Convert a non-empty range of positions in `text` to the matching range in the original text."""
         return self._locate(start)[0], self._locate(end - 1)[1]
 
     def _locate(self, index: int) -> tuple[int, int]:

@@ -94,7 +94,8 @@ class CachedRead(Generic[T]):
 async def gather_or_cancel(reads: Iterable[Awaitable[T]]) -> list[T]:
     """Run the reads concurrently and return all results.
 
-    Unlike with `asyncio.gather`, the first exception cancels the other reads, which would otherwise slow down a retry.
+    If one read raises an exception, the other reads are cancelled, so that they do not slow down a retry.
+    `asyncio.gather` would leave them running.
     """
     reads = list(reads)
     if len(reads) == 1:

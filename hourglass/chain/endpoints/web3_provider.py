@@ -54,8 +54,8 @@ TRANSPORT_ERRORS = (
 )
 """Exceptions that web3.py providers raise when a response is missing or unreadable."""
 DEFAULT_MIDDLEWARE = tuple(middleware for middleware, _ in RequestManager.get_default_middleware())
-"""web3.py's default middleware, which is bypassed: it requests the chain ID with every call, and rejects blocks of
-proof-of-authority chains.
+"""The names of web3.py's default middleware, which this module skips. That middleware requests the chain ID with every
+call, and rejects blocks of proof-of-authority chains.
 """
 MESSAGE_TOO_BIG_CODE = 1009
 """The WebSocket close code for a message that exceeds the size limit (RFC 6455, 7.4.1)."""
@@ -76,7 +76,9 @@ class Web3Requests:
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     """HTTP headers for the endpoint. They may contain secrets."""
     budget: ResponseBudget | None = None
-    """web3.py parses a response as it arrives, so the budget is charged afterwards."""
+    """The rate limit for response bytes. A response is counted after parsing, because web3.py parses data as it
+    arrives.
+    """
     _connect_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     _retry_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -133,10 +135,10 @@ class Web3Requests:
             await self.budget.charge(len(repr(response)))
 
     async def _send_with_retry(self, method: RPCEndpoint, parameters: list[Any]) -> Any:
-        """Send a request, and retry if the connection was lost. All our requests are idempotent.
+        """Send a request, and retry if the connection was lost. Every request is safe to repeat.
 
-        web3.py also closes the connection if an error response arrives before it is awaited, and then raises that error
-        for every pending request.
+        An error response that arrives early can also make web3.py close the connection. All pending requests then fail
+        with that same error.
         """
         try:
             return await self._send(method, parameters)
@@ -298,7 +300,7 @@ async def subscribe_new_heads(
 ) -> AsyncGenerator[BlockNumber, None]:
     """Subscribe to `newHeads` and yield each new block number. Raises ChainError if the subscription fails.
 
-    The subscription has a dedicated connection, so that a response that breaks the request connection cannot end it.
+    The subscription uses its own connection. It therefore survives when an ordinary request breaks the main connection.
     """
     async with open_without_middleware(url, timeout_s, headers or {}) as requests:
         w3 = requests.w3

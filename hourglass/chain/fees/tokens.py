@@ -71,7 +71,10 @@ ETHER = Currency(None, "ETH", ETHER_DECIMALS)
 
 
 async def read_currency(chain: EvmChain, token: Address | None) -> Currency:
-    """Read a token's symbol and decimals. If they cannot be read, amounts are shown by address in the smallest unit."""
+    """Read a token's symbol and decimals.
+
+    If they cannot be read, the token's address serves as the symbol, and amounts are shown in the smallest unit.
+    """
     if token is None:
         return ETHER
     try:

@@ -50,7 +50,7 @@ class FeeSchedule:
     max_gas_price_wei: int
     submitter_bounty: int
     gas_rate: int
-    """Token units per ether of gas costs."""
+    """The exchange rate for gas costs: the number of token units charged per ether spent on gas."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +77,9 @@ class RewardPool:
     signed_weight: StakeWeight
 
     def share_of(self, weight: int) -> int:
-        """Return the reward share of an operator with this weight. The contract's rounding differs above 152 bits."""
+        """Return the reward of an operator with this stake weight. For weights above 152 bits, the contract rounds
+        differently.
+        """
         return self.amount * weight // self.signed_weight
 
 
@@ -230,8 +232,9 @@ class FeeVault(DeployedContract):
     def build_ecdsa_claim_call(
         self, execution: ExecutionId, phase: PhaseIndex, operator_index: int, signers: tuple[Address, ...]
     ) -> CallContract:
-        """Build a reward claim for an ECDSA operator set. It needs the signer list, of which the vault stores only a
-        hash.
+        """Build a call that claims a reward in an ECDSA operator set.
+
+        The call must include the list of signers, because the vault stores only the list's hash.
         """
         return self.build_call("claimAsSigner", execution, phase, operator_index, signers)
 

@@ -1,5 +1,6 @@
 """Operator tables read from the chain: the members of an operator set, with their keys and stake.
 
-EigenLayer's certificate verifiers store only the Merkle root of a BN254 table. The table is therefore rebuilt from the
-contracts on the chain that holds the stake, as of the table's reference block, and accepted only if the roots match.
+EigenLayer's certificate verifiers store only the Merkle root of a BN254 table. The full table is therefore rebuilt from
+the staking contracts, as they were at the table's reference block. The rebuilt table is accepted only if its root
+matches.
 """

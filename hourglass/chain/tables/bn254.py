@@ -15,7 +15,9 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, OperatorSetId, ReferenceTimestamp
 
 COEFFICIENT_BYTES = 16
-"""Size of each random coefficient. With 128 bits, a wrong key passes the batched check with probability 2⁻¹²⁸."""
+"""Size in bytes of the random coefficients used to check all operators' keys at once. With 128 bits, a wrong key passes
+with probability 2⁻¹²⁸.
+"""
 
 CallVerifier = Callable[[bytes], Awaitable[bytes]]
 """A function that calls the verifier with the given calldata and returns the return data."""

@@ -1,4 +1,4 @@
-"""Reads ECDSA operator tables. The verifier stores every entry, so tables are checked by total stake, not by root."""
+"""Reads ECDSA operator tables. These tables have no Merkle root, so each is checked against its total stake."""
 
 from collections.abc import Awaitable, Callable
 

@@ -38,13 +38,14 @@ CallAtBlock = Callable[[Address, bytes, BlockNumber | None], Awaitable[bytes]]
 """A function that calls a contract at a given block, or at the latest block if None, and returns the return data."""
 
 GENERATOR_REFERENCE_TIMESTAMP = 1
-"""Reference timestamp of EigenLayer's bootstrap (generator) table, which is not an AVS's operator table."""
+"""The reference timestamp that marks EigenLayer's own bootstrap table (the "generator"). That table belongs to no AVS.
+"""
 MAX_CONCURRENT_READS = 32
 """Maximum number of concurrent key lookups. Each takes one request, and more would exceed endpoints' rate limits."""
 RETRY_DELAY_S = 1.0
 RETRY_TIMEOUT_S = 30.0
-"""How long to retry one key lookup at a failing endpoint. Retrying per key is necessary under rate limits: if each
-failure restarted the whole table, the read might never finish.
+"""Seconds for which a failed lookup of one operator's key is retried. Each lookup is retried separately. Restarting the
+whole table after each failure might never finish at a rate-limited endpoint.
 """
 
 
@@ -69,8 +70,8 @@ CORE_CONTRACTS: dict[ChainId, CoreContracts] = {
         cross_chain_registry=Address.parse("0x287381B1570d9048c4B4C7EC94d21dDb8Aa1352a"),
     ),
 }
-"""The proxies in the deployment tables of EigenLayer's README, as of release v1.8.1. Other networks' addresses must be
-configured.
+"""Addresses of EigenLayer's core contracts on known chains. They come from EigenLayer's README for release v1.8.1. On
+other chains, the addresses must be configured.
 
 https://github.com/Layr-Labs/eigenlayer-contracts#deployments
 """

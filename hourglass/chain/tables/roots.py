@@ -1,4 +1,4 @@
-"""Checks whether EigenLayer still accepts the root against which an operator table was proven."""
+"""Checks whether EigenLayer has disabled the Merkle root that an operator table belongs to."""
 
 from typing import Protocol
 

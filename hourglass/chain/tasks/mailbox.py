@@ -97,7 +97,7 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
         return None if event is None else LoggedTaskEvent(*log_position(log), event)
 
     async def task(self, task_hash: TaskHash) -> TaskView | None:
-        """Return a task's latest state. `as_of` and `block` come from the head block, which may be one block older."""
+        """Return a task's latest state. Its `as_of` and `block` fields may be one block older than the other fields."""
         head = await self._head_reads.read(self.address, self.head)
         found = await self.read_one("getTaskInfo", task_hash)
         try:

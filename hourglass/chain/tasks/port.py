@@ -40,7 +40,7 @@ class TaskMailbox(Protocol):
         ...
 
     async def start_block(self) -> BlockNumber:
-        """Return a block before which all created tasks have expired. Raises ChainError."""
+        """Return the block from which to search for open tasks. All earlier tasks have expired. Raises ChainError."""
         ...
 
     async def head(self) -> Block:
@@ -64,7 +64,10 @@ class TaskMailbox(Protocol):
         ...
 
     async def cached_non_signers(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
-        """Return the certificate's non-signers that the verifier has cached, which need no proof. Raises ChainError."""
+        """Return the operators that did not sign the certificate and that the verifier has already stored.
+
+        These operators need no Merkle proof. Raises ChainError.
+        """
         ...
 
     async def build_cache_non_signers_call(

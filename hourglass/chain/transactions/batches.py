@@ -39,10 +39,10 @@ def simulation_gas_limit(calldata: Sequence[bytes]) -> int:
 
 
 def gas_limits_with_proofs(calls: Sequence[SubmitPhaseResult], even_limit: int) -> list[int]:
-    """Return the gas limit of each call in a simulated batch, allowing for non-signer proofs.
+    """Return the gas limit for each call in a simulated batch.
 
-    The first call that proves a non-signer needs extra gas, because the verifier then caches that operator.
-    `even_limit` is the limit that each call would get if the gas were split equally.
+    `even_limit` is each call's share if the gas is split equally. A call needs extra gas if it is the first to list an
+    operator as a non-signer, because the verifier then stores that operator.
     """
     proven, new_proofs = set[object](), []
     for certificate in (call.certificate for call in calls):

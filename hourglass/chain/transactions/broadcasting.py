@@ -31,7 +31,9 @@ from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.workflow.identifiers import TxHash
 
 MAX_SKIPPED_NONCES = 16
-"""Maximum number of consecutive nonces to try for one call. More rejections than this indicate a faulty endpoint."""
+"""Maximum number of nonces to try for one call when the endpoint keeps rejecting them. More rejections indicate a
+faulty endpoint.
+"""
 
 log = Logger()
 
@@ -174,7 +176,7 @@ class Broadcaster:
                         raise
 
     async def _send(self, tracked: TrackedNonce, call: Call | None, fee_plan: TransactionPlan) -> None:
-        """Send one transaction, and keep it in the nonce's record unless an endpoint rejected it."""
+        """Send one transaction and record it under its nonce. A transaction that the endpoint rejects is not kept."""
         known = next(
             (sent for sent in tracked.transactions if (sent.call, sent.plan) == (call, fee_plan)), None
         )

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 POSSIBLY_OUT_OF_GAS = frozenset({Reason.CALL_REFUSED, Reason.CERTIFICATE_REJECTED})
 """Reason codes that can also mean that a call ran out of gas.
 
-A verifier that runs out of gas during a check reports that the check failed.
+A certificate verifier that runs out of gas reports the certificate as invalid.
 """
 
 
@@ -93,10 +93,11 @@ class GasEstimates:
             return await self._estimate_above_cap(transaction, at, refusal)
 
     async def _estimate_above_cap(self, transaction: dict[str, str], at: str, refusal: ChainError) -> int:
-        """Estimate a call that fails with GAS_CAP by retrying with more gas. Raises `refusal` if gas is not the cause.
+        """Estimate the gas of a call that needs more than GAS_CAP, by simulating it with a higher limit.
 
-        Endpoints estimate only up to the chain's limit, but allow more for `eth_call`. A call that needs more than the
-        chain allows raises RevertedError(TOO_MUCH_GAS).
+        Raises the original error, `refusal`, if more gas does not help. Raises RevertedError(TOO_MUCH_GAS) if the call
+        needs more gas than the chain allows. The simulation uses `eth_call`, because endpoints estimate only up to the
+        chain's limit.
         """
         generous = transaction | {"gas": hex(MAX_SIMULATION_GAS)}
         try:
@@ -127,9 +128,10 @@ class GasEstimates:
         return False
 
     async def build_batch(self, calls: "Sequence[SubmitPhaseResult]", sender: Address) -> "Batch | None":
-        """Build a batch from the calls that would succeed together, after pending transactions if any is contested.
+        """Build a batch from the calls that would succeed together.
 
-        The simulation is skipped if recent estimates for similar calls are cached.
+        If another aggregator may have sent one of the calls, the simulation includes pending transactions. The
+        simulation is skipped if recent estimates for similar calls are cached.
         """
         from hourglass.chain.transactions.batches import build_batch
 

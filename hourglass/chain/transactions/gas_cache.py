@@ -1,7 +1,7 @@
 """Caches the simulated gas of result submissions, so that similar submissions can skip simulation.
 
-Simulating a certificate's pairings is half of its cost to an endpoint, and delays the submission. If an unsimulated
-submission reverts, its gas is lost once, and the cache is cleared.
+Simulating a submission delays it and makes up half of its load on the endpoint. Without simulation, a submission may
+revert and waste its gas. The cache is then cleared, so that the next submissions are simulated again.
 """
 
 from collections.abc import Sequence
@@ -36,7 +36,10 @@ class GasEstimateCache:
     """The time and gas of the latest simulation for each cache key."""
 
     def lookup(self, calls: "Sequence[SubmitPhaseResult]", now: float) -> list[int] | None:
-        """Return the cached gas of each call, or None if any call is contested or has no fresh estimate."""
+        """Return the cached gas estimate of each call.
+
+        Returns None if any call has no recent estimate, or may already have been sent by another aggregator.
+        """
         found = []
         for call in calls:
             at, gas = self._latest.get(_cache_key(call), (0.0, 0))

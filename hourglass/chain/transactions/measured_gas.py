@@ -32,12 +32,14 @@ SUBMIT = GasCost(247_778, 1)
 START = GasCost(41_468, 1)
 """The gas cost of each additional phase that a result starts.
 
-The figure is the extra cost of a submission that starts 63 phases, divided by 63.
+It was measured with a result that starts 63 phases.
 """
 NON_SIGNER = GasCost(104_738, 4)
 """The extra gas cost of a certificate for each non-signer that the verifier has not cached yet."""
 NON_SIGNER_LIMIT = NON_SIGNER.gas_at_prices(AMSTERDAM) * 11 // 10
-"""Enough gas for an uncached non-signer on any chain. The extra 10% covers the longer Merkle proofs of large tables."""
+"""An upper bound, for any chain, on the gas that the verifier needs to store one operator that did not sign. It
+includes 10% extra for the longer Merkle proofs of large operator tables.
+"""
 ECDSA_SIGNATURE_BYTES = 65
 ECDSA_SUBMIT = GasCost(95_188, 1)
 """Cost of submitting a result for an ECDSA operator set, excluding the cost per signer."""
@@ -47,7 +49,9 @@ ECDSA_SIGNER = 37_500
 The figure does not come from contracts/snapshots/gas.json, which measures the cheaper local verifier.
 """
 ECDSA_SEARCH = 470
-"""Gas per ECDSA signer and set member, because EigenLayer's verifier searches all members for each signer."""
+"""Gas for comparing one ECDSA signer with one member of the operator set. EigenLayer's verifier searches the member
+list for each signer.
+"""
 STORE_HASHES = GasCost(40_338, 0)
 """Cost of a `storeHashesOnly` call, as measured by `hourglass bench gas`."""
 SETTLE = GasCost(66_200, 1)
@@ -63,10 +67,10 @@ def non_signer_gas(new_slot_gas: int) -> int:
 
 
 def max_certificate_gas(certificate: AnyCertificate, members: int) -> int:
-    """Return an upper bound on the verification gas that depends on the size of the operator set.
+    """Return the maximum extra gas that verifying a certificate can cost for an operator set of this size.
 
-    For a BLS certificate, this is the gas for its non-signers at the Amsterdam fork's prices. For an ECDSA certificate,
-    it is the gas for its signers.
+    A BLS certificate costs gas for each operator that did not sign, at the prices of Ethereum's Amsterdam fork. An
+    ECDSA certificate costs gas for each signer.
     """
     if isinstance(certificate, Certificate):
         return len(certificate.non_signer_witnesses) * NON_SIGNER_LIMIT

@@ -73,7 +73,7 @@ class TrackedNonce:
     call: Call | None
     """The call to be mined, or None if the nonce only has to be consumed to unblock later nonces."""
     since: float
-    """The time at which the current fees were set, or at which the nonce was first tracked."""
+    """The time of the latest fee change for this nonce. Initially, the time at which tracking began."""
     cause: TransactionCause = TransactionCause.CREATOR
     purposes: frozenset[Hashable] = frozenset()
     """Keys that identify what this nonce's calls do, such as completing a specific phase.
@@ -87,7 +87,7 @@ class TrackedNonce:
     """Number of callers waiting for this nonce's outcome."""
     outcome: Outcome | None = None
     used_since: float | None = None
-    """The time at which the chain first reported the nonce as used while no receipt was available."""
+    """The time at which the chain first showed this nonce as used, although no receipt had been found."""
     mined_at: float = float("-inf")
     """The time at which a transaction with this nonce was first seen mined."""
     reported: Receipt | None = None
@@ -122,7 +122,7 @@ class NonceAction(Enum):
     USED = auto()
     """The nonce is consumed: look for a receipt."""
     SETTLED = auto()
-    """The nonce has been consumed for a while: if there is still no receipt, another sender used it."""
+    """The nonce was used some time ago. If there is still no receipt, another sender with the same key used it."""
     MISSING = auto()
     """The nonce is not in the mempool: resend its transaction, or fill the gap."""
     STUCK = auto()
@@ -136,8 +136,8 @@ class NonceTracker:
     fee_bump_after_s: float = 30.0
     """Seconds that a transaction may stay pending before its fees are raised."""
     settle_s: float = 12.0
-    """Seconds that a nonce must be consumed without a receipt before it is attributed to another sender. The delay
-    allows for a load-balanced endpoint on which one node is a block ahead.
+    """Seconds to wait for a receipt after a nonce has been used. Without a receipt by then, another sender is assumed
+    to have used the nonce. The wait is needed because the nodes behind one endpoint can be a block apart.
     """
     poll_interval_s: float = 1.0
     """Seconds between checks of the account's nonces. A transaction that is absent from the mempool for this long is
@@ -151,7 +151,9 @@ class NonceTracker:
     pending: int = field(default=0, init=False)
     """The lowest nonce that was neither mined nor in the mempool, as last reported by the chain."""
     _startup_nonce: int | None = field(default=None, init=False)
-    """The pending nonce at startup; lower nonces belong to a previous run. None before the first read."""
+    """The account's next unused nonce when this process started. Lower nonces belong to a previous run. None until
+    first read.
+    """
     _inconsistent_since: float | None = field(default=None, init=False)
     """The time since which the chain's nonces have contradicted earlier reads."""
     _mined: dict[int, TrackedNonce] = field(default_factory=dict, init=False)
@@ -166,9 +168,9 @@ class NonceTracker:
     def record_account_nonces(self, mined: int, pending: int, now: float) -> bool:
         """Record that all nonces below `mined` are mined, and that those below `pending` are in the mempool.
 
-        Returns False, ignoring the values, if they are implausible: too far apart, or far below earlier reads. Behind a
-        load balancer, a wrong value from one node is soon corrected by another, so a drop is accepted only after
-        `settle_s`.
+        Returns False and ignores the values if they are implausible: too far apart, or far below earlier values. Such
+        values can come from one faulty node behind a load balancer. A large decrease is therefore accepted only if it
+        lasts for `settle_s`.
         """
         ours = max(self.open_nonce_limit, self._startup_nonce or 0)
         is_far = ours - mined > MAX_PENDING_NONCES
@@ -254,8 +256,9 @@ class NonceTracker:
     def find(self, call: Call) -> TrackedNonce | None:
         """Return a tracked nonce whose transaction already performs this call, or None if the call must be sent.
 
-        The nonce is either pending, or mined with a receipt that no caller has received yet. A call that can succeed
-        more than once is not shared between concurrent callers: each caller gets its own transaction.
+        The nonce's transaction is either pending, or mined with a receipt that no caller has received yet. Concurrent
+        callers share a transaction only if the call can succeed just once. Otherwise each caller gets its own
+        transaction.
         """
         for tracked in self._successful_nonces(call):
             # If the receipt was already returned, the caller wants a new transaction.
@@ -307,7 +310,8 @@ class NonceTracker:
     ) -> list[tuple[TrackedNonce, NonceAction]]:
         """Return the nonces that need action, lowest first.
 
-        A pending nonce is resent only if a caller waits for it or for a later nonce, or if it is below `awaited_below`.
+        A transaction is resent only if it is needed. That is the case if a caller waits for its nonce or a later one,
+        or if its nonce is below `awaited_below`.
         """
         self._track_unmined(awaited_below, now)
         awaited = max((entry.nonce + 1 for entry in self.open.values() if entry.waiters), default=0)
@@ -319,7 +323,7 @@ class NonceTracker:
         return [(tracked, action) for tracked, action in found if action is not None]
 
     def _track_unmined(self, until: int, now: float) -> None:
-        """Start tracking every unmined nonce below `until` or below the end of the tracked range, whichever is higher.
+        """Start tracking all unmined nonces below `until`, and any gaps between the nonces that are already tracked.
 
         This picks up transactions that a reorg removed, transactions of a previous run, and unused nonces.
         """

@@ -8,11 +8,15 @@ from hourglass.chain.gas_limits import GAS_CAP, GAS_MARGIN_PERCENT, MAX_SIMULATI
 from hourglass.chain.transactions.plan import TransactionPlan
 
 BASE_FEE_GROWTH = 2
-"""Headroom factor for the base fee, which takes about six full blocks to double (EIP-1559)."""
+"""The factor by which a transaction's maximum fee allows the base fee to rise. Doubling takes about six full blocks
+(EIP-1559).
+"""
 BUMP_PERMILLE = 1_125
 """Fee multiplier for replacing a stuck transaction, in thousandths."""
 MIN_BUMP_PERMILLE = 1_100
-"""Minimum multiplier that nodes require on both fees of a replacement, in thousandths."""
+"""The smallest fee multiplier with which Ethereum nodes accept a replacement transaction, in thousandths. It applies to
+both the maximum fee and the priority fee.
+"""
 LOWEST_REFUNDED_TIP_WEI, HIGHEST_REFUNDED_TIP_WEI = 10**8, 2 * 10**9
 """Minimum and maximum priority fee that the contracts reimburse, in wei per gas.
 

@@ -96,7 +96,9 @@ class TransactionMonitor:
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail)
 
     async def resolve_consumed_nonces(self) -> None:
-        """Resolve consumed nonces that no caller waits for, to release the budget that they reserve."""
+        """Find out the outcome of used nonces that no caller is waiting for. This frees the budget reserved for their
+        gas.
+        """
         due = self.broadcaster.nonces.nonces_needing_action(loop_time())
         used = (NonceAction.USED, NonceAction.SETTLED)
         await self._perform_nonce_actions(

@@ -80,8 +80,8 @@ class TransactionSender:
     _monitor: TransactionMonitor = field(init=False)
     """Polls for receipts, and resends or cancels transactions when due."""
     _pending_batches: dict[TransactionCause, _PendingBatch] = field(default_factory=dict, init=False)
-    """The results queued for the next batch, by cause. Sponsored and third-party results never share a transaction,
-    because each has its own spending limit.
+    """The results waiting for the next batch, grouped by who caused them. Results for the creator and for third parties
+    have separate spending limits, so they never share a transaction.
     """
     _fees: CachedRead[FeeQuote] = field(init=False)
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock, init=False)
@@ -197,7 +197,10 @@ class TransactionSender:
         raise refusal
 
     async def _enqueue_for_batch(self, call: Call, cause: TransactionCause) -> SendResult:
-        """Add a call to the next batch and return the result of sending it. A batch with no waiters is cancelled."""
+        """Add a call to the next batch and return the result of sending it.
+
+        The batch is cancelled if all of its callers stop waiting.
+        """
         group = self._pending_batches.get(cause)
         if group is None or len(group.calls) >= MAX_BATCH_CALLS:
             group = self._pending_batches[cause] = _PendingBatch()

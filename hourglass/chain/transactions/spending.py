@@ -24,8 +24,8 @@ MINUTE_S = 60.0
 MAX_NONCES = 1_024
 """Number of recent transactions whose costs are tracked individually, so that a reorg cannot count a cost twice."""
 CAPPED_COOLDOWN_S = 30.0
-"""Seconds for which third-party calls are rejected without simulation after their limit is hit. Thousands may be
-waiting, and simulating each costs RPC requests.
+"""Seconds for which calls for third parties are rejected at once after their spending limit is reached. Thousands of
+such calls may be waiting, and simulating them would waste RPC requests.
 """
 
 
@@ -144,7 +144,7 @@ class SpendingLimits:
             )
 
     def require_third_party_cap_not_reached(self, cause: TransactionCause) -> None:
-        """Raise ChainError(STRANGERS_CAPPED) if a transaction with this cause recently hit the third-party limit."""
+        """Raise ChainError(STRANGERS_CAPPED) if the spending limit for this kind of third party was reached recently."""
         if loop_time() < self._capped_until.get(cause, 0.0):
             raise ChainError(Reason.STRANGERS_CAPPED)
 

@@ -46,7 +46,10 @@ class StoragePrices:
         return usual + new_slots * (self.slot - STANDARD_SLOT_GAS)
 
     def adjust_gas_limit(self, usual: int, code_bytes: int = 0) -> int:
-        """Scale a gas limit from standard prices to this chain's, add deployment gas, and cap it at `gas_cap`."""
+        """Convert a gas limit from standard storage prices to this chain's prices.
+
+        The gas for deploying code is added, and the result is at most `gas_cap`.
+        """
         return min(usual * self.slot // STANDARD_SLOT_GAS + code_bytes * self.code_byte, self.gas_cap)
 
 
@@ -108,5 +111,7 @@ def _probe_code() -> bytes:
 
 
 SSTORE_OVERHEAD_GAS = 3 + 3 + 2
-"""Gas of the instructions measured along with the SSTORE: two PUSH1 and the second GAS."""
+"""Gas overhead included when the probe measures one storage write (SSTORE). It comes from two PUSH1 instructions and
+one GAS instruction.
+"""
 PROBE_CODE = _probe_code()
