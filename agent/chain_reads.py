@@ -35,8 +35,8 @@ RETRY_TIMEOUT_S = 12.0
 block but rejects the read. One URL may serve several nodes, so a retry can reach a node that is in sync.
 """
 STATE_RETENTION_BLOCKS = 100
-"""Number of recent blocks whose state most nodes keep. If a read of an older block is rejected, the agent assumes that
-the endpoint has pruned the state.
+"""Number of recent blocks whose state an endpoint is expected to have. Most nodes keep 128. If a read of an older block
+is rejected, the agent assumes that the endpoint has pruned the state.
 """
 
 T = TypeVar("T")

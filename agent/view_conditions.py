@@ -47,7 +47,7 @@ class ViewCalls:
         number: BlockNumber,
         results: Sequence[tuple[PhaseIndex, bytes | None]],
     ) -> "ViewCalls | None":
-        """Run the condition's view calls at a block. Return None if the condition has no view calls. Raises ChainError."""
+        """Run the condition's view calls at a block. Return None if there are no such calls. Raises ChainError."""
         calls = dict.fromkeys(leaf for leaf in leaves_of(condition) if isinstance(leaf, CallReturnsTrue))
         if not calls:
             return None

@@ -132,7 +132,7 @@ class Job:
         return not (self.is_outdated or self.task.done() or self.task.cancelling())
 
     def stop(self) -> None:
-        """Cancel the job and stop its process. The job is cancelled only once, so that its cleanup is not interrupted."""
+        """Cancel the job and stop its process. Repeated calls do nothing, so the cleanup is not interrupted."""
         if not self.task.cancelling():
             self.task.cancel()
 

@@ -64,7 +64,7 @@ class Record:
 
 
 def observe(record: Record | None, announced_at: int) -> Record:
-    """Return a release's record, updated from its announcement. Announcing a release again restarts its review delay."""
+    """Return a release's record, updated from its announcement. A new announcement restarts the review delay."""
     if record is None:
         return Record(announced_at)
     if record.announced_at == announced_at:

@@ -51,7 +51,7 @@ class OperatorSigner(Protocol):
 
     @property
     def is_remote(self) -> bool:
-        """True if signing calls another process, such as a remote key service. These signing calls must not be batched."""
+        """True if signing calls another process, such as a remote key service. Such calls must not be batched."""
         ...
 
     def transaction(self) -> AbstractContextManager[None]:

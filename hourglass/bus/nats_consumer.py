@@ -271,7 +271,7 @@ class DurableConsumer:
             self._next_check_at = clock() + CHECK_EVERY_S
 
     async def create_consumer(self) -> ConsumerInfo:
-        """Create the consumer on the server. There are two possible names, and the one that the server permits is used."""
+        """Create the consumer on the server. Two names are possible, and the permitted one is used."""
         try:
             return await self._create_or_update(self.name)
         except BusError as error:

@@ -192,7 +192,7 @@ class NatsStore:
         return capacity if capacity > 0 else bucket.max_bytes
 
     async def _configure_bucket(self, bucket: Bucket) -> int:
-        """Configure the bucket's size and replicas to suit the account and the cluster. Return the capacity in bytes."""
+        """Set the bucket's size and replicas to suit the account and the cluster. Return the capacity in bytes."""
         found = await self.connection.fetch_stream_info(bucket.stream)
         limits = (await self._request(ACCOUNT_INFO, None))["limits"]
         replicas = min(self.connection.config.replicas or BUCKET_REPLICAS, BUCKET_REPLICAS)

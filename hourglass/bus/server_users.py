@@ -186,7 +186,7 @@ def _author_account(
     readers: Iterable[str],
     replicas: int,
 ) -> str:
-    """Render the NATS account of an author. Only requests on the `imported` subjects are forwarded to the main account."""
+    """Render an author's NATS account. Only requests on the `imported` subjects are forwarded to the main account."""
     users = {}
     for name, user in owners.items():
         publish = (

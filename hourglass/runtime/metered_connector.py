@@ -49,7 +49,7 @@ class MeteredConnector(aiohttp.TCPConnector):
 
 
 class _MeteredHandler(ResponseHandler):
-    """A response handler that delays parsing until the CPU budget allows it. Reading from the socket pauses meanwhile."""
+    """A response handler that delays parsing until the CPU budget allows it. Socket reads pause meanwhile."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, budget: CpuBudget) -> None:
         super().__init__(loop)

@@ -54,7 +54,7 @@ TRANSPORT_ERRORS = (
 )
 """Exceptions that web3.py providers raise when a response is missing or unreadable."""
 DEFAULT_MIDDLEWARE = tuple(middleware for middleware, _ in RequestManager.get_default_middleware())
-"""The names of web3.py's default middleware, which this module skips. That middleware requests the chain ID with every
+"""web3.py's default middleware, which this module skips. That middleware requests the chain ID with every
 call, and rejects blocks of proof-of-authority chains.
 """
 MESSAGE_TOO_BIG_CODE = 1009

@@ -96,8 +96,8 @@ class GasEstimates:
         """Estimate the gas of a call that needs more than GAS_CAP, by simulating it with a higher limit.
 
         Raises the original error, `refusal`, if more gas does not help. Raises RevertedError(TOO_MUCH_GAS) if the call
-        needs more gas than the chain allows. The simulation uses `eth_call`, because endpoints estimate only up to the
-        chain's limit.
+        needs more gas than the chain allows. That case is detected with `eth_call`, because endpoints estimate only up
+        to the chain's limit.
         """
         generous = transaction | {"gas": hex(MAX_SIMULATION_GAS)}
         try:

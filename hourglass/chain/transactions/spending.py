@@ -144,7 +144,7 @@ class SpendingLimits:
             )
 
     def require_third_party_cap_not_reached(self, cause: TransactionCause) -> None:
-        """Raise ChainError(STRANGERS_CAPPED) if the spending limit for this kind of third party was reached recently."""
+        """Raise ChainError(STRANGERS_CAPPED) if this kind of third party recently reached its spending limit."""
         if loop_time() < self._capped_until.get(cause, 0.0):
             raise ChainError(Reason.STRANGERS_CAPPED)
 
