@@ -176,8 +176,8 @@ components:
     phase_request:
       name: phase_request
       title: PhaseRequest
-      summary: Requests agents to execute a phase attempt and respond, or to resend their response. It carries the
-        inputs, which agents verify against the on-chain hash.
+      summary: Asks agents to execute a phase attempt and respond. An agent that has already responded resends its
+        response. The request carries the phase's inputs, which agents verify against the on-chain hash.
       headers:
         type: object
         properties:
@@ -221,8 +221,8 @@ components:
               inputs_hash:
                 allOf:
                 - $ref: '#/components/schemas/word'
-                description: The hash of the inputs. For a task, it is computed as for a phase with the same payload
-                  and no dependencies.
+                description: The hash of the phase's inputs. A task's inputs are hashed as if the task were a phase
+                  without dependencies.
               payload:
                 allOf:
                 - $ref: '#/components/schemas/payload'
@@ -249,14 +249,15 @@ components:
               certified:
                 allOf:
                 - $ref: '#/components/schemas/phase_certificates'
-                description: 'For speculative execution: the unmined certificates that will start this phase, in
-                  submission order. Absent if the phase has already started on-chain.'
+                description: The unmined certificates that will start this phase, in submission order. The field
+                  is present only in speculative requests, which are sent before the phase has started on-chain.
               round:
                 oneOf:
                 - $ref: '#/components/schemas/uint32_field'
                 - type: 'null'
-                description: 'For speculative execution: the round in which to sign a handler''s result, if failed
-                  speculation has used up the earlier rounds. Absent means the first speculative round.'
+                description: The round in which agents should sign the result of a speculative request. The field
+                  is present only after wrong predictions have used up earlier rounds. The default is the first
+                  speculative round.
     report_request:
       name: report_request
       title: ReportRequest
@@ -297,8 +298,8 @@ components:
               slot:
                 allOf:
                 - $ref: '#/components/schemas/observation_slot'
-                description: The report's slot, which includes the reference timestamp of the operator table that
-                  the destination chain uses.
+                description: The slot in which the report is signed. The slot also identifies the operator table
+                  that the destination chain uses.
               operator_set:
                 allOf:
                 - $ref: '#/components/schemas/operator_set'
@@ -392,13 +393,13 @@ components:
               certified:
                 allOf:
                 - $ref: '#/components/schemas/phase_certificates'
-                description: 'For speculative execution: the unmined certificates that will start the phase, as
-                  in a phase request.'
+                description: The unmined certificates that will start this phase. The field is present only if the
+                  phase runs speculatively.
     tick_certificate:
       name: tick_certificate
       title: TickCertificate
-      summary: Announces that a tick of a CONTINUOUS phase reached quorum. Agents store it so that no series omits
-        the tick.
+      summary: Announces that a tick of a CONTINUOUS phase reached quorum. Agents store the announcement, and then
+        refuse any series that omits the tick.
       headers:
         type: object
         properties:
@@ -597,8 +598,8 @@ components:
               result:
                 allOf:
                 - $ref: '#/components/schemas/attested'
-                description: 'The signed result: at most 16,384 bytes for a phase. For a tick, it is the tick''s
-                  value in the series encoding.'
+                description: The signed result. A phase's result has at most 16,384 bytes. A tick's result is its
+                  value, encoded as in the series.
               signature:
                 allOf:
                 - $ref: '#/components/schemas/signature'

@@ -156,7 +156,7 @@ def temporary_folder() -> Iterator[Path]:
 
 
 @asynccontextmanager
-async def start_local_network(
+async def start_local(
     plan: NetworkPlan,
     announce: Callable[[str], None] = lambda _: None,
     prepare: Callable[[LocalNetwork], Awaitable[None]] | None = None,

@@ -53,6 +53,6 @@ def test_the_calls_are_where_existing_performers_serve_them() -> None:
 
 
 def test_a_task_s_id_is_text_of_sixty_six_bytes() -> None:
-    text = CASES[0]["fields"]["format_task_id"]
+    text = CASES[0]["fields"]["task_id"]
     assert format_task_id(raw(text)) == text.encode()
     assert len(format_task_id(raw(text))) == 66

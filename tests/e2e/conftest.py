@@ -10,7 +10,7 @@ from local_network_driver import WEIGHTS, WORKFLOWS, LocalNetworkDriver, Start, 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.testing.deployment import OperatorSetRef
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 
 
 @pytest.fixture
@@ -47,7 +47,7 @@ async def start() -> AsyncIterator[Start]:
                 block_s=block_s,
                 pace=pace or {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5},
             )
-            network = await stack.enter_async_context(start_local_network(plan))
+            network = await stack.enter_async_context(start_local(plan))
             config = load_network(network.network_file)
             chain = await stack.enter_async_context(EvmChain.connect(config.chain))
             return LocalNetworkDriver(network, chain, config)

@@ -31,7 +31,7 @@ from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_feed
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network, temporary_folder
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local, temporary_folder
 from hourglass.testing.nats_server import free_port
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
@@ -190,7 +190,7 @@ async def running(
             for number, weight in enumerate(WEIGHTS, 1)
         )
         plan = NetworkPlan(operators, aggregators=2, chains=2, block_s=block_s, api_port=await free_port())
-        network = await stack.enter_async_context(start_local_network(plan))
+        network = await stack.enter_async_context(start_local(plan))
         config = load_network(network.network_file)
         home = await stack.enter_async_context(EvmChain.connect(config.chain))
         other = await stack.enter_async_context(open_remote_deliveries(config.chains[0].to_chain_config()))

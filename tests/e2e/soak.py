@@ -18,7 +18,7 @@ from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.network import WEIGHTS
 from hourglass.devtools.bench.phase import WORKFLOW
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 
@@ -55,7 +55,7 @@ async def soak(seconds: float) -> None:
         spec = f"{file}:echo"
         plans = tuple(OperatorPlan(f"operator-{n + 1}", weight, (spec,)) for n, weight in enumerate(WEIGHTS))
         async with (
-            start_local_network(NetworkPlan(plans)) as network,
+            start_local(NetworkPlan(plans)) as network,
             open_silent_payer(load_network(network.network_file)) as payer,
         ):
             await payer.sender.send(RegisterWorkflow(load_workflow(spec).compile()))

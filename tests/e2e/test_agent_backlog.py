@@ -13,7 +13,7 @@ from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.execution import ExecutionStatus
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
@@ -31,7 +31,7 @@ async def test_returning_agent_skips_expired_requests_and_signs_an_old_open_phas
 ) -> None:
     operators = tuple(OperatorPlan(f"operator-{stake}", stake, (SINGLE, UNANIMOUS)) for stake in (90, 10))
     async with (
-        start_local_network(NetworkPlan(operators, secured=True)) as network,
+        start_local(NetworkPlan(operators, secured=True)) as network,
         faulty_endpoint(network.anvil.rpc_url) as endpoint,
         EvmChain.connect((config := load_network(network.network_file)).chain) as chain,
     ):

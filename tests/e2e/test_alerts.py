@@ -13,7 +13,7 @@ from webhook_receiver import TOKEN, Pager, open_pager
 from aggregator.metrics import MIN_PHASE_SAMPLES
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 
 pytestmark = pytest.mark.soak
 
@@ -68,7 +68,7 @@ async def small_network(spec: str, pager: Pager, folder: Path) -> AsyncIterator[
             file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | {"alerts": alerts}))
 
     operators = (OperatorPlan("operator-1", 800, (spec,)), OperatorPlan("operator-2", 200, (spec,)))
-    async with start_local_network(NetworkPlan(operators), prepare=prepare) as network:
+    async with start_local(NetworkPlan(operators), prepare=prepare) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             yield LocalNetworkDriver(network, chain, config)

@@ -27,7 +27,7 @@ from hourglass.testing.local_network import (
     LocalNode,
     NetworkPlan,
     OperatorPlan,
-    start_local_network,
+    start_local,
 )
 from hourglass.testing.node_processes import STOP_TIMEOUT_S
 from hourglass.testing.process_group import child_process_group
@@ -66,6 +66,7 @@ def core(tmp_path: Path) -> Core:
         shutil.copytree(ROOT / package, source / package)
     for name in DELETED:
         shutil.rmtree(source.joinpath(*name.split(".")))
+    (source / "hourglass" / "pytest_plugin.py").unlink()  # the test kit's entry point
     shutil.copy(ROOT / "pyproject.toml", source)
 
     # PYTHONPATH is not enough: the editable install's import hook would find the deleted packages in the checkout.
@@ -129,7 +130,7 @@ async def test_core_completes_all_five_phase_types(core: Core) -> None:
     nodes: list[LocalNode] = []
 
     async def take_over_nodes(network: LocalNetwork) -> None:
-        """Keep the nodes' keys and settings, but prevent `start_local_network` from starting them from the full
+        """Keep the nodes' keys and settings, but prevent `start_local` from starting them from the full
         tree."""
         nodes.extend([*network.aggregators, *network.agents])
         network.aggregators.clear()
@@ -140,7 +141,7 @@ async def test_core_completes_all_five_phase_types(core: Core) -> None:
 
     async with AsyncExitStack() as stack:
         plan = NetworkPlan(operators, operator_sets=(1, 2, 3))
-        network = await stack.enter_async_context(start_local_network(plan, prepare=take_over_nodes))
+        network = await stack.enter_async_context(start_local(plan, prepare=take_over_nodes))
         for node in nodes:
             await stack.enter_async_context(running(core, node))
         # A new journal signs nothing that started in the same second as its agent.

@@ -26,7 +26,7 @@ from hourglass.extensions.delivery.contracts.port import Delivered
 from hourglass.monitoring.status_client import build_request
 from hourglass.project.workflow_files import load_workflow
 from hourglass.runtime.http_fetch import fetch
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
@@ -127,7 +127,7 @@ async def scene() -> AsyncIterator[Scene]:
     async with AsyncExitStack() as stack:
         pace = {"solicit_s": 0.5, "turn_s": TURN_S, "resubmit_s": 0.5}
         plan = NetworkPlan((OperatorPlan("operator-1", 100, (SPEC, WAITS)),), aggregators=2, pace=pace)
-        network = await stack.enter_async_context(start_local_network(plan))
+        network = await stack.enter_async_context(start_local(plan))
         config = load_network(network.network_file)
         chain = await stack.enter_async_context(EvmChain.connect(config.chain))
         assert config.chain.deliveries is not None

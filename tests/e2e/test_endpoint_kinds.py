@@ -9,7 +9,7 @@ from local_network_driver import WORKFLOWS, LocalNetworkDriver
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.execution import ExecutionStatus
 
 pytestmark = pytest.mark.soak
@@ -23,7 +23,7 @@ async def test_a_network_goes_on_when_its_chain_s_node_is_restarted(
     kind: Literal["ws", "ipc"], tmp_path: Path
 ) -> None:
     plan = NetworkPlan((OperatorPlan("operator-1", 100, (SPEC,)),), endpoint=kind)
-    async with start_local_network(plan) as network:
+    async with start_local(plan) as network:
         config = load_network(network.network_file)
         assert not config.chain.rpc_url.startswith("http")
         async with EvmChain.connect(config.chain) as chain:

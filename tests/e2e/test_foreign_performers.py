@@ -16,7 +16,7 @@ from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox
 from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
 from hourglass.testing.task_mailbox import TaskTerms, create_task
 from hourglass.workflow.execution import ExecutionStatus
@@ -51,7 +51,7 @@ async def playing(
         OperatorPlan(f"operator-{number}", weight, **code)
         for number, (weight, code) in enumerate(zip(WEIGHTS, codes, strict=True), start=1)
     )
-    async with start_local_network(NetworkPlan(operators, pace=PACE, tasks={1: terms})) as network:
+    async with start_local(NetworkPlan(operators, pace=PACE, tasks={1: terms})) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             mailbox = await open_mailbox(chain, config.chain)

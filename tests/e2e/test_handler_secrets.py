@@ -10,7 +10,7 @@ from local_network_driver import LocalNetworkDriver
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
 from hourglass.workflow.execution import ExecutionStatus
 
@@ -51,7 +51,7 @@ async def test_no_secret_of_a_handler_reaches_the_bus_a_log_or_a_signature(
         OperatorPlan("python", {1: 1}, (python,), environment | {"SOURCE_API_KEY": f"{KEYS['python']}\n"}),
         OperatorPlan("grpc", {2: 1}, (), performer=performer),
     )
-    async with start_local_network(NetworkPlan(operators, (1, 2), pace={"solicit_s": 0.5})) as network:
+    async with start_local(NetworkPlan(operators, (1, 2), pace={"solicit_s": 0.5})) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             play = LocalNetworkDriver(network, chain, config)

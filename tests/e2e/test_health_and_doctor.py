@@ -37,7 +37,7 @@ from hourglass.testing.local_network import (
     LocalNode,
     NetworkPlan,
     OperatorPlan,
-    start_local_network,
+    start_local,
 )
 from hourglass.testing.nats_server import HOSTS, authorize_nodes, free_port
 from hourglass.testing.node_files import NodeFolder, OperatorSecrets
@@ -92,7 +92,7 @@ async def watched(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Wat
     async with (
         open_pager() as pager,
         AsyncExitStack() as proxy,
-        start_local_network(NetworkPlan(operators, secured=True), prepare=prepare) as network,
+        start_local(NetworkPlan(operators, secured=True), prepare=prepare) as network,
     ):
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:

@@ -23,7 +23,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.errors import RevertedError
 from hourglass.testing.deployment import ECDSA_TABLE, PUBLISH_GAS_PER_OPERATOR, SETUP_GAS, DeploymentScript
-from hourglass.testing.local_network import LocalNode, NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import LocalNode, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ChainTime, ExecutionId
 
@@ -91,7 +91,7 @@ async def walk(tmp_path: Path) -> AsyncIterator[Walk]:
         for number, stake in enumerate(STAKES, start=1)
     )
     pace = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}
-    async with start_local_network(NetworkPlan(operators, secured=True, pace=pace)) as network:
+    async with start_local(NetworkPlan(operators, secured=True, pace=pace)) as network:
         (tmp_path / "network.yaml").symlink_to(network.network_file)
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:

@@ -18,7 +18,7 @@ from hourglass.chain.tasks.values import TaskStatus
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.testing.deployment import OperatorSetRef
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
 from hourglass.testing.task_mailbox import TaskTerms, create_task
 from hourglass.workflow.execution import ExecutionStatus
@@ -64,7 +64,7 @@ async def play(gates: list[Path]) -> AsyncIterator[LocalNetworkDriver]:
         tasks={1: TaskTerms()},
         api_port=await free_port(),
     )
-    async with start_local_network(plan) as network:
+    async with start_local(plan) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             yield LocalNetworkDriver(network, chain, config)

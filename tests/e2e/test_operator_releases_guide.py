@@ -22,7 +22,7 @@ from hourglass.cli.common.sending import open_silent_payer
 from hourglass.monitoring.status_client import fetch_status
 from hourglass.releases.bundle import Bundle
 from hourglass.runtime.http_fetch import Request, fetch
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
@@ -60,7 +60,7 @@ async def test_operator_reviews_approves_and_rejects_releases(tmp_path: Path) ->
 
     plan = NetworkPlan(plans, pace={"solicit_s": 0.5}, secured=True)
     async with (
-        start_local_network(plan, prepare=prepare) as network,
+        start_local(plan, prepare=prepare) as network,
         open_silent_payer(load_network(network.network_file)) as payer,
         NatsBus.connect(payer.network.bus) as bus,
     ):

@@ -18,7 +18,7 @@ from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.chain.tasks.values import TaskStatus
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.task_mailbox import TaskTerms, create_task
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
@@ -170,7 +170,7 @@ async def test_phases_and_their_ticks_and_plain_tasks_count_on_both_curves(
         tasks={1: TaskTerms(curve=curve)},
         pace={"solicit_s": 0.5},
     )
-    async with start_local_network(plan) as network, AsyncExitStack() as stack:
+    async with start_local(plan) as network, AsyncExitStack() as stack:
         config = load_network(network.network_file)
         chain = await stack.enter_async_context(EvmChain.connect(config.chain))
         play = LocalNetworkDriver(network, chain, config)

@@ -23,7 +23,7 @@ from hourglass.client.execution import Execution
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.stream_feed import read_feed
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow import abi
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.execution import ExecutionStatus
@@ -108,7 +108,7 @@ async def author_on(folder: Path, *operators: OperatorPlan, secured: bool = Fals
     (project / "hourglass.yaml").write_text("workflows: [workflow.py:ticker, workflow.py:escrow]\n")
     application.write_text(SOURCE.format(code=0, feed=""))
     ticker, escrow = (load_workflow(f"{application}:{name}") for name in ("ticker", "escrow"))
-    async with start_local_network(NetworkPlan(operators, operator_sets=(1,), secured=secured)) as network:
+    async with start_local(NetworkPlan(operators, operator_sets=(1,), secured=secured)) as network:
         config, secret = load_network(network.network_file), network.deployment.admin.secret
         address = config.chain.rpc_url, config.chain.state_machine
         async with (

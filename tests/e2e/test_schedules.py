@@ -24,7 +24,7 @@ from hourglass.cli.schedule.declared import start_declared_schedules
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
@@ -53,7 +53,7 @@ async def test_each_occurrence_starts_once_despite_aggregator_crashes_and_reorgs
     """Three schedules and a source of events; how many occurrences there were is printed (`pytest -s`)."""
     pace = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}
     plan = NetworkPlan((OperatorPlan("operator-1", 100, (SPEC, MOVED)),), aggregators=2, pace=pace)
-    async with start_local_network(plan) as network:
+    async with start_local(plan) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             play = LocalNetworkDriver(network, chain, config)
@@ -175,7 +175,7 @@ async def log_in_bursts(sender: TransactionSender, emitter: Address) -> None:
 
 async def test_each_event_starts_one_execution_and_a_forged_event_is_refused() -> None:
     plan = NetworkPlan((OperatorPlan("operator-1", 100, (MOVED,)),), aggregators=2, pace={"turn_s": 1.0})
-    async with start_local_network(plan) as network:
+    async with start_local(plan) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             play = LocalNetworkDriver(network, chain, config)
@@ -231,7 +231,7 @@ async def test_each_result_of_another_workflow_starts_one_execution_and_a_strang
     served = (f"{WORKFLOWS / 'after.py'}:oracle", f"{WORKFLOWS / 'after.py'}:desk")
     oracle, desk = map(load_workflow, served)
     plan = NetworkPlan((OperatorPlan("operator-1", 100, served),), pace={"turn_s": 1.0})
-    async with start_local_network(plan) as network:
+    async with start_local(plan) as network:
         config = load_network(network.network_file)
         (row,) = await start_declared_schedules(config, desk, "10")
         assert row["every"] == "result of oracle: update"

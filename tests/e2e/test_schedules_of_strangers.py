@@ -25,7 +25,7 @@ from hourglass.extensions.schedules.contracts.status_reader import diagnose_sche
 from hourglass.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, PhaseIndex
@@ -100,7 +100,7 @@ class Scene:
 @asynccontextmanager
 async def scene(*served: str) -> AsyncIterator[Scene]:
     plan = NetworkPlan((OperatorPlan("operator-1", 100, served),), aggregators=1, pace={"turn_s": 1.0})
-    async with start_local_network(plan) as network:
+    async with start_local(plan) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             assert config.chain.schedules is not None

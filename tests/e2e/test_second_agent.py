@@ -12,7 +12,7 @@ from local_network_driver import LocalNetworkDriver
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.monitoring.probe import check_node
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
 from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.execution import ExecutionStatus
@@ -39,7 +39,7 @@ def reasons(second: NodeProcess) -> list[str]:
 async def test_a_second_agent_signs_nothing_until_the_first_has_gone(workflows: Path, tmp_path: Path) -> None:
     spec = f"{workflows / 'single.py'}:single"
     port = await free_port()
-    async with start_local_network(NetworkPlan((OperatorPlan("operator-1", 100, (spec,)),))) as network:
+    async with start_local(NetworkPlan((OperatorPlan("operator-1", 100, (spec,)),))) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             play, first = LocalNetworkDriver(network, chain, config), network.agents[0].process

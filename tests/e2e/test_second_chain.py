@@ -36,7 +36,7 @@ from hourglass.extensions.delivery.status_client import fetch_remote_deliveries,
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.runtime.http_fetch import Request, fetch
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.second_chain import SecondChain
 from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -126,7 +126,7 @@ async def two_chains() -> AsyncIterator[TwoChains]:
     operators = tuple(OperatorPlan(f"operator-{number}", 100, (SPEC, SETTLED)) for number in range(1, 4))
     async with AsyncExitStack() as stack:
         plan = NetworkPlan(operators, aggregators=2, pace=PACE, chains=2)
-        network = await stack.enter_async_context(start_local_network(plan))
+        network = await stack.enter_async_context(start_local(plan))
         config = load_network(network.network_file)
         chain = await stack.enter_async_context(EvmChain.connect(config.chain))
         remote = await stack.enter_async_context(open_remote_deliveries(config.chains[0].to_chain_config()))

@@ -12,7 +12,7 @@ from commands import PATIENCE_S, run
 
 from hourglass.cli.local.dev import network_plan, serve_example_prices
 from hourglass.project.contract_addresses import LOCAL_CHAIN, write_addresses
-from hourglass.testing.local_network import LocalNetwork, start_local_network
+from hourglass.testing.local_network import LocalNetwork, start_local
 from hourglass.workflow.identifiers import Address
 
 CHAIN_ID = 17_000
@@ -39,7 +39,9 @@ def write_down(network: LocalNetwork, project: Path) -> None:
         "state_machine": str(deployed.state_machine),
         "deliveries": str(deployed.deliveries),
         "schedules": str(deployed.schedules),
+        "releases": str(deployed.releases),
     }
+    settings["bus"] = {"url": network.nats.url}
     (project / "network.yaml").write_text(yaml.safe_dump(settings), "utf-8")
     key = project / "owner.key"
     key.write_text(deployed.admin.secret.hex())
@@ -60,12 +62,13 @@ async def test_the_feed_on_another_chain_has_its_price(tmp_path: Path) -> None:
 
     async def prepare(network: LocalNetwork) -> None:
         write_down(network, project)
-        # Operators get the folder with the addresses that this adds.
         await follow(commands[0])
 
     async with serve_example_prices() as url:
         plan = replace(network_plan(url, (f"{project}/workflow.py",), 3, {}), chain_id=CHAIN_ID)
-        async with start_local_network(plan, prepare=prepare) as network:
+        # Operators get the code only as a release.
+        operators = tuple(replace(operator, workflows=(), releases={}) for operator in plan.operators)
+        async with start_local(replace(plan, operators=operators), prepare=prepare) as network:
             for command in commands[1:]:
                 await follow(command)
             await network.anvil.increase_time(FIVE_MINUTES_S)

@@ -20,7 +20,7 @@ from hourglass.cli.local.project import LocalProject
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.local_network import LocalNetwork, start_local_network
+from hourglass.testing.local_network import LocalNetwork, start_local
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ExecutionId
@@ -81,7 +81,7 @@ async def test_template_services_miss_no_tick_and_deliver_with_slow_blocks(tmp_p
 
     async with serve_example_prices() as feed_url:
         plan = replace(network_plan(feed_url, specs, 5, {}), block_s=BLOCK_S)
-        async with start_local_network(plan, prepare=prepare) as network:
+        async with start_local(plan, prepare=prepare) as network:
             config = load_network(network.network_file)
             async with EvmChain.connect(config.chain) as chain:
                 await _watch_and_report(LocalNetworkDriver(network, chain, config), projects, specs)

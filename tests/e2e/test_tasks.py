@@ -15,7 +15,7 @@ from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox
 from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskVerified, TaskView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.task_mailbox import TaskTerms, create_task
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, OperatorSetId
@@ -43,7 +43,7 @@ async def playing(
         tasks={1: terms},
         ecdsa_sets=(1,) if ecdsa else (),
     )
-    async with start_local_network(plan) as network:
+    async with start_local(plan) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             mailbox = await open_mailbox(chain, config.chain)

@@ -23,7 +23,7 @@ from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address
@@ -95,7 +95,7 @@ class Scene:
 @asynccontextmanager
 async def scene(*names):
     plan = NetworkPlan((OperatorPlan("operator-1", 100, tuple(f"{FILE}:{name}" for name in names)),))
-    async with start_local_network(plan) as network:
+    async with start_local(plan) as network:
         config = load_network(network.network_file)
         async with (
             EvmChain.connect(config.chain) as chain,

@@ -18,7 +18,7 @@ from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.chain.tasks.values import TaskStatus
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.task_mailbox import TaskTerms, create_task
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
@@ -116,7 +116,7 @@ async def test_an_expired_task_is_explained_too_and_what_cannot_be_answered_is_a
     )
     plan = NetworkPlan(operators, tasks={1: TaskTerms(sla_s=600)}, pace={"solicit_s": 0.5})
     async with (
-        start_local_network(plan) as network,
+        start_local(plan) as network,
         EvmChain.connect(load_network(network.network_file).chain) as chain,
     ):
         config = load_network(network.network_file)

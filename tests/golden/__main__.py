@@ -24,7 +24,7 @@ from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox
 from hourglass.chain.tasks.values import TaskHash, TaskStatus
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.task_mailbox import TaskTerms, create_task
 from hourglass.workflow.identifiers import ExecutionId, OperatorSetId
 from messages.subjects import PHASES, RESPONSES, STREAMS, agent_consumer_name, aggregator_consumer_name
@@ -54,7 +54,7 @@ async def main() -> None:
         tasks={1: TaskTerms(sla_s=20)},
         pace={"solicit_s": 1.0, "turn_s": 1.0, "resubmit_s": 0.5},
     )
-    async with start_local_network(plan) as network:
+    async with start_local(plan) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             mailbox = await open_mailbox(chain, config.chain)

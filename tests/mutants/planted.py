@@ -62,9 +62,9 @@ BYZANTINE = (
         "speculative requests skip the event check",
         "a request with `certified` set gets signatures for an event that never happened",
         "agent/verification/pipeline.py",
-        "    payload = await io.check_cause(_origin(slot, message, snapshot))\n",
+        "    payload = await io.check_cause(_execution_origin(slot, message, snapshot))\n",
         '    is_speculative = getattr(message, "certified", None) is not None\n'
-        "    payload = None if is_speculative else await io.check_cause(_origin(slot, message, snapshot))\n",
+        "    payload = None if is_speculative else await io.check_cause(_execution_origin(slot, message, snapshot))\n",
         symptom="its starting event never happened",
     ),
     Mutant(
@@ -87,8 +87,8 @@ BYZANTINE = (
         "only aggregators check who started a stream",
         "one request makes operators work a third party's stream",
         "agent/causes.py",
-        "        if (origin.is_stream or has_stream) and not await self.authorization.sponsors(creator, execution):",
-        "        if False:",
+        "        if (origin.is_stream or has_stream) and not await",
+        "        if False and not await",
         symptom="did not authorize the stream's starter",
     ),
 )
@@ -128,8 +128,8 @@ MUTANTS = (
         "a tick gets two values",
         "an operator signs another one in each round, and two certificates contradict each other",
         SIGNER,
-        "        if not shares_result(slot):",
-        "        if slot.tick or not shares_result(slot):",
+        "        if not is_single_result_round(slot):",
+        "        if slot.tick or not is_single_result_round(slot):",
     ),
     Mutant(
         "ticks wait for blocks",
@@ -212,8 +212,8 @@ MUTANTS = (
         "strangers may observe",
         "observations from outside the operator table are accepted",
         CHECKS,
-        "    if table.index_of(observation.operator) is None:\n        return Rejection(Reason.NOT_A_MEMBER, operator)\n    return reject_unless(\n        is_authentic(",
-        "    return reject_unless(\n        table.index_of(observation.operator) is None\n        or is_authentic(",
+        "    if table.index_of(observation.operator) is None:\n        return Rejection(Reason.NOT_A_MEMBER, operator)\n    return reject_unless(\n        is_observation_authentic(",
+        "    return reject_unless(\n        table.index_of(observation.operator) is None\n        or is_observation_authentic(",
     ),
     Mutant(
         "a second proposal in one round is accepted",
@@ -233,7 +233,7 @@ MUTANTS = (
         "tick certificates are not verified",
         "an aggregator can invent a tick's value",
         STEPS,
-        "        return await self._checks.are_signed(ticks, scope, default_backend())",
+        "        return await self._checks.verify_tick_signatures(ticks, scope, default_backend())",
         "        return True",
     ),
     Mutant(
@@ -261,7 +261,7 @@ MUTANTS = (
         "no aggregator takes over",
         "if the first in line is down, nobody submits",
         SESSION,
-        "            self._submit_at = now + max(0.0, self._rotation_position() * self._turn_s - passed_s)",
+        "            self._submit_at = now + max(0.0, self._rotation_position() * self._leader_turn_s - passed_s)",
         "            self._submit_at = now + self._rotation_position() * 1_000_000",
     ),
     Mutant(
@@ -282,8 +282,8 @@ MUTANTS = (
         "any aggregator may propose in any round",
         "the turns are not checked",
         CHECKS,
-        "        recover_signer(digest_of(proposal), proposal.signature) == expected == proposal.aggregator,",
-        "        recover_signer(digest_of(proposal), proposal.signature) == proposal.aggregator,",
+        "        == expected\n        == proposal.aggregator,",
+        "        == proposal.aggregator,",
     ),
     Mutant(
         "an aggregator accepts signatures for other slots",
@@ -318,7 +318,7 @@ MUTANTS = (
         "a nonce is used for two calls",
         "the sender looks only at the chain, not at what it has just sent",
         NONCES,
-        "        return max(self.pending, self.end)\n",
+        "        return max(self.pending, self.open_nonce_limit)\n",
         "        return self.pending\n",
     ),
     Mutant(

@@ -79,11 +79,11 @@ async def _run_demo(template: str) -> None:
         code = ast.parse((folder / template / "workflow.py").read_text("utf-8"))
         out.print(f"{ast.get_docstring(code)}\n", style="bold")
         # Import after the first output, because the import takes almost a second.
-        from hourglass.testing.local_network import start_local_network
+        from hourglass.testing.local_network import start_local
 
         async with (
             serve_example_prices(PRICES_CENTS) as feed_url,
-            start_local_network(
+            start_local(
                 _plan_with_faulty_operator(feed_url, folder / template, project.specs),
                 lambda message: out.print(parse_markup(f"  [green]✓[/green] {escape(message)}")),
                 project.prepare,

@@ -195,12 +195,12 @@ def dev(
 async def _run_dev_network(
     plan: "Callable[[str], Awaitable[NetworkPlan]]", served: tuple[str, ...], project: LocalProject | None
 ) -> None:
-    from hourglass.testing.local_network import start_local_network
+    from hourglass.testing.local_network import start_local
 
     async with serve_example_prices() as feed_url:
         resolved_plan = await plan(feed_url)
         print_note("Starting a local network …")
-        async with start_local_network(
+        async with start_local(
             resolved_plan,
             lambda message: err.print(f"  {message}", style="dim"),
             None if project is None else project.prepare,

@@ -24,7 +24,7 @@ from hourglass.client.registration import register
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.project.workflow_files import load_workflow
 from hourglass.records.sources import Sources
-from hourglass.testing.local_network import POLL_INTERVAL_S, LocalNetwork, start_local_network
+from hourglass.testing.local_network import POLL_INTERVAL_S, LocalNetwork, start_local
 from hourglass.testing.mock_http import MockHttp
 from hourglass.testing.mock_server import serve_mock
 from hourglass.testing.story import LocalChain
@@ -124,7 +124,7 @@ async def start_project_network(
         )
         if settings.dev.sandbox:
             plan = await with_sandbox(plan, folder, warnings.warn)
-        nodes = await stack.enter_async_context(start_local_network(plan, prepare=prepare))
+        nodes = await stack.enter_async_context(start_local(plan, prepare=prepare))
         config = load_network(nodes.network_file)
         chain = await stack.enter_async_context(EvmChain.connect(config.chain))
         sender = TransactionSender.from_config(chain, nodes.deployment.admin, config.chain)

@@ -15,7 +15,7 @@ from hourglass.testing.local_network import (
     LocalNetwork,
     NetworkPlan,
     OperatorPlan,
-    start_local_network,
+    start_local,
     temporary_folder,
 )
 from hourglass.workflow.identifiers import ExecutionId
@@ -42,7 +42,7 @@ async def start_bench_network(
         specs = tuple(f"{folder / name}.py:{name}" for name in code)
         plans = tuple(OperatorPlan(f"operator-{n + 1}", WEIGHTS[n], specs) for n in range(operators))
         async with (
-            start_local_network(NetworkPlan(plans, **plan), prepare=prepare) as network,
+            start_local(NetworkPlan(plans, **plan), prepare=prepare) as network,
             open_silent_payer(load_network(network.network_file)) as payer,
         ):
             for spec in specs:

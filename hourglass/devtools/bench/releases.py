@@ -22,7 +22,7 @@ from hourglass.devtools.bench.network import WEIGHTS
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.releases.limits import MIB
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network, temporary_folder
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local, temporary_folder
 
 WORKFLOW = """\
 from hourglass import Context, Workflow
@@ -54,7 +54,7 @@ async def measure(operators: int, releases: int) -> list[dict[str, Any]]:
     )
     with temporary_folder() as folder:
         async with (
-            start_local_network(NetworkPlan(plans)) as network,
+            start_local(NetworkPlan(plans)) as network,
             open_silent_payer(load_network(network.network_file)) as payer,
         ):
             agents = [node.process.pid or 0 for node in network.agents]

@@ -14,11 +14,11 @@ import sys
 
 async def main(spec: str, operators: int, aggregators: int) -> None:
     """Start the network, print its description, and wait until standard input is closed."""
-    from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+    from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 
     weights = (400, 250, 150, 120, 80)
     plans = tuple(OperatorPlan(f"operator-{n + 1}", weights[n], (spec,)) for n in range(operators))
-    async with start_local_network(NetworkPlan(plans, aggregators=aggregators)) as network:
+    async with start_local(NetworkPlan(plans, aggregators=aggregators)) as network:
         server = network.nats.process
         started = {
             "rpc_url": network.anvil.rpc_url,

@@ -22,7 +22,7 @@ from hourglass.testing.local_network import (
     LocalNode,
     NetworkPlan,
     OperatorPlan,
-    start_local_network,
+    start_local,
 )
 from hourglass.testing.nats_server import free_port
 from hourglass.testing.node_processes import NodeProcess
@@ -164,7 +164,7 @@ async def set_stage(tell: Callable[[str], None]) -> AsyncIterator[Stage]:
             await signer.start()
             signers.append(Kept(signer, held=False))
 
-        async with start_local_network(plan, tell, prepare) as network:
+        async with start_local(plan, tell, prepare) as network:
             stage = Stage(
                 network,
                 [wired[node.name] for node in network.agents],

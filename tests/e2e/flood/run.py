@@ -23,7 +23,7 @@ from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from messages.subjects import set_token
@@ -91,7 +91,7 @@ async def network_with(pager: Pager) -> AsyncIterator[LocalNetworkDriver]:
         file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | {"alerts": alerts}))
 
     operators = [OperatorPlan(f"operator-{n}", weight, (WORKFLOW,)) for n, weight in enumerate(WEIGHTS, 1)]
-    async with start_local_network(NetworkPlan(tuple(operators), secured=True), prepare=prepare) as network:
+    async with start_local(NetworkPlan(tuple(operators), secured=True), prepare=prepare) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             yield LocalNetworkDriver(network, chain, config)

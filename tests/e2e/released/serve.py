@@ -13,7 +13,7 @@ from typing import Any
 
 import yaml
 
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 
 STAKES = (400, 300, 300)
 MOVED = ("operator_key", "journal", "operator_sets")
@@ -60,7 +60,7 @@ async def main(workflow: str) -> None:
         OperatorPlan(f"operator-{number}", stake, (workflow,)) for number, stake in enumerate(STAKES, 1)
     )
     plan = NetworkPlan(operators, aggregators=2, secured=True)
-    async with start_local_network(plan, prepare=prepare) as network:
+    async with start_local(plan, prepare=prepare) as network:
         nodes = {one.name: one.process for one in (*network.agents, *network.aggregators)} | signers
         told = {
             "folder": str(network.folder),

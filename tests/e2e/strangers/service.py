@@ -27,7 +27,7 @@ from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.insurance.contract import EvmCover, creation_code
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, PhaseIndex, WorkflowId
 from hourglass.workflow.schedules import build_schedule
@@ -215,9 +215,7 @@ async def running() -> AsyncIterator[Service]:
     """The service on a network of its own, with a block every two seconds."""
     specs = tuple(f"{FILE}:{name}" for name in NAMES)
     operators = tuple(OperatorPlan(f"operator-{n}", 100, specs) for n in (1, 2, 3))
-    async with start_local_network(
-        NetworkPlan(operators, aggregators=2), prepare=_with_usual_limits
-    ) as network:
+    async with start_local(NetworkPlan(operators, aggregators=2), prepare=_with_usual_limits) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             play = LocalNetworkDriver(network, chain, config)

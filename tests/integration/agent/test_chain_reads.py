@@ -67,7 +67,7 @@ async def test_everything_is_as_of_the_same_block(reading, quorum: int) -> None:
     async with reading(quorum) as (world, _, at):
         before, rich = await now(world), world.admin.address
         held = await world.chain.balance(rich)
-        emitter = await world.emit_log([bytes(31) + b"\x01"], b"")
+        emitter = await world.log([bytes(31) + b"\x01"], b"")
         chain = at(before)
         assert await chain.balance(rich) == held != await at(await now(world)).balance(rich)
         machine = world.chain.state_machine

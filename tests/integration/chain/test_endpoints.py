@@ -194,7 +194,7 @@ async def test_an_operator_table_is_what_a_quorum_holds(several) -> None:
 
 async def test_events_that_decide_a_condition_are_what_a_quorum_saw(several) -> None:
     async with several(3, quorum=2) as net:
-        emitter = await net.world.emit_log((b"\x01" * 32,), b"\x02" * 32)
+        emitter = await net.world.log((b"\x01" * 32,), b"\x02" * 32)
         head = (await net.chain.head()).number
         truth = await net.world.chain.logs_matching(emitter, (b"\x01" * 32,), head, head)
         assert len(truth) == 1
@@ -204,7 +204,7 @@ async def test_events_that_decide_a_condition_are_what_a_quorum_saw(several) -> 
 
 async def test_events_of_many_blocks_are_read_in_parts_where_a_quorum_is_given_few_at_once(several) -> None:
     async with several(3, quorum=2) as net:
-        emitter = await net.world.emit_log((b"\x01" * 32,), b"\x02" * 32)
+        emitter = await net.world.log((b"\x01" * 32,), b"\x02" * 32)
         head = (await net.chain.head()).number
         net.endpoints[0].most_blocks = net.endpoints[1].most_blocks = 2
         read = partial(net.chain.logs_matching, emitter, (b"\x01" * 32,))

@@ -23,7 +23,7 @@ from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import MAIN_SET_ID
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.identifiers import ChainId, ReferenceTimestamp
 
 SETTING = "`chain.eigenlayer.rpc_url`"
@@ -84,7 +84,7 @@ async def test_local_verifier_needs_no_setting(shared_chain: SharedChain) -> Non
 
 async def test_nodes_do_not_start_and_doctor_names_the_setting(tmp_path: Path) -> None:
     plan = NetworkPlan((OperatorPlan("operator-1", 10, (ORACLE,)),))
-    async with start_local_network(plan) as network:
+    async with start_local(plan) as network:
         world = await Transported.deploy(network.anvil)
         for running in (*network.agents, *network.aggregators):
             await running.process.stop()

@@ -24,7 +24,7 @@ from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, comput
 from hourglass.devtools.bench.endpoint_proxy import endpoint_proxy
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local_network
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
 
@@ -43,7 +43,7 @@ Change = Callable[[dict[str, Any], Path], None]
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def network() -> AsyncIterator[LocalNetwork]:
     operators = tuple(OperatorPlan(f"operator-{number}", 10, (ORACLE,)) for number in (1, 2))
-    async with start_local_network(NetworkPlan(operators, secured=True)) as running:
+    async with start_local(NetworkPlan(operators, secured=True)) as running:
         async with EvmChain.connect(load_network(running.network_file).chain) as chain:
             sender = TransactionSender(chain, running.deployment.admin)
             await sender.send(RegisterWorkflow(load_workflow(ORACLE).compile()))

@@ -20,7 +20,7 @@ PROPOSAL: Any = SimpleNamespace(slot=CODE.request.slot, observations=())
 CALLS = {
     "perform": lambda handlers, code: handlers.run(code),
     "watch": lambda handlers, code: handlers.watch(code),
-    "condition": lambda handlers, code: handlers.compute_condition(code),
+    "compute_condition": lambda handlers, code: handlers.compute_condition(code),
     "find_first_accepted_event": lambda handlers, code: handlers.find_first_accepted_event(
         code, SimpleNamespace(place=0), [None]
     ),

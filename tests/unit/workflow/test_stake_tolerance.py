@@ -215,16 +215,24 @@ def shown_code() -> Iterator[tuple[Path, str]]:
 
 def is_tolerant(source: str) -> bool:
     """Return True if the expression builds a built-in reducer that tolerates some Byzantine stake."""
+    names = {name: getattr(hourglass, name) for name in hourglass.__all__}
     try:
-        rule = eval(source, {name: getattr(hourglass, name) for name in hourglass.__all__})
+        rule = eval(source, names | {"hg": hourglass})
     except NameError:
         return False
     return rule.tolerance is not None and rule.tolerance.share > 0
 
 
+def resolve_constant(value: ast.expr, code: str) -> str:
+    """Return the expression's source, or that of the module-level constant which it names."""
+    assignments = (node for node in ast.parse(code).body if isinstance(node, ast.Assign))
+    constants = {ast.unparse(node.targets[0]): node.value for node in assignments}
+    return ast.unparse(constants.get(ast.unparse(value), value))
+
+
 def test_templates_examples_and_guides_use_only_reducers_that_tolerate_byzantine_stake() -> None:
     used = [
-        (str(path.relative_to(ROOT)), ast.unparse(keyword.value))
+        (str(path.relative_to(ROOT)), resolve_constant(keyword.value, code))
         for path, code in shown_code()
         for call in ast.walk(ast.parse(code))
         # `combine` reduces certified results, not observations.

@@ -112,7 +112,7 @@ def test_what_another_program_reads_is_not_cut_to_the_width_of_a_terminal() -> N
     script = (
         "from hourglass.cli.common.output import *\n"
         f"rows = [{{'execution': '{HASH}', 'result': '{HASH}', 'why': 'it was late ' * 20}}]\n"
-        "show(Format.table, '', rows)\n"
+        "print_rows(Format.table, '', rows)\n"
         "show_record(Format.table, rows[0])\n"
     )
     environment = {name: value for name, value in os.environ.items() if name != "COLUMNS"}

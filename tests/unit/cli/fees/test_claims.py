@@ -17,7 +17,7 @@ class Vault:
     def __init__(self, reason: Reason) -> None:
         self.reason = reason
 
-    async def pool(self, _execution: bytes, phase: PhaseIndex) -> None:
+    async def reward_pool(self, _execution: bytes, phase: PhaseIndex) -> None:
         if phase == 0:
             raise ChainError(self.reason, "Its root is disabled.")
 
