@@ -173,7 +173,7 @@ class WeightedResponses:
         return self.min_stake_share(self.stake(operators))
 
     def min_stake_share(self, stake: tuple[int, ...]) -> float:
-        """Return these operators' share of the total stake, from 0 to 1.
+        """Return `stake` as a share of the total stake, from 0 to 1.
 
         A table can hold several kinds of stake weight. The smallest share is returned, because a quorum needs enough of
         every kind.

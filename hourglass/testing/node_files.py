@@ -32,7 +32,7 @@ class NodeFolder:
 
     @classmethod
     def make(cls, parent: Path, name: str, found_in: Path | None = None) -> "NodeFolder":
-        """Create a node's folder. `node_path` is the path as the node sees it, and defaults to the created folder."""
+        """Create a node's folder. `found_in` is the path as the node sees it, and defaults to the created folder."""
         folder = parent / name
         folder.mkdir(exist_ok=True)
         return cls(folder, found_in or folder)

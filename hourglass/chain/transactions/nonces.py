@@ -243,7 +243,7 @@ class NonceTracker:
         self.open.pop(tracked.nonce, None)
 
     def reserved_wei(self, for_strangers: bool = False) -> int:
-        """Return the maximum cost of all open nonces in wei, or only of third-party ones if `third_party_budget` is
+        """Return the maximum cost of all open nonces in wei, or only of third-party ones if `for_strangers` is
         set."""
         return sum(
             tracked.reserved_wei
