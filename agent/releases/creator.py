@@ -2,7 +2,7 @@
 
 Creators share no task, queue or limit, so one cannot delay another. Separate loops read the chain, apply the policy and
 tidy the folder, so that a rejection waits for neither the RPC endpoint nor file work. Each release has at most one
-`Job`, which downloads it, installs it and then owns its process.
+`Job`, which downloads it, installs it and then owns its process. All jobs draw on the creator's `WorkBudget`.
 """
 
 import asyncio
@@ -25,6 +25,7 @@ from hourglass.chain.port import Chain
 from hourglass.chain.releases import MAX_ANNOUNCEMENTS, Announcement, Announcements
 from hourglass.errors import HandlerError, HourglassError
 from hourglass.reasons import Reason
+from hourglass.runtime.work_budget import Work
 from hourglass.secrets.known import KnownSecrets
 from hourglass.secrets.redaction import ConfinedText, redact, redact_for_publication
 from hourglass.workflow.identifiers import Address
@@ -69,8 +70,8 @@ class LoadedCode(Performer, Protocol):
 class Runtime(Protocol):
     """Downloads and starts one creator's releases, using that creator's settings."""
 
-    async def download(self, announcement: Announcement) -> bytes:
-        """Return the announced bundle. Raises HourglassError."""
+    async def download(self, announcement: Announcement, work: Work) -> bytes:
+        """Return the announced bundle, and charge `work` for it. Raises HourglassError."""
         ...
 
     known_secrets: KnownSecrets
@@ -178,6 +179,8 @@ class CreatorReleases:
         self._jobs: list[Job] = []
         self._retries: dict[bytes, tuple[int, float]] = {}
         """For each failing release, the number of consecutive failures and the event loop time of the next retry."""
+        self._failures, self._retries_resume_at = 0, 0.0
+        """The consecutive failures of all releases together, and the event loop time before which none is retried."""
         self._unchecked: set[bytes] = set()
         """Releases that loaded successfully in the past, for example before a restart, and must be checked by loading
         them again.
@@ -230,6 +233,7 @@ class CreatorReleases:
                 job.is_outdated = True
         self.config, self._shared = config, shared
         self._retries.clear()
+        self._failures, self._retries_resume_at = 0, 0.0
         self._wake.set()
 
     def states(self) -> dict[bytes, ReleaseState]:
@@ -350,8 +354,9 @@ class CreatorReleases:
                 if record is not None and digest in in_review:
                     record = policy.reviewed(record, now - self._now, self._shared.poll_interval_s)
                 self._records[digest] = policy.observe(record, announcement.announced_at)
-                if announcement != self._announced.get(digest):
-                    self._retries.pop(digest, None)
+                if announcement != self._announced.get(digest) and digest in self._retries:
+                    # New mirrors are worth an early retry, but the creator must not be able to reset the backoff.
+                    self._retries[digest] = self._retries[digest][0], 0.0
             if not self._has_read:
                 latest = {announcement.project: announcement.digest for announcement in listed}
                 self._unchecked = set(latest.values())
@@ -443,17 +448,24 @@ class CreatorReleases:
         now = asyncio.get_running_loop().time()
         busy = {job.digest for job in self._jobs}
         # First attempts go first, so that retries of broken releases cannot hold up a fix.
-        for digest in sorted(self._announced, key=lambda digest: digest in self._retries):
+        for digest in sorted(self._announced, key=lambda digest: self._retries.get(digest, (0, 0.0))):
             if sum(job.is_background for job in self._jobs) >= MAX_BACKGROUND_JOBS:
                 return
             if digest in busy or self._retries.get(digest, (0, now))[1] > now:
                 continue
+            if not self._can_afford(digest, now):
+                return
             record, hold = self._records[digest], self._hold(digest)
             if hold is None:
                 if not record.has_loaded or record.failure is not None or digest in self._unchecked:
                     self._start_job(digest, runs_code=True)
             elif hold.status in policy.WAITING and not self._is_readable(digest):
                 self._start_job(digest, runs_code=False)
+
+    def _can_afford(self, digest: bytes, now: float) -> bool:
+        if digest not in self._retries:
+            return not self._installer.budget.wait_s()
+        return now >= self._retries_resume_at and not self._installer.budget.wait_s(policy.RETRY_RESERVE)
 
     def _advertise(self) -> None:
         states = self.states()
@@ -479,8 +491,10 @@ class CreatorReleases:
     async def _tidy_folder(self) -> None:
         if not self._has_read:
             return
+        proven = self._proven()
         used_at = {
-            digest: max(record.used_at, record.announced_at) for digest, record in self._records.items()
+            digest: max(record.used_at, record.announced_at) if digest in proven else 0
+            for digest, record in self._records.items()
         }
         await self._installer.evict(self.config, used_at, self._pinned())
         if _coarse(records := dict(self._records)) != _coarse(self._saved):
@@ -505,6 +519,7 @@ class CreatorReleases:
     # ── Jobs ──────────────────────────────────────────────────────────────────────────────────────────
 
     def _start_job(self, digest: bytes, runs_code: bool) -> Job:
+        self._installer.budget.charge(cpu_s=policy.ATTEMPT_COST_S)
         job = Job(digest, runs_code, asyncio.get_running_loop().time())
         job.task = self._tasks.create_task(self._run_job(job, self._announced[digest]))
         # A callback, because a task that is cancelled before its first step never runs its `finally`.
@@ -523,10 +538,12 @@ class CreatorReleases:
             installation = await self._prepare(job, announcement)
             if installation is None or not self._is_allowed(job):
                 return
+            if job.is_background:
+                self._installer.budget.charge(cpu_s=policy.TRIAL_START_COST_S)
             async with self._runtime.start(installation) as code:
                 job.code = code
                 self._update(job.digest, has_loaded=True, is_accepted=self._is_allowed(job), failure=None)
-                self._retries.pop(job.digest, None)
+                self._succeed(job.digest)
                 self._unchecked.discard(job.digest)
                 job.settled.set()
                 self._wake.set()
@@ -540,12 +557,14 @@ class CreatorReleases:
 
     async def _prepare(self, job: Job, announcement: Announcement) -> Installation | None:
         """Download the release, and install it if the job may run it."""
-        bundle = await self._installer.bundle(announcement, partial(self._download, job), self._room())
+        # A release that awaits review must not displace the bundle of one that has run.
+        room = self._installer.room(self.config, self._pinned(), () if job.runs_code else self._proven())
+        bundle = await self._installer.bundle(announcement, partial(self._download, job), room)
         self._records[job.digest] = policy.downloaded(self._records[job.digest], bundle.manifest)
         self._read_secrets()
         if not job.runs_code:
             self._update(job.digest, failure=None)
-            self._retries.pop(job.digest, None)
+            self._succeed(job.digest)
         if not job.runs_code or not self._is_allowed(job):
             return None
         return await self._installer.install(bundle, self._shared.index, self._room())
@@ -558,19 +577,24 @@ class CreatorReleases:
         is_slot_taken = any(other.is_background and other.may_use_mirrors for other in self._jobs)
         if announcement.mirrors and job.is_background and is_slot_taken:
             try:
-                return await self._runtime.download(replace(announcement, mirrors=()))
+                return await self._runtime.download(replace(announcement, mirrors=()), self._installer.budget)
             except HourglassError as error:
                 if error.reason is Reason.BUNDLE_UNAVAILABLE:
                     raise _MirrorsBusyError from error
                 raise
         job.may_use_mirrors = bool(announcement.mirrors)
         try:
-            return await self._runtime.download(announcement)
+            return await self._runtime.download(announcement, self._installer.budget)
         finally:
             job.may_use_mirrors = False
 
     def _room(self) -> int:
         return self._installer.room(self.config, self._pinned())
+
+    def _proven(self) -> set[bytes]:
+        """Return the accepted releases that have loaded. They are evicted last."""
+        loaded = (digest for digest in self._announced if self._records[digest].has_loaded)
+        return {digest for digest in loaded if self._hold(digest) is None}
 
     def _pinned(self) -> set[bytes]:
         """Return the releases that must stay on disk: those in use, and those that await the operator's review."""
@@ -595,7 +619,15 @@ class CreatorReleases:
         retry_s = policy.retry_after_s(reason, failures)
         self._retries[digest] = failures, asyncio.get_running_loop().time() + retry_s
 
+    def _succeed(self, digest: bytes) -> None:
+        self._retries.pop(digest, None)
+        self._failures, self._retries_resume_at = 0, 0.0
+
     def _fail(self, digest: bytes, reason: Reason, detail: str) -> None:
+        self._failures += 1
+        if (excess := self._failures - policy.FREE_FAILURES) > 0:
+            pause_s = policy.retry_after_s(Reason.BUNDLE_UNAVAILABLE, excess)
+            self._retries_resume_at = asyncio.get_running_loop().time() + pause_s
         self._schedule_retry(digest, reason)
         if reason is Reason.SANDBOX_UNAVAILABLE:
             self._unchecked.update(self._announced)

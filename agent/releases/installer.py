@@ -24,6 +24,7 @@ from hourglass.releases.install import InstallLimits, install_dependencies
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MIB
 from hourglass.releases.manifest import Manifest
 from hourglass.releases.staging import STAGING_PREFIX
+from hourglass.runtime.work_budget import WorkBudget
 
 T = TypeVar("T")
 Download = Callable[[Announcement], Awaitable[bytes]]
@@ -67,6 +68,8 @@ class Installer:
         """The fingerprints of the installations whose content was verified since the agent started."""
         self._wheels = asyncio.Lock()
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="releases")
+        self.budget = WorkBudget(self._threads)
+        """The budget for all work on the creator's releases. It is the only way to reach the threads."""
         self._decision_thread = ThreadPoolExecutor(1, thread_name_prefix="decisions")
 
     async def read_decisions(self, digests: Collection[bytes]) -> dict[bytes, Decision | None]:
@@ -83,7 +86,7 @@ class Installer:
         If the caller is cancelled, wait for the function to finish. Otherwise it could write files after they were
         cleaned up.
         """
-        future = asyncio.get_running_loop().run_in_executor(self._threads, work, *arguments)
+        future = self.budget.submit(work, *arguments)
         try:
             return await asyncio.shield(future)
         except asyncio.CancelledError:
@@ -139,6 +142,7 @@ class Installer:
             log.warning("a release's files have changed; installing it again", digest=f"0x{digest.hex()}")
             del self.installed[digest]
         await self.in_thread(shutil.rmtree, installation.folder, True)
+        await self.budget.admit()
         try:
             await self.in_thread(unpack, bundle, installation.code)
             await self._install_packages(installation, index, max_bytes)
@@ -153,9 +157,10 @@ class Installer:
         self.installed[digest] = measured.disk_bytes
         return installation
 
-    def room(self, config: CreatorConfig, in_use: Collection[bytes]) -> int:
-        """Return the creator's disk limit minus the size of the releases in use, in bytes."""
+    def room(self, config: CreatorConfig, in_use: Collection[bytes], kept: Collection[bytes] = ()) -> int:
+        """Return the creator's disk limit minus the size of the releases in use and of the `kept` bundles, in bytes."""
         used = sum(self.installed.get(digest, 0) + self._bundles.get(digest, 0) for digest in in_use)
+        used += sum(self._bundles.get(digest, 0) for digest in kept if digest not in in_use)
         return max(config.disk_mib * MIB - used, 0)
 
     async def evict(
@@ -202,7 +207,7 @@ class Installer:
         )
         async with self._wheels:
             await install_dependencies(
-                installation.manifest.dependencies, installation.packages, index, limits
+                installation.manifest.dependencies, installation.packages, index, limits, work=self.budget
             )
 
     def _is_intact(self, installation: Installation) -> bool:

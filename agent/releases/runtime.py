@@ -22,6 +22,7 @@ from hourglass.reasons import Reason
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
 from hourglass.releases.text import quoted
 from hourglass.runtime.address_guard import AddressGuard
+from hourglass.runtime.work_budget import Work
 from hourglass.secrets.files import build_client_tls_context
 from hourglass.secrets.known import KnownSecrets
 from hourglass.secrets.settings import secrets_in_environment
@@ -39,7 +40,7 @@ class Downloader:
         self._guard = AddressGuard(config.private_mirrors, tls=tls, allow_plain_http=True)
         self._store = store
 
-    async def download(self, announcement: Announcement) -> bytes:
+    async def download(self, announcement: Announcement, work: Work | None = None) -> bytes:
         """Download and return the bundle of an announced release. Raises RefusedError."""
         return await fetch_bundle(
             announcement.creator,
@@ -49,6 +50,7 @@ class Downloader:
             self._store,
             max_bytes=MAX_BUNDLE_BYTES,
             guard=self._guard,
+            work=work,
         )
 
 

@@ -12,10 +12,13 @@ from hourglass.common.logger import Logger
 from hourglass.errors import BusError, HourglassError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.address_guard import AddressGuard
+from hourglass.runtime.work_budget import Work
 from hourglass.secrets.redaction import redact
 
 MAX_MIRRORS = 8
 """How many of an announcement's mirrors are tried."""
+MIN_CHARGE_BYTES = 256 * 1024
+"""The least that one source costs of a budget. It covers headers, metadata and an oversized chunk."""
 MAX_REDIRECTS = 5
 SOURCE_TIMEOUT_S = 120.0
 """The time limit for one source, including DNS and redirects."""
@@ -39,6 +42,7 @@ async def fetch_bundle(
     max_bytes: int,
     guard: AddressGuard | None = None,
     timeout_s: float = SOURCE_TIMEOUT_S,
+    work: Work | None = None,
 ) -> bytes:
     """Return the announced bundle from the first source that has it: the store, then each mirror in order.
 
@@ -51,6 +55,7 @@ async def fetch_bundle(
         max_bytes: The largest `size` to accept.
         guard: The creator's address guard. Default: public HTTPS servers only.
         timeout_s: The time limit for each source.
+        work: The creator's budget. Each source that is tried costs `size`, whatever it returns.
 
     Raises:
         RefusedError: With DOWNLOAD_INVALID if `size` is out of range, which is final. With BUNDLE_UNAVAILABLE if every
@@ -58,7 +63,7 @@ async def fetch_bundle(
     """
     if not 0 < size <= max_bytes:
         raise _invalid(f"The announced size is {size} bytes; expected 1 to {max_bytes}.")
-    guard = guard or AddressGuard()
+    guard, work = guard or AddressGuard(), work or Work()
     sources: dict[str, Callable[[], Awaitable[bytes | None]]] = {}
     if store is not None:
         sources["Bus"] = partial(store.get, creator, digest, size)
@@ -67,12 +72,13 @@ async def fetch_bundle(
         sources[f"Mirror {number}"] = partial(_download, url, size, guard)
     failures: list[str] = []
     for name, read in sources.items():
+        await work.admit(max(size, MIN_CHARGE_BYTES))
         try:
             async with asyncio.timeout(timeout_s):
                 data = await read()
             if data is None:
                 cause = "Not found."
-            elif len(data) != size or sha256(data).digest() != digest:
+            elif len(data) != size or (await work.submit(sha256, data)).digest() != digest:
                 cause = "The content does not have the announced size and digest."
             else:
                 if failures:

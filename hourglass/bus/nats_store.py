@@ -136,7 +136,7 @@ class NatsStore:
             raise _invalid(f"has {info.size} bytes; the limit is {max_bytes}")
         if info.chunks > (max_chunks := info.size // MIN_CHUNK_BYTES + 1):
             raise _invalid(f"has {info.chunks} chunks; the limit for its size is {max_chunks}")
-        data, sequence = bytearray(), 0
+        data, sequence, hashed = bytearray(), 0, sha256()
         for _ in range(info.chunks):
             found = await self._message(
                 bucket, seq=sequence + 1, next_by_subj=bucket.chunk_subject(info.nuid)
@@ -147,7 +147,8 @@ class NatsStore:
             if len(data) + len(chunk) > info.size:
                 raise _invalid(f"is larger than the {info.size} bytes that its metadata states")
             data += chunk
-        if sha256(data).digest() != digest:
+            hashed.update(chunk)
+        if hashed.digest() != digest:
             raise _invalid("has another digest")
         return bytes(data)
 

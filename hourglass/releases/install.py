@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -22,10 +22,18 @@ from hourglass.reasons import Reason
 from hourglass.releases.limits import MIB
 from hourglass.releases.manifest import Dependency
 from hourglass.releases.staging import Staging
-from hourglass.releases.wheel_index import IndexFile, SimpleIndex, WheelFolder, WheelSource, usable_wheels
+from hourglass.releases.wheel_index import (
+    INDEX_DISCOUNT,
+    IndexFile,
+    SimpleIndex,
+    WheelFolder,
+    WheelSource,
+    usable_wheels,
+)
 from hourglass.releases.wheels import WheelExtractor
 from hourglass.runtime.cpu_budget import CpuBudget
 from hourglass.runtime.metered_connector import MeteredConnector
+from hourglass.runtime.work_budget import Work
 
 T = TypeVar("T")
 
@@ -49,6 +57,7 @@ async def install_dependencies(
     index: str | Path | None,
     limits: InstallLimits | None = None,
     on_progress: Callable[[Dependency], None] = lambda _: None,
+    work: Work | None = None,
 ) -> None:
     """Install dependencies into a new folder, without running any of their code.
 
@@ -62,19 +71,20 @@ async def install_dependencies(
             a release without dependencies can be installed.
         limits: The limits on time, size and file count.
         on_progress: Called before each dependency is downloaded.
+        work: The threads and the budget for all downloading, parsing and unpacking.
 
     Raises:
         ReleaseError: INDEX_UNREACHABLE, which includes the timeout and is worth a retry. WHEEL_UNAVAILABLE,
             WHEEL_INVALID, DEPENDENCIES_TOO_LARGE or MANIFEST_INVALID.
         OSError: The folder is not empty, or cannot be written.
     """
-    limits = limits or InstallLimits()
-    needed = _for_this_interpreter(dependencies)
+    limits, work = limits or InstallLimits(), work or Work()
+    needed = await work.run(_for_this_interpreter, dependencies)
     if needed and index is None:
         raise ReleaseError(
             Reason.WHEEL_UNAVAILABLE, f"The release needs {needed[0]}, but no index is configured."
         )
-    installation = _Installation(Staging(folder), limits)
+    installation = _Installation(Staging(folder), limits, work)
     timeout = aiohttp.ClientTimeout(total=None, sock_connect=SILENCE_S, sock_read=SILENCE_S)
     deadline = asyncio.timeout(limits.timeout_s)
     try:
@@ -82,7 +92,7 @@ async def install_dependencies(
         async with deadline, aiohttp.ClientSession(connector=connector, timeout=timeout) as session:
             for dependency in needed:
                 on_progress(dependency)
-                await installation.add(dependency, _source(index or "", session))
+                await installation.add(dependency, _source(index or "", session, work))
             await installation.flush()
         installation.staging.commit()
     except TimeoutError:
@@ -95,17 +105,18 @@ async def install_dependencies(
         await installation.in_thread(installation.staging.discard)
 
 
-def _source(index: str | Path, session: aiohttp.ClientSession) -> WheelSource:
+def _source(index: str | Path, session: aiohttp.ClientSession, work: Work) -> WheelSource:
     if isinstance(index, str) and index.startswith(("http://", "https://")):
-        return SimpleIndex(session, index)
-    return WheelFolder(Path(index))
+        return SimpleIndex(session, index, work)
+    return WheelFolder(Path(index), work)
 
 
 def _for_this_interpreter(dependencies: Sequence[Dependency]) -> list[Dependency]:
     needed: dict[str, Dependency] = {}
+    applies = cache(lambda marker: Marker(marker).evaluate())
     for dependency in dependencies:
         try:
-            if dependency.marker and not Marker(dependency.marker).evaluate():
+            if dependency.marker and not applies(dependency.marker):
                 continue
         except (ValueError, KeyError, RecursionError):
             raise ReleaseError(Reason.MANIFEST_INVALID, f"The marker of {dependency} is invalid.") from None
@@ -124,8 +135,8 @@ class _AbortedError(Exception):
 class _Installation:
     """One installation in progress, with its remaining budget."""
 
-    def __init__(self, staging: Staging, limits: InstallLimits) -> None:
-        self.staging, self._limits = staging, limits
+    def __init__(self, staging: Staging, limits: InstallLimits, work: Work) -> None:
+        self.staging, self._limits, self._work = staging, limits, work
         self._downloaded = 0
         self._aborted = threading.Event()
         self._wheel = staging.scratch / "download.whl"
@@ -138,9 +149,10 @@ class _Installation:
         file.
         """
         try:
-            candidates = await asyncio.to_thread(usable_wheels, dependency, await source.files(dependency))
+            candidates = await self._work.run(usable_wheels, dependency, await source.files(dependency))
             for file in candidates:
                 if await self._download(source, file) in dependency.hashes:
+                    await self._work.admit()
                     await self.in_thread(lambda: self._extractor.extract(self._wheel))
                     return
             raise ReleaseError(
@@ -164,7 +176,7 @@ class _Installation:
         On cancellation, stop the function and wait for the thread. The thread could otherwise write files after the
         cleanup.
         """
-        future = asyncio.get_running_loop().run_in_executor(None, work)
+        future = self._work.submit(work)
         try:
             return await asyncio.shield(future)
         except asyncio.CancelledError:
@@ -177,6 +189,11 @@ class _Installation:
         """Save the file, and return its SHA-256."""
         sha256 = hashlib.sha256()
         with self._wheel.open("wb") as output:
+
+            def save(chunk: bytes) -> None:
+                sha256.update(chunk)
+                output.write(chunk)
+
             async with aclosing(source.read(file)) as chunks:
                 async for chunk in chunks:
                     self._downloaded += len(chunk)
@@ -185,8 +202,8 @@ class _Installation:
                             Reason.DEPENDENCIES_TOO_LARGE,
                             f"The downloads exceed {self._limits.download_bytes:,} bytes.",
                         )
-                    sha256.update(chunk)
-                    await self.in_thread(partial(output.write, chunk))
+                    await self._work.admit(len(chunk) // INDEX_DISCOUNT)
+                    await self.in_thread(partial(save, chunk))
         return sha256.hexdigest()
 
     def _checkpoint(self) -> None:

@@ -1,7 +1,7 @@
 """Finds and downloads a dependency's wheel from the operator's package index or wheel folder."""
 
-import asyncio
 import json
+import math
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable
 from contextlib import asynccontextmanager
@@ -23,9 +23,14 @@ from hourglass.reasons import Reason
 from hourglass.releases.limits import MIB
 from hourglass.releases.manifest import Dependency
 from hourglass.runtime.http_fetch import proxy_for
+from hourglass.runtime.work_budget import Work
 
 MAX_PAGE_BYTES = 16 * MIB
 CHUNK_BYTES = 256 * 1024
+MAX_NAME_LENGTH, MAX_TAGS = 255, 256
+"""Limits on a wheel's file name. Its compressed tag sets expand to every combination."""
+INDEX_DISCOUNT = 8
+"""How many bytes from the operator's index count as one byte of a budget. They do not travel over the bus."""
 SIMPLE_JSON = "application/vnd.pypi.simple.v1+json"
 
 
@@ -60,6 +65,9 @@ def usable_wheels(dependency: Dependency, files: Iterable[IndexFile]) -> list[In
     for file in files:
         if file.sha256 and file.sha256 not in dependency.hashes:
             continue
+        combinations = math.prod(part.count(".") + 1 for part in file.name[:-4].rsplit("-", 3)[1:])
+        if len(file.name) > MAX_NAME_LENGTH or combinations > MAX_TAGS:
+            continue
         try:
             name, file_version, _, tags = parse_wheel_filename(file.name)
         except ValueError:
@@ -78,13 +86,13 @@ def _tag_ranks() -> dict[Tag, int]:
 class WheelFolder:
     """A local folder of wheels, as `pip download` fills it."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, folder: Path, work: Work | None = None) -> None:
+        self._folder, self._work = folder, work or Work()
 
     async def files(self, dependency: Dependency) -> list[IndexFile]:
         """List the folder. Raises ReleaseError(INDEX_UNREACHABLE)."""
         try:
-            names = await asyncio.to_thread(os.listdir, self._folder)
+            names = await self._work.run(os.listdir, self._folder)
         except OSError as error:
             raise ReleaseError(Reason.INDEX_UNREACHABLE, f"The folder of wheels: {error.strerror}.") from None
         return [IndexFile(name, str(self._folder / name)) for name in names]
@@ -92,7 +100,7 @@ class WheelFolder:
     async def read(self, file: IndexFile) -> AsyncGenerator[bytes, None]:
         """Yield the file's content in chunks."""
         with Path(file.location).open("rb") as stream:  # noqa: ASYNC230 - only the reads take time
-            while chunk := await asyncio.to_thread(stream.read, CHUNK_BYTES):
+            while chunk := await self._work.run(stream.read, CHUNK_BYTES):
                 yield chunk
 
 
@@ -103,14 +111,15 @@ class SimpleIndex:
     contain any part of the URL.
     """
 
-    def __init__(self, session: aiohttp.ClientSession, url: str) -> None:
-        self._session, self._url = session, URL(url)
+    def __init__(self, session: aiohttp.ClientSession, url: str, work: Work | None = None) -> None:
+        self._session, self._url, self._work = session, URL(url), work or Work()
 
     async def files(self, dependency: Dependency) -> list[IndexFile]:
         """Read the package's page. Raises ReleaseError."""
         async with self._get(self._url / dependency.name / "", f"{SIMPLE_JSON}, text/html;q=0.5") as response:
             page = bytearray()
             async for chunk in response.content.iter_chunked(CHUNK_BYTES):
+                await self._work.admit(len(chunk) // INDEX_DISCOUNT)
                 page += chunk
                 if len(page) > MAX_PAGE_BYTES:
                     raise ReleaseError(
@@ -118,7 +127,7 @@ class SimpleIndex:
                         f"The index page of {dependency.name} exceeds {MAX_PAGE_BYTES:,} bytes.",
                     )
             parse = _json_files if response.content_type == SIMPLE_JSON else _html_files
-            return await asyncio.to_thread(parse, page.decode(errors="replace"), str(response.url))
+            return await self._work.run(lambda: parse(page.decode(errors="replace"), str(response.url)))
 
     async def read(self, file: IndexFile) -> AsyncGenerator[bytes, None]:
         """Yield the file's content in chunks. Raises ReleaseError."""

@@ -34,8 +34,12 @@ from hourglass.certificate.slots import ContractKind
 from hourglass.chain.releases import Announcement
 from hourglass.errors import ChainError, ConfigError, HandlerError
 from hourglass.reasons import Reason
+from hourglass.releases import install
 from hourglass.releases.build import build_bundle
-from hourglass.releases.bundle import Bundle
+from hourglass.releases.bundle import Bundle, pack_bundle
+from hourglass.releases.manifest import Dependency
+from hourglass.releases.wheel_index import IndexFile, usable_wheels
+from hourglass.runtime import work_budget
 from hourglass.secrets.known import KNOWN, Secret
 from hourglass.testing.fakes.store import MemoryStore
 from hourglass.workflow.identifiers import Address, ChainTime
@@ -545,3 +549,71 @@ async def test_a_release_is_ready_only_if_it_compiles_to_the_author_s_definition
         await world.reaches(ReleaseStatus.READY, bundles[0])
         assert await world.call(bundles[0]) == b"x"
         assert Reason.INVALID_DEFINITION.code in await world.reaches(ReleaseStatus.FAILED, bundles[1])
+
+
+async def test_failed_downloads_stop_at_the_budget(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    size, reads = work_budget.BURST_BYTES // 4, []
+
+    async def get(_: object, creator: bytes, digest: bytes, max_bytes: int) -> bytes | None:
+        reads.append(creator)
+        return world.store.objects.get((creator, digest), b"wrong")
+
+    monkeypatch.setattr(StallingStore, "get", get)
+    monkeypatch.setattr(work_budget, "BYTES_PER_S", 1)
+    for number in range(64):
+        world.announced[ALICE].append(Announcement(ALICE, "p", bytes([number]) * 32, size, (), ChainTime(1)))
+    async with world.agent(ALICE, BOB, delay_s=None):
+        await until(lambda: len(reads) >= 4)
+        world.announced[ALICE] = [replace(old, announced_at=ChainTime(2)) for old in world.announced[ALICE]]
+        world.publish(ONE, BOB)
+        await until(lambda: BOB in reads)
+        await world.passes(1)
+    assert reads.count(ALICE) <= 5
+
+
+async def test_markers_are_evaluated_in_the_creators_threads(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    threads, marker = [], install.Marker
+    monkeypatch.setattr(
+        install, "Marker", lambda text: threads.append(threading.current_thread().name) or marker(text)
+    )
+    pins = tuple(Dependency(f"p{number}", "1", ("0" * 64,), "os_name=='a'") for number in range(9))
+    world.publish(bundle := release("marked", dependencies=pins))
+    async with world.agent():
+        await world.reaches(ReleaseStatus.READY, bundle)
+    assert [name.partition("_")[0] for name in threads] == ["releases"]
+
+
+def test_wheel_name_with_too_many_tags_is_skipped() -> None:
+    tags = ".".join("abcdefgh")
+    plain, huge = IndexFile("x-1-py3-none-any.whl", ""), f"x-1-py3.{tags}-none.{tags}-any.{tags}.whl"
+    assert usable_wheels(Dependency("x", "1", ("0" * 64,)), [plain, IndexFile(huge, "")]) == [plain]
+
+
+async def test_unapproved_bundles_do_not_evict_an_approved_one(world: World) -> None:
+    world.publish(ONE)
+    world.folder.write_decision(ONE.digest, Decision.APPROVED)
+    async with world.agent(delay_s=None, disk_mib=2, idle_s=0.05):
+        await world.reaches(ReleaseStatus.READY, ONE)
+        await until(lambda: world.manager.process_counts() == {ALICE: 0})
+        world.store.objects.clear()
+        for number in range(3):
+            await world.passes(1)
+            world.publish(junk := pack_bundle(ONE.manifest, {**ONE.files, "d": bytes([number]) * 900_000}))
+            await world.downloads(junk)
+            world.folder.write_decision(junk.digest, Decision.REJECTED)
+        await world.polls()
+        assert await world.call(ONE) == b"one"
+
+
+async def test_approval_outlasts_a_withdrawal(world: World) -> None:
+    world.publish(ONE)
+    world.folder.write_decision(ONE.digest, Decision.APPROVED)
+    async with world.agent(delay_s=1_000):
+        await world.downloads(ONE)
+        world.announced[ALICE].clear()
+        await world.passes(100)
+        world.publish(ONE)
+        await world.polls()
+        assert await world.call(ONE) == b"one"
