@@ -194,10 +194,11 @@ class Gateway:
 
 
 def _negotiate(request: Request, host_has_secrets: bool) -> Request:
-    """Set the headers that select the response's encoding.
+    """Set the headers that select the response's encoding, and decide whether the connection may be shared.
 
     A host that may know a secret is asked for complete, uncompressed responses, so that the secret can be found and
-    removed.
+    removed. Each request to it gets its own connection, so that the server cannot read a secret as a part of another
+    request.
     """
     if not host_has_secrets:
         return replace(request, headers=(*request.headers, ("Accept-Encoding", "gzip")))
@@ -206,7 +207,7 @@ def _negotiate(request: Request, host_has_secrets: bool) -> Request:
             Reason.SECRET_NOT_ALLOWED,
             f"{request.host} receives a secret, so range requests to it are not allowed.",
         )
-    return replace(request, headers=(*request.headers, ("Accept-Encoding", "identity")))
+    return replace(request, headers=(*request.headers, ("Accept-Encoding", "identity")), is_isolated=True)
 
 
 def _refresh(secrets: Iterable[BoundSecret]) -> None:

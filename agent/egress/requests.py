@@ -18,6 +18,13 @@ METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 """The HTTP methods that handlers may use. TRACE is excluded because it echoes secrets, and CONNECT because it opens a
 tunnel.
 """
+METHODS_WITH_BODY = ("POST", "PUT", "PATCH")
+"""Servers often leave the body of other methods unread, and then parse it as the next request (RFC 9110, 9.3.1)."""
+REQUEST_LINE_END = re.compile(rb"HTTP/[0-9.]++[^!-~\r\n]*+[\r\n]", re.IGNORECASE)
+"""Matches the end of a request line. Behind a proxy that reuses its connections, an unread body with such a line could
+make the next request, with its secret, the body of a smuggled one. That request may be another author's, so the rule
+applies to all hosts.
+"""
 HEADER_VALUE = re.compile(r"[\t\x20-\x7e]*")
 AGENT_HEADERS = frozenset(
     {"host", "content-length", "transfer-encoding", "connection", "keep-alive", "te", "trailer", "expect"}
@@ -45,6 +52,8 @@ class Request:
     body: bytes
     timeout_s: float | None = None
     retries: int | None = None
+    is_isolated: bool = False
+    """True if the request needs a connection that carries no other request."""
 
     @property
     def host(self) -> str:
@@ -54,7 +63,7 @@ class Request:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Response:
-    """A complete HTTP response. Header names are lower-case, and each character of a header stands for one byte."""
+    """A complete HTTP response. Each character of a header stands for one byte."""
 
     status: int
     headers: Headers
@@ -68,7 +77,7 @@ def header(headers: Headers, name: str) -> str:
 
 def decode_headers(raw: Iterable[tuple[bytes, bytes]]) -> Headers:
     """Convert a response's raw headers to the form that `Response` holds."""
-    return tuple((name.decode("latin-1").lower(), value.decode("latin-1")) for name, value in raw)
+    return tuple((name.decode("latin-1"), value.decode("latin-1")) for name, value in raw)
 
 
 def parse_request(message: object, guard: AddressGuard, max_body_bytes: int) -> Request:
@@ -88,6 +97,12 @@ def parse_request(message: object, guard: AddressGuard, max_body_bytes: int) -> 
         raise RefusedError(
             Reason.HTTP_LIMIT_EXCEEDED,
             f"The request body has {len(body):,} bytes; the limit is {max_body_bytes:,}.",
+        )
+    if body and method not in METHODS_WITH_BODY:
+        raise _invalid(f"A {method} request may not have a body. Use one of {', '.join(METHODS_WITH_BODY)}.")
+    if REQUEST_LINE_END.search(body):
+        raise _invalid(
+            "The body has a line that ends like an HTTP request line. Encode it as JSON or base64."
         )
     if not target.isascii():
         raise _invalid("The URL contains characters outside ASCII; percent-encode them.")

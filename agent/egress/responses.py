@@ -45,7 +45,7 @@ INFLATE_BYTES = 1024
 def prepare_response(response: Response, secrets: Sequence[SecretHistory], max_bytes: int) -> Steps[Response]:
     """Decompress a response and remove `secrets` from it, so that the handler may see it. Raises RefusedError."""
     body = yield from _decompress(response, max_bytes)
-    headers = [(name, value) for name, value in response.headers if name not in FRAMING_HEADERS]
+    headers = [(name, value) for name, value in response.headers if name.lower() not in FRAMING_HEADERS]
     if secrets:
         if response.status == PARTIAL_CONTENT or body.startswith(ARCHIVE_SIGNATURES):
             raise RefusedError(
@@ -53,7 +53,7 @@ def prepare_response(response: Response, secrets: Sequence[SecretHistory], max_b
                 "The host receives a secret, and its response is partial or an archive, which cannot be scrubbed.",
             )
         # A session cookie is as good as the secret that obtained it.
-        unscrubbed, headers = [(name, value) for name, value in headers if name != "set-cookie"], []
+        unscrubbed, headers = [(name, value) for name, value in headers if name.lower() != "set-cookie"], []
         for name, value in unscrubbed:
             if (yield from scrub(name, secrets)) == name:
                 headers.append((name, (yield from scrub(value, secrets))))
@@ -62,6 +62,8 @@ def prepare_response(response: Response, secrets: Sequence[SecretHistory], max_b
             raise too_large(max_bytes)
     # The response to HEAD has a length but no body.
     length = str(len(body)) if body or secrets else header(response.headers, "content-length") or "0"
+    # Only after scrubbing, because base64 is not recognized in another case.
+    headers = [(name.lower(), value) for name, value in headers]
     return Response(response.status, (*headers, ("content-length", length)), body)
 
 

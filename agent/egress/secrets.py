@@ -6,6 +6,7 @@ piece.
 """
 
 import re
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -25,6 +26,11 @@ MAX_SYMBOLS = 256
 pattern slower to compile. Compiling blocks the agent.
 """
 SYMBOL = re.compile(r"[^0-9A-Za-z]|fj")
+REPEAT_LENGTH = 8
+MAX_REPEATS = 32
+"""Maximum number of times that the same `REPEAT_LENGTH` characters occur in a secret. Near misses of a repetitive secret
+can overlap, and the search reads the text once for each of them.
+"""
 MAX_MATCHES = 10_000
 """Maximum number of secret matches in one text. One occurrence of a secret can count several times, once per encoding.
 """
@@ -134,4 +140,10 @@ def _read_file(path: Path) -> str:
         raise ConfigError(Reason.KEY_UNUSABLE, f"{path} has more than {MAX_BACKSLASHES} backslashes.")
     if len(SYMBOL.findall(value)) > MAX_SYMBOLS:
         raise ConfigError(Reason.KEY_UNUSABLE, f"{path} has more than {MAX_SYMBOLS} punctuation characters.")
+    parts = Counter(value[start : start + REPEAT_LENGTH].lower() for start in range(len(value)))
+    if max(parts.values()) > MAX_REPEATS:
+        raise ConfigError(
+            Reason.KEY_UNUSABLE,
+            f"{path} repeats the same {REPEAT_LENGTH} characters more than {MAX_REPEATS} times. Use a random key.",
+        )
     return value

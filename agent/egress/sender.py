@@ -26,23 +26,16 @@ class Sender(Protocol):
 
 
 class NetworkSender:
-    """A `Sender` with one connection pool, which it creates on first use."""
+    """A `Sender` with one connection pool. Isolated requests bypass the pool."""
 
     def __init__(self, guard: AddressGuard, max_connections: int) -> None:
         self._guard, self._max_connections = guard, max_connections
-        self._session: aiohttp.ClientSession | None = None
+        self._sessions: dict[bool, aiohttp.ClientSession] = {}
 
     async def send(self, request: Request, max_bytes: int) -> Response:
         """Return the response. Errors never quote aiohttp's messages, which contain the URL and response data."""
-        if self._session is None:
-            self._session = self._guard.session(
-                max_connections=self._max_connections,
-                auto_decompress=False,
-                timeout=aiohttp.ClientTimeout(),
-                skip_auto_headers=("Content-Type",),
-            )
         try:
-            async with self._session.request(
+            async with self._session(request.is_isolated).request(
                 request.method,
                 request.url,
                 headers=request.headers,
@@ -66,9 +59,21 @@ class NetworkSender:
 
     async def close(self) -> None:
         """Close all connections."""
-        session, self._session = self._session, None
-        if session is not None:
-            await session.close()
+        while self._sessions:
+            await self._sessions.popitem()[1].close()
+
+    def _session(self, is_isolated: bool) -> aiohttp.ClientSession:
+        if is_isolated not in self._sessions:
+            self._sessions[is_isolated] = session = self._guard.session(
+                max_connections=self._max_connections,
+                reuse_connections=not is_isolated,
+                auto_decompress=False,
+                timeout=aiohttp.ClientTimeout(),
+                skip_auto_headers=("Content-Type",),
+            )
+            # aiohttp's own resend ignores `retries` and the rate limit, and has no public switch.
+            session._retry_connection = False
+        return self._sessions[is_isolated]
 
 
 def _connect_failure(error: aiohttp.ClientConnectorError) -> str:

@@ -161,13 +161,16 @@ class AddressGuard:
             raise _forbidden(f"{host} resolves to an address that is not public.")
         return addresses[:MAX_ADDRESSES]
 
-    def session(self, *, max_connections: int = 16, **options: Any) -> aiohttp.ClientSession:
+    def session(
+        self, *, max_connections: int = 16, reuse_connections: bool = True, **options: Any
+    ) -> aiohttp.ClientSession:
         """Return a session that raises RefusedError instead of sending a request that the guard forbids.
 
         The session keeps no cookies. Do not pass `proxy` or `middlewares` to its requests: either bypasses the guard.
 
         Args:
             max_connections: The limit on connections in use, and separately on idle ones.
+            reuse_connections: False to open a connection for each request, and close it afterwards.
             options: Further arguments of `aiohttp.ClientSession`, such as `timeout` and `auto_decompress`.
         """
 
@@ -183,6 +186,7 @@ class AddressGuard:
             resolver=_GuardedResolver(self),
             use_dns_cache=False,
             limit=max_connections,
+            force_close=not reuse_connections,
             ssl=self._tls or True,
         )
         return aiohttp.ClientSession(

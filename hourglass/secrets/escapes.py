@@ -5,16 +5,33 @@ from functools import cache
 from html.entities import html5
 
 ALPHANUMERIC = re.compile(r"[0-9A-Za-z]+")
+UNIT = re.compile(r"(?=.)(\\*)([^0-9A-Za-z\\]?)([0-9A-Za-z]*)", re.DOTALL)
+"""Matches backslashes, a symbol and a word. They form one unit because an escape can start with backslashes."""
 BACKSLASHES = r"\\{1,8}"
 """Matches the run of backslashes that results from escaping a text several times, as with JSON inside JSON."""
 SHORT_ESCAPES = {"\n": "n", "\r": "r", "\t": "t", "\b": "b", "\f": "f"}
 MAX_ESCAPE_LENGTH = 64
 
 
-def escape_tolerant_pattern(piece: str) -> str:
-    """Return a pattern for a piece of text, plain or escaped. Libraries differ in which characters they escape."""
-    if ALPHANUMERIC.fullmatch(piece):
-        return piece
+def escape_tolerant_pattern(text: str) -> str:
+    """Return a pattern for a text, plain or escaped. Libraries differ in which characters they escape.
+
+    Each unit of the text is an atomic group, which a later mismatch never re-enters. An attempt to match therefore
+    takes linear time, however many ways there are to read an escape.
+    """
+    head = match[0] if (match := ALPHANUMERIC.match(text)) else ""
+    rest, groups = text[len(head) :], []
+    for unit in UNIT.finditer(rest):
+        backslashes, symbol, word = unit.groups()
+        # The next unit starts with a symbol. This decides whether `%25` is an escape, or `%` and then `25`.
+        boundary = "(?![0-9A-Za-z])" if unit.end() < len(rest) else ""
+        symbols = "".join(_symbol_pattern(piece) for piece in (backslashes, symbol) if piece)
+        groups.append(f"(?>{symbols}{word}{boundary})")
+    # A text that itself contains escapes, such as `&#38;`, can be misread by the groups.
+    return f"{head}(?:{''.join(groups)}|{re.escape(rest)})"
+
+
+def _symbol_pattern(piece: str) -> str:
     if piece.startswith("\\"):
         backslash = r"(?i:\\(?:u005c|x5c)?|%(?:25)?5c|&(?:#0{0,8}92|#x0{0,8}5c|bsol);)"
         return f"{backslash}{{{len(piece)},{8 * len(piece)}}}"

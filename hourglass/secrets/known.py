@@ -23,7 +23,6 @@ MIN_LENGTH_IN_RESULTS = 8
 could match by chance and stop a phase, so this limit is above `MIN_LENGTH`.
 """
 HEXADECIMAL = re.compile(r"(?:0x)?((?:[0-9a-fA-F]{2}){8,64})")
-PIECE = re.compile(r"[0-9A-Za-z]+|\\+|.", re.DOTALL)
 URL_SAFE = str.maketrans("+/", "-_")
 MAX_NUMBER_BYTES = 64
 """Maximum size in bytes of a secret that is also searched for as a decimal number. Python refuses to format very large
@@ -72,7 +71,7 @@ class _SecretEncoding:
     def pattern(self) -> re.Pattern[str]:
         if self.anchor == self.text:
             return re.compile(re.escape(self.text))
-        return re.compile("".join(map(escape_tolerant_pattern, PIECE.findall(self.text))))
+        return re.compile(escape_tolerant_pattern(self.text))
 
 
 class KnownSecrets:

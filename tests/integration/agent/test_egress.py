@@ -215,7 +215,7 @@ async def test_agent_sets_the_framing_headers(world: World) -> None:
     (seen,) = world.seen
     assert (seen.content_length, await seen.read()) == (4, b"body")
     assert "Transfer-Encoding" not in seen.headers
-    assert "Connection" not in seen.headers
+    assert seen.headers["Connection"] == "close"
 
 
 async def test_cookies_last_for_one_call_and_never_come_from_a_secrets_host(world: World) -> None:
@@ -727,3 +727,75 @@ async def test_policy_in_the_operators_guide_works(world: World) -> None:
     await client.get(url, params={"apikey": key})
     assert world.seen[0].query["apikey"] == VALUE
     assert await refusal(client.get(url, headers={"X-API-Key": key})) is Reason.SECRET_NOT_ALLOWED
+
+
+async def test_request_to_a_bound_host_has_its_own_connection(world: World) -> None:
+    transports = []
+
+    async def keep_alive(request: web.BaseRequest) -> web.Response:
+        transports.append(request.transport)
+        return web.Response(headers={"Connection": "keep-alive"})
+
+    world.replies += [keep_alive] * 5
+    client = world.client()
+    for headers in ({}, AUTH, AUTH):
+        await client.post(world.url(), headers=headers, content="text")
+    for _ in range(2):
+        await client.post(world.url("other.test"))
+    assert len(set(transports[:3])) == 3
+    assert transports[3] is transports[4]
+
+
+@pytest.mark.parametrize("host", HOSTS)
+async def test_body_that_could_smuggle_a_request_is_not_sent(world: World, host: str) -> None:
+    client = world.client()
+    cases = [(method, b"x") for method in ("GET", "HEAD", "DELETE", "OPTIONS")]
+    cases += [
+        ("POST", b"POST /notes " + end) for end in (b"HTTP/1.1\r\n", b"http/1.0\n", b"HTTP/01.1\xa0 \n")
+    ]
+    for method, body in cases:
+        with pytest.raises(HttpRefusedError, match=r"may not have a body|request line"):
+            await client.request(method, world.url(host), content=body)
+    assert not world.seen
+    assert (await client.post(world.url(host), json="GET / HTTP/1.1\r\n")).is_success
+
+
+async def test_retries_0_sends_once(world: World) -> None:
+    async def drop(request: web.BaseRequest) -> web.Response:
+        assert request.transport is not None
+        request.transport.abort()
+        return web.Response()
+
+    client = world.client()
+    await client.get(world.url("other.test"))
+    world.replies.append(drop)
+    with pytest.raises(httpx.ReadError):
+        await client.delete(world.url("other.test"), extensions={"retries": 0})
+    assert len(world.seen) == 2
+
+
+async def test_passphrase_and_base64_in_a_header_name_are_scrubbed(world: World) -> None:
+    value = "qJxvTbnWpLkRzmHdYsGc 482139570"
+    world.file.write_text(value)
+    encoded = base64.urlsafe_b64encode(value.encode()).decode()
+    world.replies.append(web.Response(text=value, headers={f"X-{encoded}": "1"}))
+    response = await world.client().get(world.url(), headers=AUTH)
+    assert response.text == KEY
+    assert f"x-{encoded.lower()}" not in response.headers
+
+
+async def test_repetitive_secret_is_refused(world: World) -> None:
+    world.file.write_text("a-" * 200 + "Zq81")
+    assert "repeats the same" in Egress(HOSTS, ["KEY"], world.gateway()).secret_problems()["KEY"]
+
+
+@pytest.mark.parametrize("symbol", ["-", "%", "&", " ", "\\", "\\-", "%25", "&amp;"])
+def test_near_misses_are_searched_in_linear_time(symbol: str) -> None:
+    """With backtracking between symbols, this test would never end."""
+    value = "LongestRun7" + f"{symbol}z" * 60 + "Q"
+    known = KnownSecrets()
+    known.register("test", [Secret(value)])
+    for escape in ("{1}", "\\x{0:02x}", "\\\\u{0:04x}", "%{0:02x}", "%25{0:02X}", "&#{0};", "&#x{0:x};"):
+        echo = "".join(each if each.isalnum() else escape.format(ord(each), each) for each in value)
+        assert known.find_secret_spans(echo) == [(0, len(echo))]
+        assert known.find_secret_spans(f"{echo[:-1]}!" * 50) == []
