@@ -169,7 +169,7 @@ class Streams:
             finally:
                 waiting.discard(wakeup)
                 if not waiting:
-                    self._waiting.pop(key, None)
+                    del self._waiting[key]
         return None
 
     @property
@@ -184,7 +184,8 @@ class Streams:
             self._notify(key)
 
     def _notify(self, key: StreamKey) -> None:
-        for wakeup in self._waiting.pop(key, ()):
+        # Subscribers remove themselves. If the set were removed here, the last one to wake would delete its successor.
+        for wakeup in self._waiting.get(key, ()):
             if not wakeup.done():
                 wakeup.set_result(None)
 
