@@ -24,7 +24,7 @@ from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ContractKi
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.port import PhaseView
 from hourglass.reasons import Reason
-from hourglass.secrets.redaction import redact_for_publication
+from hourglass.secrets.redaction import ConfinedText, redact_for_publication
 from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, round_at, round_leader
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
@@ -65,6 +65,16 @@ MAX_DETAIL_LENGTH = 256
 """Maximum length of a refusal's detail text, in characters."""
 DETAIL_TAIL_LENGTH = 60
 """Number of trailing characters preserved when a detail is truncated. An exception's file and line appear there."""
+PUBLIC_DETAIL_REASONS = frozenset(
+    {
+        Reason.CONDITION_UNMET,
+        Reason.DELIVERIES_UNKNOWN,
+        Reason.HANDLER_WRONG_TYPE,
+        Reason.RESULT_TOO_LARGE,
+        Reason.SECRET_IN_RESULT,
+    }
+)
+"""Reasons whose detail is built only from chain state, names of settings and values that the workflow's code chose."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,10 +112,16 @@ class Rejection:
     detail: str = ""
     advice: str = field(default="", compare=False)
     """Advice for the operator's log that replaces the reason code's default advice. Optional."""
+    is_about_release: bool = field(default=False, compare=False)
+    """True if a release runs the phase."""
 
     def to_refusal(self, slot: ObservationSlot, operator_set: OperatorSetId, operator: Address) -> Refusal:
         """Build the refusal to publish on the bus. Other parties read it, so the detail is redacted and truncated."""
-        detail = redact_for_publication(self.detail)
+        detail = self.detail
+        if self.is_about_release and not isinstance(detail, ConfinedText):
+            # A search for secrets would confirm the author's guesses, so a detail that may hold one is withheld.
+            detail = ConfinedText(detail if self.reason in PUBLIC_DETAIL_REASONS else "")
+        detail = redact_for_publication(detail)
         if len(detail) > MAX_DETAIL_LENGTH:
             detail = (
                 f"{detail[: MAX_DETAIL_LENGTH - DETAIL_TAIL_LENGTH - 3]} … {detail[-DETAIL_TAIL_LENGTH:]}"

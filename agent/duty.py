@@ -200,6 +200,8 @@ class Duty:
     restarts the attempt.
     """
     _is_stream: bool = False
+    _is_release: bool = False
+    """True once the chain has shown that a release runs the phase."""
 
     @property
     def has_certified_ticks(self) -> bool:
@@ -506,6 +508,7 @@ class Duty:
         outcome = await verify(message, self.identity, self.io, self._known_certified_ticks)
         self._verifying.remove(content)
         if isinstance(outcome, SigningPermit):
+            self._is_release |= outcome.snapshot.release is not None
             self.on_confirmed(self)
         return outcome
 
@@ -540,6 +543,8 @@ class Duty:
             await self.io.publish(response)
 
     def _build_refusal(self, rejection: Rejection, message: AggregatorMessage) -> Refusal:
+        if self._is_release:
+            rejection = replace(rejection, is_about_release=True)
         return rejection.to_refusal(self.slot, message.operator_set, self.identity.operator)
 
 

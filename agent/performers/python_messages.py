@@ -16,6 +16,9 @@ MAX_MESSAGE_BYTES = 4 * 2**20
 MAX_LIST_ITEMS = 1_024
 MAX_ITEMS = 16_384
 """Maximum number of list items and map entries in one message. Each becomes an object in the agent's memory."""
+MAP_HEADERS = frozenset({*range(0x80, 0x90), 0xDE, 0xDF})
+LIST_HEADERS = frozenset({*range(0x90, 0xA0), 0xDC, 0xDD})
+"""The first bytes of msgpack's maps and arrays."""
 HANDLER_REASONS = frozenset(
     {
         Reason.HANDLER_FAILED,
@@ -82,6 +85,9 @@ class MessageDecoder:
         return message
 
     def _decode(self, data: bytearray) -> object:
+        # An item takes at least one byte, so a short message cannot hold too many.
+        if len(data) > MAX_ITEMS:
+            _check_declared_items(data)
         return msgpack.unpackb(
             data,
             max_array_len=MAX_LIST_ITEMS,
@@ -106,6 +112,31 @@ class MessageDecoder:
 
     def _reject_extension(self, code: int, data: bytes) -> None:
         raise ProtocolError("a msgpack extension type")
+
+
+def _check_declared_items(data: bytearray) -> None:
+    """Count a complete message's items from its headers, without building any. Raises ProtocolError.
+
+    msgpack's hooks see a container only when it is complete, so nested ones could grow without being counted.
+    """
+    reader = msgpack.Unpacker(max_buffer_size=MAX_MESSAGE_BYTES)
+    reader.feed(data)
+    items, unread = 0, 1
+    while unread:
+        unread -= 1
+        header = data[reader.tell()]
+        if header in MAP_HEADERS:
+            length = reader.read_map_header()
+            unread += 2 * length
+        elif header in LIST_HEADERS:
+            length = reader.read_array_header()
+            unread += length
+        else:
+            reader.skip()
+            continue
+        items += 1 + length
+        if items > MAX_ITEMS:
+            raise ProtocolError(f"a message with more than {MAX_ITEMS} items")
 
 
 @dataclass(frozen=True, slots=True)

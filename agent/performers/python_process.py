@@ -4,9 +4,11 @@ import asyncio
 import json
 import os
 import signal
+import socket
 import sys
+import time
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -31,7 +33,8 @@ from agent.performers.python_messages import (
 )
 from agent.sandbox.confinement import START_DIRECTORY, Confinement, confined_environment
 from agent.sandbox.output import log_untrusted_lines
-from agent.sandbox.quota import Quota
+from agent.sandbox.quota import STARTS_PER_VIOLATION, Quota
+from agent.sandbox.thread_gate import admit_threads
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 
@@ -81,7 +84,7 @@ class PythonProcess:
     _unsent: list[bytes] = field(default_factory=list)
     _unsent_bytes: int = 0
     _decoder: MessageDecoder = field(default_factory=MessageDecoder)
-    _supervisor: asyncio.Task[None] | None = None
+    _supervisors: list[asyncio.Task[None]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         slots = {} if self.quota is None else self.quota.call_slots
@@ -131,7 +134,7 @@ class PythonProcess:
 
     async def receive(self) -> Message | None:
         """Return the worker's next message, or None once the pipe has closed. Raises ProtocolError."""
-        while (message := self._decoder.next_message()) is None:
+        while (message := self._next_message()) is None:
             try:
                 data = await self.responses.read(READ_BYTES)
             except ConnectionError:
@@ -140,6 +143,16 @@ class PythonProcess:
                 return None
             self._decoder.feed(data)
         return message
+
+    def _next_message(self) -> Message | None:
+        """Decode buffered input at the author's expense, whether it is valid, invalid or incomplete."""
+        if self.quota is None:
+            return self._decoder.next_message()
+        began = time.thread_time()
+        try:
+            return self._decoder.next_message()
+        finally:
+            self.quota.charge_cpu(time.thread_time() - began)
 
     async def dispatch_responses(self) -> None:
         """Dispatch the worker's responses and calls until it exits, then fail all pending requests."""
@@ -176,23 +189,32 @@ class PythonProcess:
             return size // BYTES_PER_TOKEN + TOKENS_PER_SIGNATURE * signatures
         return 1 + size // BYTES_PER_TOKEN
 
-    def start_supervision(self, tasks: asyncio.TaskGroup) -> None:
-        """Enforce the quota, if there is one, until the process is closed."""
+    def start_supervision(self, tasks: asyncio.TaskGroup, quota: Quota, thread_gate: socket.socket) -> None:
+        """Enforce the quota. If the enforcement ends for any reason, including cancellation, the process is killed."""
 
-        async def supervise(quota: Quota) -> None:
+        async def sample() -> None:
             if excess := await quota.supervise(self.process):
                 self.kill_for_violation(excess)
-            elif self.process.returncode is None:
-                self.kill()  # a process that cannot be sampled must not run on
 
-        if self.quota is not None:
-            self._supervisor = tasks.create_task(supervise(self.quota))
+        async def admit() -> None:
+            with suppress(OSError):
+                await admit_threads(thread_gate, quota.wait_to_start_thread)
+                # A launcher that fails sends no listener. Let it report the cause.
+                await self.process.wait()
+
+        for enforce in (sample, admit):
+            task = tasks.create_task(enforce())
+            task.add_done_callback(lambda _: self.kill())
+            self._supervisors.append(task)
+        task.add_done_callback(lambda _: thread_gate.close())
 
     def kill_for_violation(self, detail: str) -> None:
         """Kill the worker for exceeding a limit or breaking the protocol."""
         if not self.has_violated:
             log.warning("a handler process is killed", detail=detail)
             self.has_violated, self.kill_reason, self.alive = True, detail, False
+            if self.quota is not None:
+                self.quota.starts.spend(STARTS_PER_VIOLATION)
             self.kill()
 
     async def dump_stack(self) -> None:
@@ -210,15 +232,14 @@ class PythonProcess:
         if self._is_killed:
             return
         self._is_killed = True
-        with suppress(ProcessLookupError):
-            os.killpg(self.process.pid, signal.SIGKILL)
+        _kill_group(self.process.pid)
 
     async def close(self) -> None:
         """Kill the worker if it is still running, and close its pipes."""
         self.alive = False
         self.kill()
-        if self._supervisor is not None:
-            self._supervisor.cancel()
+        for supervisor in self._supervisors:
+            supervisor.cancel()
         await self.process.wait()
         if not self.requests.is_closing():
             self.requests.transport.abort()
@@ -249,52 +270,59 @@ async def start_process(
         options["import_paths"] = [str(path.absolute()) for path in confinement.import_paths]
         # Leave threads for the author's other processes, and for libraries that start their own.
         options["threads"] = confinement.quota.limits.threads // 4
-    worker_read_fd, agent_write_fd = os.pipe()
-    agent_read_fd, worker_write_fd = os.pipe()
-    output_read_fd, output_write_fd = os.pipe()
-    try:
-        pipes = (worker_read_fd, worker_write_fd)
-        script = [str(WORKER), *map(str, pipes), json.dumps(options), *specs]
+        await confinement.quota.wait_to_start_process()
+    with ExitStack() as on_failure, ExitStack() as workers_ends:
+        # Open the pipes first. Nothing may suspend between the start of the process and the start of its supervision.
+        worker_read_fd, agent_write_fd = os.pipe()
+        workers_ends.callback(os.close, worker_read_fd)
+        requests = await _open_pipe_writer(agent_write_fd)
+        on_failure.callback(requests.close)
+        agent_read_fd, worker_write_fd = os.pipe()
+        workers_ends.callback(os.close, worker_write_fd)
+        responses, responses_transport = await open_pipe_reader(agent_read_fd)
+        on_failure.callback(responses_transport.close)
+        output_read_fd, output_write_fd = os.pipe()
+        workers_ends.callback(os.close, output_write_fd)
+        on_failure.callback(os.close, output_read_fd)
+        passed = [worker_read_fd, worker_write_fd]
+        script = [str(WORKER), *map(str, passed), json.dumps(options), *specs]
         if confinement is None:
             command, variables = [sys.executable, *script], child_environment(environment)
         else:
-            command = confinement.command(script, worker_write_fd, pipes)
+            thread_gate, workers_gate = socket.socketpair()
+            on_failure.enter_context(thread_gate)
+            workers_ends.enter_context(workers_gate)
+            command = confinement.command(script, worker_write_fd, passed, workers_gate.fileno())
             variables = confined_environment(environment)
+            passed.append(workers_gate.fileno())
         process = await asyncio.create_subprocess_exec(
             *command,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=output_write_fd,
             stderr=asyncio.subprocess.STDOUT,
-            pass_fds=pipes,
+            pass_fds=passed,
             # Shield the worker from the terminal's Ctrl-C, so that the agent can let handlers finish.
             start_new_session=True,
             env=variables,
             cwd=None if confinement is None else START_DIRECTORY,
         )
-    except BaseException:
-        os.close(agent_read_fd)
-        os.close(agent_write_fd)
-        os.close(output_read_fd)
-        raise
-    finally:
-        os.close(worker_read_fd)
-        os.close(worker_write_fd)
-        os.close(output_write_fd)
-    quota = None if confinement is None else confinement.quota
-    if quota is None:
-        output = tasks.create_task(log_lines("handler", output_read_fd))
-    else:
-        source = {} if release is None else {"release": f"0x{release.hex()}"}
-        output = tasks.create_task(log_untrusted_lines(output_read_fd, quota.log_lines, **source))
-    worker = PythonProcess(
-        process,
-        await _open_pipe_writer(agent_write_fd),
-        *await open_pipe_reader(agent_read_fd),
-        output,
-        quota,
-    )
-    worker.start_supervision(tasks)
+        on_failure.callback(_kill_group, process.pid)
+        quota = None if confinement is None else confinement.quota
+        if quota is None:
+            output = tasks.create_task(log_lines("handler", output_read_fd))
+        else:
+            source = {} if release is None else {"release": f"0x{release.hex()}"}
+            output = tasks.create_task(log_untrusted_lines(output_read_fd, quota.log_lines, **source))
+        worker = PythonProcess(process, requests, responses, responses_transport, output, quota)
+        if quota is not None:
+            worker.start_supervision(tasks, quota, thread_gate)
+        on_failure.pop_all()
     return worker
+
+
+def _kill_group(pid: int) -> None:
+    with suppress(ProcessLookupError):
+        os.killpg(pid, signal.SIGKILL)
 
 
 async def _open_pipe_writer(descriptor: int) -> asyncio.StreamWriter:

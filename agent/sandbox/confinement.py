@@ -73,11 +73,13 @@ class Confinement:
     directory: Path | None = None
     hidden: tuple[Path, ...] = ()
 
-    def command(self, script: Sequence[str], report: int, descriptors: Sequence[int]) -> list[str]:
+    def command(
+        self, script: Sequence[str], report: int, descriptors: Sequence[int], thread_gate: int | None = None
+    ) -> list[str]:
         """Return the command that runs a Python script, given with its arguments, in this sandbox.
 
         Start it in START_DIRECTORY. The launcher writes its report to the descriptor `report`, and keeps only
-        `descriptors` open.
+        `descriptors` open. An author's code needs `thread_gate`, the peer of the socket that `admit_threads` reads.
 
         Raises:
             ConfigError: SANDBOX_EXPOSES_SECRET, if a readable path covers a protected one.
@@ -92,7 +94,7 @@ class Confinement:
             "libraries": list(map(str, _library_folders())),
             "package": str(PACKAGE),
             "memory_mib": self.quota.limits.memory_mib,
-            "threads": self.quota.limits.threads,
+            "thread_gate": thread_gate,
             "max_abi": MAX_ABI,
             "parent": os.getpid(),
             "report": report,

@@ -4,6 +4,7 @@
 msgpack message, which no author's code can have influenced. After any failure it exits without running the script.
 """
 
+import _socket
 import ctypes
 import errno
 import importlib.util
@@ -29,10 +30,6 @@ MAX_DESCRIPTORS = 128
 THREAD_STACK_BYTES = 2 * MIB
 """Stack size of each thread. It is below the default of 8 MiB, because stacks count towards the process's memory limit.
 """
-SPARE_TASKS = 512
-"""Extra threads allowed by the per-user thread limit (RLIMIT_NPROC). The user's other processes share that limit and
-may start more threads later.
-"""
 
 
 def confine(policy: dict[str, Any]) -> int:
@@ -49,14 +46,22 @@ def confine(policy: dict[str, Any]) -> int:
     _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
     if os.getppid() != policy["parent"]:
         raise OSError(errno.ESRCH, "the agent is not the parent of the process")
-    _limit_resources(policy["memory_mib"], policy["threads"])
+    _limit_resources(policy["memory_mib"])
     _prctl(PR_SET_NO_NEW_PRIVS, 1)
     landlock.restrict_files(policy["readable"], policy["hidden"], abi)
+    if policy["thread_gate"] is not None:
+        listener = seccomp.hold_new_threads(library)
+        # Importing `socket` now would make `selectors` choose epoll, which the allowlist forbids.
+        channel = _socket.socket(fileno=policy["thread_gate"])
+        rights = (_socket.SOL_SOCKET, _socket.SCM_RIGHTS, listener.to_bytes(4, sys.byteorder))
+        channel.sendmsg([b"\0"], [rights])
+        channel.close()
+        os.close(listener)
     seccomp.restrict_system_calls(library, allow_truncate_flag=abi >= landlock.TRUNCATE_ABI)
     return abi
 
 
-def _limit_resources(memory_mib: int, threads: int) -> None:
+def _limit_resources(memory_mib: int) -> None:
     # The OOM killer must choose this process before the agent. A core dump that is piped to a program ignores
     # RLIMIT_CORE, so leave the memory out of it. Some containers mount /proc read-only.
     for name, setting in (("oom_score_adj", "1000"), ("coredump_filter", "0")):
@@ -64,16 +69,12 @@ def _limit_resources(memory_mib: int, threads: int) -> None:
             file.write(setting)
     os.nice(NICENESS)
     threading.stack_size(THREAD_STACK_BYTES)
-    with open("/proc/loadavg") as load:
-        tasks_on_host = int(load.read().split()[3].partition("/")[2])
     for kind, limit in (
         (resource.RLIMIT_AS, memory_mib * MIB),
         (resource.RLIMIT_NOFILE, MAX_DESCRIPTORS),
         (resource.RLIMIT_FSIZE, 0),
         (resource.RLIMIT_CORE, 0),
         (resource.RLIMIT_MEMLOCK, 0),
-        # This counts all of the user's threads, so it only bounds a burst. The agent enforces the exact limit.
-        (resource.RLIMIT_NPROC, tasks_on_host + threads + SPARE_TASKS),
     ):
         hard = resource.getrlimit(kind)[1]
         value = limit if hard == resource.RLIM_INFINITY else min(limit, hard)
@@ -103,7 +104,7 @@ def main() -> None:
 
     report = policy["report"]
     for descriptor in map(int, os.listdir("/dev/fd")):
-        if descriptor > 2 and descriptor not in policy["descriptors"]:
+        if descriptor > 2 and descriptor not in (*policy["descriptors"], policy["thread_gate"]):
             with suppress(OSError):  # the listing's own descriptor is already closed
                 os.close(descriptor)
     try:

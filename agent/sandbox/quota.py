@@ -2,7 +2,7 @@
 
 An unprivileged agent cannot use cgroups, and the kernel's other limits apply per process or per user. The agent
 therefore measures each process regularly. It pauses the processes while they exceed their CPU share. If they exceed the
-memory or thread limit, it kills the largest one.
+memory or thread limit, it kills the largest one. New threads and processes wait for the quota before they start.
 """
 
 import asyncio
@@ -27,6 +27,12 @@ MESSAGES_PER_S, MESSAGE_BURST = 2_000, 2_000
 """The average rate and the burst size of unrequested messages that an author's processes may send to the agent. At this
 rate, handling them takes a few percent of the agent's time.
 """
+STARTS_PER_S, START_BURST = 1, 16
+"""The average rate and the burst size of an author's process starts."""
+STARTS_PER_VIOLATION = 2
+"""The number of starts that an author loses when the agent kills a process for a violation."""
+MESSAGES_PER_THREAD = 4
+"""The cost of starting a thread, in messages."""
 CHAIN_READ_SLOTS = 64
 """Maximum number of concurrent chain reads for all creators together. It stays below the agent's 100 connections to an
 RPC endpoint.
@@ -84,6 +90,7 @@ class Quota:
     limits: SandboxLimits = field(default_factory=SandboxLimits)
     log_lines: TokenBucket = field(default_factory=lambda: TokenBucket(LOG_LINES_PER_S, LOG_BURST))
     messages: TokenBucket = field(default_factory=lambda: TokenBucket(MESSAGES_PER_S, MESSAGE_BURST))
+    starts: TokenBucket = field(default_factory=lambda: TokenBucket(STARTS_PER_S, START_BURST))
     call_slots: dict[str, asyncio.Semaphore] = field(default_factory=dict)
     """The concurrency limit of each service that the agent provides to the processes."""
     chain_slots: SharedSlots = field(default_factory=lambda: SharedSlots(CHAIN_READ_SLOTS))
@@ -91,6 +98,7 @@ class Quota:
     _cpu: TokenBucket = field(init=False)
     _chain_reads: TokenBucket = field(init=False)
     _chain_turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _start_turn: asyncio.Lock = field(default_factory=asyncio.Lock)
     _usage: dict[int, Usage] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -107,6 +115,34 @@ class Quota:
             self._chain_reads.spend(1)
         async with self.chain_slots.slot(self):
             yield
+
+    def charge_cpu(self, seconds: float) -> None:
+        """Count CPU time that the agent spent on the author's output as the author's own."""
+        self._cpu.spend(seconds)
+
+    async def wait_to_start_process(self) -> None:
+        """Wait until the author has paid for its earlier starts, violations and CPU time."""
+        async with self._start_turn:
+            self.starts.spend(1)
+            if debt_s := max(self.starts.debt_s, self._cpu.debt_s):
+                await asyncio.sleep(debt_s)
+
+    async def wait_to_start_thread(self) -> None:
+        """Wait while the author has too many threads, which lasts until `supervise` has a process killed."""
+        while True:
+            self.messages.spend(MESSAGES_PER_THREAD + len(self._usage))
+            await asyncio.sleep(self.messages.debt_s)
+            if self._count_threads() <= self.limits.threads:
+                return
+            await asyncio.sleep(SAMPLE_INTERVAL_S)
+
+    def _count_threads(self) -> int:
+        threads = 0
+        for pid in self._usage:
+            # The folder has two links, plus one for each thread.
+            with suppress(FileNotFoundError, ProcessLookupError):
+                threads += os.stat(f"/proc/{pid}/task").st_nlink - 2
+        return threads
 
     async def supervise(self, process: asyncio.subprocess.Process) -> str:
         """Throttle a process until it must be killed. Return the limit that it exceeded, or "" if it has exited."""

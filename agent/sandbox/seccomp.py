@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 LIBRARY = "libseccomp.so.2"
 ALLOW, FAIL_WITH, KILL_PROCESS = 0x7FFF0000, 0x00050000, 0x80000000
+NOTIFY = 0x7FC00000
 ATTRIBUTE_BAD_ARCHITECTURE = 2
 COMPARE_EQUAL, COMPARE_MASKED = 4, 7
 UNKNOWN_CALL = -1
@@ -74,6 +75,23 @@ def load_library() -> ctypes.CDLL:
         raise OSError(errno.ENOENT, f"{LIBRARY} is not installed") from error
     library.seccomp_init.restype = ctypes.c_void_p
     return library
+
+
+def hold_new_threads(library: ctypes.CDLL) -> int:
+    """Make every `clone` wait for an answer on the returned descriptor. Raises OSError.
+
+    This is a separate filter because the allowlist forbids the call that hands the descriptor to the agent.
+    """
+    context = ctypes.c_void_p(library.seccomp_init(ctypes.c_uint32(ALLOW)))
+    try:
+        clone = library.seccomp_syscall_resolve_name(b"clone")
+        _check(library.seccomp_rule_add_array(context, NOTIFY, clone, 0, None))
+        _check(library.seccomp_load(context))
+        listener: int = library.seccomp_notify_fd(context)
+        _check(listener)
+        return listener
+    finally:
+        library.seccomp_release(context)
 
 
 def restrict_system_calls(library: ctypes.CDLL, *, allow_truncate_flag: bool) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import socket
 import subprocess
 from typing import Any
 
@@ -33,10 +34,12 @@ async def probe_sandbox() -> int:
     """
     if os.name != "posix":
         return require_confined({"unconfined": "the sandbox needs Linux"})
+    ours, theirs = socket.socketpair()
     try:
         probe = await asyncio.to_thread(
             subprocess.run,
-            Confinement().command((), STDOUT, ()),
+            Confinement().command((), STDOUT, (), theirs.fileno()),
+            pass_fds=(theirs.fileno(),),
             stdin=subprocess.DEVNULL,
             capture_output=True,
             env=confined_environment({}),
@@ -46,4 +49,7 @@ async def probe_sandbox() -> int:
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         return require_confined({"unconfined": f"the test process failed with {type(error).__name__}"})
+    finally:
+        ours.close()
+        theirs.close()
     return require_confined(msgpack.unpackb(probe.stdout) if probe.stdout else None)

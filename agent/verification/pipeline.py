@@ -40,6 +40,7 @@ from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.reasons import Reason
+from hourglass.secrets.redaction import ConfinedText
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     BlockNumber,
@@ -174,13 +175,16 @@ async def verify(
     snapshot = await io.read_snapshot(slot, message)
     if isinstance(snapshot, Rejection):
         return snapshot
+    is_release = isinstance(snapshot, ChainSnapshot) and snapshot.release is not None
     if rejection := _check_rules(message, snapshot, identity, known):
-        return rejection
+        # The rules see only the message and the chain state, so their details hold no secret.
+        detail = ConfinedText(rejection.detail) if is_release else rejection.detail
+        return replace(rejection, detail=detail, is_about_release=is_release)
     payload = await io.check_cause(_execution_origin(slot, message, snapshot))
     if isinstance(payload, Rejection):
-        return payload
+        return replace(payload, is_about_release=is_release)
     if rejection := await _check_tick_signatures(message, snapshot, io, known):
-        return rejection
+        return replace(rejection, is_about_release=is_release)
     if isinstance(snapshot, ReportSnapshot):
         return SigningPermit(snapshot, io.signing, _unsigned_report(slot, snapshot))
     return _issue_signing_permit(

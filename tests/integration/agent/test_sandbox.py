@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import re
+import resource
 import shutil
 import socket
 import subprocess
@@ -34,6 +35,7 @@ from agent.sandbox.quota import (
     CPU_BURST_S,
     LOG_BURST,
     LOG_LINES_PER_S,
+    STARTS_PER_VIOLATION,
     Quota,
     TokenBucket,
     read_usage,
@@ -459,3 +461,66 @@ async def test_doctor_warns_only_about_unconfined_handlers(tmp_path: Path) -> No
     assert str(tmp_path / "key") in warning
     assert "Landlock ABI" in support[1]
     assert await check(sandbox={}) == [support]
+
+
+async def test_thread_burst_stops_at_the_creators_limit(
+    start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # Without the kill, only the admission of threads can stop the burst.
+    monkeypatch.setattr(Quota, "_excess", lambda *_: "")
+    greedy, other = await start("greedy", Quota(SandboxLimits(threads=16))), await start("other")
+    pid = await act(greedy, "pid")
+    burst = asyncio.create_task(act(greedy, "threads", 100))
+    async with asyncio.timeout(TIMEOUT_S):
+        while read_usage(pid).threads <= 16:
+            await asyncio.sleep(0.01)
+    await act(other, "threads", 40)
+    assert read_usage(pid).threads == 17
+    assert not burst.done()
+    burst.cancel()
+    assert resource.prlimit(pid, resource.RLIMIT_NPROC) == resource.getrlimit(resource.RLIMIT_NPROC)
+
+
+async def test_rejected_message_is_charged_and_delays_the_restart(
+    start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    quota = Quota(starts=TokenBucket(0.001, 1, clock=lambda: 0.0))
+    performer = await start("invalid", quota)
+    charges: list[float] = []
+    monkeypatch.setattr(Quota, "charge_cpu", lambda _, seconds: charges.append(seconds))
+    assert (await failure(performer, "send", "c1")).reason is Reason.SANDBOX_VIOLATION
+    assert sum(charges) > 0
+    assert quota.starts.debt_s == pytest.approx(1_000 * STARTS_PER_VIOLATION)
+    with pytest.raises(HandlerError, match="was restarting"):
+        await act(performer, "pid", timeout_s=0.05)
+    assert quota.starts.debt_s == pytest.approx(1_000 * (STARTS_PER_VIOLATION + 1))
+
+
+@pytest.mark.parametrize("iterations", range(4))
+async def test_stopping_a_starting_release_kills_its_process(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, iterations: int
+) -> None:
+    folder, spawn = install(tmp_path / "release"), asyncio.create_subprocess_exec
+    spawned: list[asyncio.subprocess.Process] = []
+
+    def cancel_after(count: int) -> None:
+        if count:
+            asyncio.get_running_loop().call_soon(cancel_after, count - 1)
+        else:
+            job.cancel()
+
+    async def spawn_and_cancel(*command: Any, **options: Any) -> asyncio.subprocess.Process:
+        spawned.append(await spawn(*command, **options))
+        cancel_after(iterations)
+        return spawned[0]
+
+    async def run() -> None:
+        async with PythonPerformer.start(
+            ["workflow.py"], {}, confinement=Confinement((folder,), directory=folder)
+        ):
+            await asyncio.Future()
+
+    monkeypatch.setattr(asyncio, "create_subprocess_exec", spawn_and_cancel)
+    job = asyncio.create_task(run())
+    await asyncio.wait({job})
+    assert await asyncio.wait_for(spawned[0].wait(), TIMEOUT_S) == -9

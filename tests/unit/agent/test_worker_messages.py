@@ -122,3 +122,15 @@ def test_unfinished_message_occupies_little_more_than_its_bytes() -> None:
     finally:
         tracemalloc.stop()
     assert held < 4 * len(data)
+
+
+def test_nested_maps_are_rejected_before_they_are_built() -> None:
+    data = (b"\xde\x40\x00" + b"\xa0\xc0" * 16_383 + b"\xa0") * 127 + b"\xc0"
+    tracemalloc.start()
+    try:
+        with pytest.raises(ProtocolError, match="items"):
+            decode(data)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < 8 * len(data)
