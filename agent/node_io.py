@@ -191,11 +191,14 @@ class NodeIO:
         try:
             code = Invocation(request, snapshot, self.identity.operator)
             chain = await self._chain_for(snapshot.release)
-            return await evaluate_condition(
+            outcome = await evaluate_condition(
                 code, chain, self.connections.handlers, self.identity, self._search_cache
             )
         except (HandlerError, ChainError) as error:
             return Rejection(error.reason, error.detail, error.advice)
+        if isinstance(outcome, Rejection) and snapshot.release is not None:
+            return replace(outcome, is_about_release=True)
+        return outcome
 
     def schedule_tick(self, request: PhaseRequest, after_s: float) -> None:
         """Schedule `Duty.begin_tick`."""

@@ -182,9 +182,9 @@ async def verify(
         return replace(rejection, detail=detail, is_about_release=is_release)
     payload = await io.check_cause(_execution_origin(slot, message, snapshot))
     if isinstance(payload, Rejection):
-        return replace(payload, is_about_release=is_release)
+        return replace(payload, is_about_release=True) if is_release else payload
     if rejection := await _check_tick_signatures(message, snapshot, io, known):
-        return replace(rejection, is_about_release=is_release)
+        return replace(rejection, is_about_release=True) if is_release else rejection
     if isinstance(snapshot, ReportSnapshot):
         return SigningPermit(snapshot, io.signing, _unsigned_report(slot, snapshot))
     return _issue_signing_permit(
