@@ -226,7 +226,7 @@ async def test_handlers_compute_from_their_inputs_side_by_side(start: Start) -> 
 async def test_reducers_run_there_too_and_weigh(start: Start) -> None:
     performer = await start()
     (definition,) = performer.definition_hashes
-    seen = [(word(1), StakeWeight(10)), (word(5), StakeWeight(3)), (b"no integer", StakeWeight(99))]
+    seen = [(word(1), StakeWeight(10)), (word(5), StakeWeight(3)), (b"no integer", StakeWeight(12))]
     assert await performer.reduce(
         Reduction(definition, PhaseIndex(0), samples.phase(), seen), TIMEOUT_S
     ) == word(1)
@@ -403,8 +403,8 @@ async def test_ticks_are_reduced_by_their_values_and_rubbish_is_left_out(start: 
     observations = [
         (TickValue(False, word(1)).encode(), StakeWeight(1)),
         (TickValue(True, word(3)).encode(), StakeWeight(5)),
-        (b"\x07", StakeWeight(100)),
-        (word(9), StakeWeight(100)),
+        (b"\x07", StakeWeight(2)),
+        (word(9), StakeWeight(3)),
     ]
     (definition,) = performer.definition_hashes
     ticks = PhaseIndex(PHASES.index("ticks"))
