@@ -24,6 +24,17 @@ def ignore_fee(fee: str) -> None:
     """Do nothing. This is the default fee callback."""
 
 
+async def check_fee_limit(chain: EvmChain, price: Price, max_fee: str | None) -> str:
+    """Return the price as text. Raises ConfigError(FEE_NOT_MET) if it exceeds `max_fee`."""
+    currency = await read_currency(chain, price.token)
+    formatted_price = currency.format_amount(price.amount)
+    if max_fee is not None and price.amount > currency.parse_amount(max_fee, "The limit of the fee"):
+        raise ConfigError(
+            Reason.FEE_NOT_MET, f"The fee is {formatted_price}, which exceeds the limit of {max_fee}."
+        )
+    return formatted_price
+
+
 async def prepare_fee_payment(
     chain: EvmChain,
     sender: TransactionSender,
@@ -38,12 +49,7 @@ async def prepare_fee_payment(
     A fee in tokens needs an ERC-20 approval, which this function sends. The approved spender is `taken_by` if given,
     and otherwise the fee vault. If the price exceeds `max_fee`, nothing is sent and ConfigError(FEE_NOT_MET) is raised.
     """
-    currency = await read_currency(chain, price.token)
-    formatted_price = currency.format_amount(price.amount)
-    if max_fee is not None and price.amount > currency.parse_amount(max_fee, "The limit of the fee"):
-        raise ConfigError(
-            Reason.FEE_NOT_MET, f"The fee is {formatted_price}, which exceeds the limit of {max_fee}."
-        )
+    formatted_price = await check_fee_limit(chain, price, max_fee)
     if price.amount:
         tell(formatted_price)
     if price.token is None:

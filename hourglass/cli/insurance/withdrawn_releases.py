@@ -5,6 +5,7 @@ not know about withdrawals, and would still insure those executions.
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 from hourglass.chain.releases import open_releases
 from hourglass.cli.common.screen import print_note
@@ -19,12 +20,12 @@ from hourglass.workflow.release import release_of
 
 async def require_uninsured(payer: Payer, versions: Sequence[RegisteredWorkflow]) -> None:
     """Raise ConfigError if any of these workflow versions has an open insurance offer or an insured execution."""
-    try:
-        cover = await EvmCover.find(payer.chain)
-    except ConfigError:
-        return
+    earlier = EvmCover.find_second_version, EvmCover.find_first_version
+    covers = [cover for find in earlier if (cover := await find(payer.chain)) is not None]
+    with suppress(ConfigError):
+        covers.append(await EvmCover.find(payer.chain))
     ids = {version.workflow_id for version in versions}
-    for offer in await cover.list_offers():
+    for offer in [offer for cover in covers for offer in await cover.list_offers()]:
         if offer.workflow_id in ids and (offer.available_wei or offer.covered_wei):
             raise invalid_config_error(
                 f"Offer {offer.number} of {offer.underwriter} insures a version of this release, whose executions "

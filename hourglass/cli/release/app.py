@@ -31,7 +31,9 @@ TimeoutOption = Annotated[
 ForceOption = Annotated[
     bool,
     typer.Option(
-        "--force", help="Register even if no quorum is ready. New executions time out until one is."
+        "--force",
+        help="Register even if a scheduled stream would get gaps, or no quorum is ready. "
+        "New executions time out until one is.",
     ),
 ]
 TriggerSourcesOption = Annotated[

@@ -13,6 +13,7 @@ from typing import Literal
 
 from hourglass.certificate.digests import workflow_id
 from hourglass.chain.calls import CancelExecution
+from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
@@ -21,6 +22,7 @@ from hourglass.cli.insurance.executions import print_fee
 from hourglass.cli.release.history import events_since
 from hourglass.client.connection import Connection
 from hourglass.client.execution import start
+from hourglass.client.payments import check_fee_limit
 from hourglass.client.streaming import verified_proofs
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
@@ -117,7 +119,11 @@ class StreamMover:
                 outcomes.append(Handover(old.execution_id, "waiting", replacements[old.payload], detail))
         return outcomes
 
-    async def _running_streams(self) -> AsyncIterator[RunningStream]:
+    async def list_running(self) -> list[RunningStream]:
+        """Return the running streams that the registration of another version would affect."""
+        return [stream async for stream in self._running_streams(even_if_all_latest=True)]
+
+    async def _running_streams(self, even_if_all_latest: bool = False) -> AsyncIterator[RunningStream]:
         chain, latest = self.payer.chain, self.latest
         identity = chain.chain_id, chain.state_machine, latest.creator, latest.definition.name
         versions: dict[bytes, RegisteredWorkflow] = {}
@@ -125,7 +131,7 @@ class StreamMover:
             version = await chain.workflow(workflow_id(*identity, number))
             if version is not None and any(phase.is_stream for phase in version.definition.phases):
                 versions[version.workflow_id] = version
-        if not versions.keys() - {latest.workflow_id}:
+        if not versions or (versions.keys() == {latest.workflow_id} and not even_if_all_latest):
             return
         longest_s = max(
             sum(phase.timeout_s * phase.options.effective_max_attempts for phase in version.definition.phases)
@@ -180,9 +186,13 @@ class StreamMover:
         schedules = (
             None if stream.starter == "creator" else await open_schedules(payer.chain, payer.network.chain)
         )
-        # A replacement outlasts the old execution, so a skipping schedule that saw it would skip its next occurrence.
-        if schedules is None or await schedules.skips_overlaps(old.initiator):
+        # A replacement outlasts the old execution, so a skipping or waiting schedule could lose an occurrence to it.
+        if schedules is None or not await schedules.allows_overlaps(old.initiator):
             return await start(payer.chain, payer.sender, self.latest, old.payload, self.max_fee, print_fee)
+        if self.max_fee is not None and (vault := await FeeVault.find(payer.chain)) is not None:
+            phases = len(self.latest.definition.phases)
+            price = await vault.quote(self.latest.workflow_id, old.initiator, old.payload, phases)
+            await check_fee_limit(payer.chain, price, self.max_fee)
         # Through the schedule, so that its deposit pays and its overlap policy sees the new execution.
         receipt = await payer.send(EvmSchedules.build_owner_call(old.initiator, "startNow"))
         events = (logged.event for logged in receipt.events)

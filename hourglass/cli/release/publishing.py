@@ -28,6 +28,7 @@ from hourglass.cli.project.changes import review_contracts
 from hourglass.cli.project.settings import load_project
 from hourglass.cli.release.building import build_project
 from hourglass.cli.release.history import require_releases, short_digest
+from hourglass.cli.release.schedule_checks import check_schedules
 from hourglass.cli.release.switching import Switch, SwitchOptions, switch_to
 from hourglass.cli.schedule.account import open_schedule_account
 from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules, parse_limits
@@ -67,7 +68,8 @@ async def publish_project(
         deposit: The ether for each schedule that the workflows declare, or None to create no schedules.
 
     Raises:
-        ConfigError: An option or setting is invalid, or the state machine would reject a workflow.
+        ConfigError: An option or setting is invalid, the state machine would reject a workflow, or a scheduled stream
+            would get a gap.
         ReleaseError: The project cannot be bundled.
         DefinitionError: A workflow is invalid.
         BusError: The bus is unreachable, or rejected the upload of a release without mirrors.
@@ -96,6 +98,11 @@ async def publish_project(
         f"{len(bundle.data):,} bytes. Published files are public."
     )
     definitions = [await _review(payer, workflow, bundle.digest, options) for workflow in workflows]
+    for workflow, definition in zip(workflows, definitions, strict=True):
+        declared = WorkflowStartRules.from_workflow(workflow)
+        await check_schedules(
+            payer, definition, declared, creates_declared=limits is not None, force=options.force
+        )
     async with open_bus(payer.network, options) as bus:
         await _upload(payer, bus, bundle, has_mirrors=bool(mirrors or (known and known.mirrors)))
         await _announce(payer, releases, switch.project, bundle, tuple(mirrors), known)
@@ -107,8 +114,6 @@ async def publish_project(
                 await open_schedule_account(payer), payer.address, workflow.name, *limits
             )
             switch.schedules += await creator.create(starts)
-        elif starts and switch.registrations[workflow.name].version == 1:
-            print_note(f"→ {workflow.name} declares schedules. To create them, publish with --deposit ETHER.")
     return switch
 
 

@@ -10,10 +10,11 @@ from hourglass.cli.common.sending import Payer
 from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.cli.release.history import read_history, require_releases, short_digest
 from hourglass.cli.release.publishing import open_bus
+from hourglass.cli.release.schedule_checks import check_schedules
 from hourglass.cli.release.switching import Switch, SwitchOptions, switch_to
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.definition import RegisteredWorkflow, TriggerMode, WorkflowDefinition
 from hourglass.workflow.release import release_of
 
 T = TypeVar("T")
@@ -22,7 +23,8 @@ T = TypeVar("T")
 async def roll_back(payer: Payer, digest: str | None, project: str | None, options: SwitchOptions) -> Switch:
     """Switch to the release with this digest, or by default to the previous one.
 
-    Raises ConfigError if there is no such release, and otherwise the errors of `switch_to`.
+    Raises ConfigError if there is no such release or a scheduled stream would get a gap, and otherwise the errors of
+    `switch_to`.
     """
     releases = await require_releases(payer.chain, payer.network.chain)
     history = await await_with_progress("Reading the releases", read_history(releases, payer.address))
@@ -57,10 +59,30 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
         await _with_settings(payer, [each for each in registered if each.definition.name == name])
         for name in versions
     ]
+    for definition in definitions:
+        await check_schedules(payer, definition, None, force=options.force)
+        await _warn_about_trigger_sources(payer, versions[definition.name], options)
     switch = Switch(target.project, target.digest)
     async with open_bus(payer.network, options) as bus:
         await switch_to(payer, bus, switch, definitions, options)
     return switch
+
+
+async def _warn_about_trigger_sources(
+    payer: Payer, restored: RegisteredWorkflow, options: SwitchOptions
+) -> None:
+    """Warn if the rollback leaves a source-triggered phase without a trigger source that it had."""
+    name, sources = restored.definition.name, options.trigger_sources
+    if all(phase.options.trigger_mode is not TriggerMode.SOURCE for phase in restored.definition.phases):
+        return
+    if sources is None:
+        latest = await payer.chain.latest_workflow(payer.address, name)
+        sources = () if latest is None else latest.authorized_triggers
+    if lost := [str(source) for source in restored.authorized_triggers if source not in sources]:
+        print_note(
+            f"! Version {restored.version} of {name} had trigger sources that the rollback does not restore: "
+            f"{', '.join(lost)}. To restore them, run this command with --trigger-source for every source."
+        )
 
 
 async def _with_settings(payer: Payer, versions: Sequence[RegisteredWorkflow]) -> WorkflowDefinition:

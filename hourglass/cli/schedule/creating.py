@@ -94,9 +94,13 @@ class ScheduleCreator:
         """
         workflow = await self._latest_workflow()
         await self._require_minimum_value_support(starts.events)
-        planned = await self._plan_schedules(starts, () if again else await self._active_schedules())
+        planned = await self._plan_schedules(starts, () if again else await self.active_schedules())
         await self._check_funds(workflow, [plan for plan in planned if plan.existing is None])
         return [await self._create(plan) for plan in planned]
+
+    async def count_missing(self, starts: WorkflowStartRules, existing: Sequence[ScheduleOverview]) -> int:
+        """Return how many of the declared schedules have no identical schedule in `existing`."""
+        return sum(plan.existing is None for plan in await self._plan_schedules(starts, existing))
 
     async def _plan_schedules(
         self, starts: WorkflowStartRules, existing: Sequence[ScheduleOverview]
@@ -192,7 +196,7 @@ class ScheduleCreator:
 
     # ── Finding existing schedules ────────────────────────────────────────────────────────────────────
 
-    async def _active_schedules(self) -> tuple[ScheduleOverview, ...]:
+    async def active_schedules(self) -> tuple[ScheduleOverview, ...]:
         """Return the account's active, funded schedules for this workflow."""
         chain, address = self.account.chain, self.account.address
         with suppress(TimeoutError):

@@ -4,7 +4,7 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -27,8 +27,10 @@ from hourglass.cli.release.publishing import publish_project
 from hourglass.cli.release.rollback import roll_back
 from hourglass.cli.release.switching import Switch, SwitchOptions
 from hourglass.client.execution import start
+from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
+from hourglass.extensions.insurance.contract import second_version_contract
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 from hourglass.workflow.release import release_of
@@ -271,10 +273,13 @@ async def test_an_empty_schedule_does_not_block_the_handover_of_other_streams(
 
 
 @pytest.mark.usefixtures("live_streams")
+@pytest.mark.parametrize("overlap", ["skip", "wait"])
 async def test_a_handover_does_not_make_a_schedule_skip_its_next_occurrence(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, overlap: str
 ) -> None:
-    hourly = SOURCE.replace('"@daily", overlap="start"', '"1h"').replace('timeout="1h"', 'timeout="59m"')
+    hourly = SOURCE.replace('"@daily", overlap="start"', f'"1h", overlap="{overlap}"').replace(
+        'timeout="1h"', 'timeout="59m"'
+    )
     monkeypatch.setitem(globals(), "SOURCE", hourly)
     async with author_on(shared_chain, tmp_path) as author:
         payer, chain, timed = author.payer, author.payer.chain, load_contract("TimedSchedule")
@@ -295,3 +300,96 @@ async def test_a_handover_does_not_make_a_schedule_skip_its_next_occurrence(
         assert (await payer.send(CallContract(schedule, timed.encode_call("start")))).events, (
             "no execution started"
         )
+
+
+@pytest.mark.usefixtures("live_streams")
+async def test_a_switch_that_opens_a_gap_is_refused_before_anything_is_sent(
+    shared_chain: SharedChain,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    long, short = (SOURCE.replace('"1h"', f'"{hours}h2m"').replace("@daily", f"{hours}h") for hours in (6, 1))
+    async with author_on(shared_chain, tmp_path) as author:
+        payer = author.payer
+        monkeypatch.setitem(globals(), "SOURCE", long)
+        first = await author.publishing(1, "ticker", deposit="1")()
+        await author.run("schedule", "run-now", first.schedules[0]["schedule"])
+        monkeypatch.setitem(globals(), "SOURCE", short)
+        forced, nonce = author.publishing(2, "ticker"), await payer.chain.next_nonce(payer.address)
+        unforced = partial(publish_project, payer, tmp_path / "release-2", SwitchOptions())
+        with pytest.raises(ConfigError, match="will have gaps"):
+            await unforced()
+        # With the new schedule, the command passes the check and stops only because this network has no bus.
+        with pytest.raises(ConfigError, match="no `bus` setting"):
+            await unforced(deposit="1")
+        assert await payer.chain.next_nonce(payer.address) == nonce
+        capsys.readouterr()
+        second = await forced()
+        assert "will have gaps" in " ".join(capsys.readouterr().err.split())
+        await roll_back(payer, None, None, FORCED)
+        with pytest.raises(ConfigError, match="will have gaps"):
+            await roll_back(payer, second.digest.hex(), None, SwitchOptions())
+
+
+async def test_publish_and_rollback_name_schedules_that_may_not_match(
+    shared_chain: SharedChain,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        source = SOURCE + 'audit.every("2h")\n'
+        monkeypatch.setitem(globals(), "SOURCE", source + 'audit.every("1h")')
+        kept, dropped = (await author.publishing(1, "audit", deposit="1")()).schedules
+        monkeypatch.setitem(globals(), "SOURCE", source + 'audit.every("10m", payload=b"v2")')
+        capsys.readouterr()
+        _, added = (await author.publishing(2, "audit", deposit="1")()).schedules
+        said = " ".join(capsys.readouterr().err.split())
+        assert f"pause {dropped['schedule']}" in said
+        assert f"pause {kept['schedule']}" not in said
+        assert f"pause {added['schedule']}" in await author.run("release", "rollback", "--force")
+
+
+@pytest.mark.usefixtures("live_streams")
+async def test_max_fee_limits_a_stream_that_its_schedule_restarts(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        payer = author.payer
+        await open_vault(payer.chain, payer.sender.account)  # 0.003 ether to register, 0.01 to execute
+        schedule = Address.parse(
+            (await author.publishing(1, "ticker", deposit="1")()).schedules[0]["schedule"]
+        )
+        await author.publishing(2, "ticker")()
+        await payer.send(EvmSchedules.build_owner_call(schedule, "startNow"))
+        before = await payer.chain.balance(schedule)
+        (step,) = (await roll_back(payer, None, None, replace(FORCED, max_fee="0.005"))).handovers
+        assert (step.state, await payer.chain.balance(schedule)) == ("failed", before)
+        assert "exceeds the limit" in step.detail
+
+
+async def test_withdraw_sees_offers_in_an_earlier_insurance_contract(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        payer, abi = author.payer, second_version_contract()
+        first = await author.publishing(1, "audit")()
+        address, *_ = await payer.deploy(
+            "ExecutionCover", abi.encode_creation_code(str(payer.chain.state_machine))
+        )
+        offer = abi.encode_call("offer", first.registrations["audit"].workflow_id, 10**18, 200)
+        await payer.send(CallContract(address, offer, value_wei=10**18))
+        await author.publishing(2, "audit")()
+        said = await author.run("release", "withdraw", first.digest.hex(), "--yes", is_refused=True)
+        assert "insures a version of this release" in said
+
+
+async def test_rollback_names_the_trigger_sources_that_it_does_not_restore(
+    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        await author.publishing(1, "shop")()
+        monkeypatch.setitem(globals(), "FORCED", replace(FORCED, trigger_sources=()))
+        await author.publishing(2, "shop")()
+        assert f"does not restore: {SOURCE_ACCOUNT}" in await author.run("release", "rollback", "--force")

@@ -341,10 +341,10 @@ class EvmSchedules(LogBasedSchedules):
             )
         return await self._with_minimum_value(found[0]) if for_events else found[0]
 
-    async def skips_overlaps(self, schedule: Address) -> bool:
-        """Return True if a time-based schedule skips an occurrence while its last execution is running."""
+    async def allows_overlaps(self, schedule: Address) -> bool:
+        """Return True if a time-based schedule starts an occurrence even while its last execution is running."""
         ((*_, overlap, _cron),) = await self._read_schedule(schedule, "terms")
-        return Overlap(overlap) is Overlap.SKIP
+        return Overlap(overlap) is Overlap.START
 
     async def due_timestamp(self, schedule: Address) -> int | None:
         """Return the timestamp of a time-based schedule's due occurrence, or None if nothing is due."""

@@ -1,0 +1,131 @@
+"""Compares a release with the creator's schedules, before a switch sends anything.
+
+A schedule's terms are immutable and belong to no release, so a switch changes the code that a schedule starts, but not
+when the schedule starts it.
+"""
+
+from collections.abc import Sequence
+from itertools import pairwise
+
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.release.handover import StreamMover
+from hourglass.cli.schedule.account import open_schedule_account
+from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules, parse_limits
+from hourglass.extensions.schedules.contracts.client import ScheduleView
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.schedules import Overlap, Schedule
+
+CHECKED_OCCURRENCES = 32
+"""The number of upcoming occurrences that are checked, because a cron schedule's waits differ in length."""
+
+
+async def check_schedules(
+    payer: Payer,
+    definition: WorkflowDefinition,
+    declared: WorkflowStartRules | None,
+    *,
+    creates_declared: bool = False,
+    force: bool = False,
+) -> None:
+    """Name the schedules that may not match a release's workflow, and check that its running streams stay covered.
+
+    Args:
+        payer: The creator.
+        definition: The workflow in the release.
+        declared: The schedules in the release's code, or None if the code is not available.
+        creates_declared: Whether the command will create the declared schedules.
+        force: Whether to warn about a new gap instead of refusing.
+
+    Raises:
+        ConfigError: The switch would open a gap in a scheduled stream.
+    """
+    name, views = definition.name, []
+    if payer.network.chain.schedules is not None:
+        account = await open_schedule_account(payer)
+        # The amounts are not part of the comparison.
+        creator = ScheduleCreator(account, payer.address, name, *parse_limits(payer.network, "1", None, None))
+        active = await creator.active_schedules()
+        for overview in active:
+            if declared is None:
+                problem = "may not match that release, because a rollback changes no schedule"
+            elif await creator.count_missing(declared, [overview]) == len(declared):
+                problem = "is not declared in this release, but will start its code"
+            else:
+                continue
+            print_note(
+                f"! Schedule {overview.schedule} of {name} ({overview.starts}) {problem}. "
+                f"To stop it, run `hourglass schedule pause {overview.schedule}`."
+            )
+        if (
+            declared
+            and not creates_declared
+            and (not active or await creator.count_missing(declared, active))
+        ):
+            print_note(f"→ {name} declares schedules. To create them, publish with --deposit ETHER.")
+        views = [
+            await account.schedules.view(overview.schedule, CHECKED_OCCURRENCES)
+            for overview in active
+            if not overview.is_for_events
+        ]
+    planned = declared.times if declared and creates_declared else ()
+    await _check_streams(payer, definition, views, planned, force)
+
+
+async def _check_streams(
+    payer: Payer,
+    definition: WorkflowDefinition,
+    views: Sequence[ScheduleView],
+    planned: Sequence[Schedule],
+    force: bool,
+) -> None:
+    latest = await payer.chain.latest_workflow(payer.address, definition.name)
+    if latest is None or (lasts_s := _stream_duration_s(definition)) is None:
+        return
+    now = (await payer.chain.head()).timestamp
+    for stream in await StreamMover(payer, latest).list_running():
+        payload, old = stream.start.payload, stream.version.definition
+        existing = [view for view in views if view.schedule.payload == payload]
+        if (
+            old == definition
+            or any(_covers(view, now, lasts_s) for view in existing)
+            or any(_will_cover(each, now, lasts_s) for each in planned if each.payload == payload)
+        ):
+            continue
+        is_shorter = lasts_s < (_stream_duration_s(old) or 0)
+        subject = f"Executions of {definition.name} will last {lasts_s} s"
+        stream_id = f"0x{stream.start.execution_id.hex()}"
+        if not existing:
+            if is_shorter:
+                print_note(f"! {subject}, less than before, and no schedule restarts the stream {stream_id}.")
+            continue
+        text = (
+            f"{subject}, so the stream {stream_id} will have gaps between the starts of schedule "
+            f'{existing[0].address}. Lengthen the timeout, or add a more frequent schedule with overlap="start": '
+            "use `hourglass schedule create`, or declare an interval and publish with --deposit ETHER."
+        )
+        # Executions that last as long as before have only the gaps that the author already chose.
+        if is_shorter and not force:
+            raise invalid_config_error(f"{text} To accept the gaps, pass --force.")
+        print_note(f"! {text}")
+
+
+def _stream_duration_s(definition: WorkflowDefinition) -> int | None:
+    """Return the timeout of the workflow's shortest stream, or None if it has no stream."""
+    return min((phase.timeout_s for phase in definition.phases if phase.is_stream), default=None)
+
+
+def _covers(view: ScheduleView, now: int, lasts_s: int) -> bool:
+    """Return True if each of the schedule's next starts comes before the previous execution ends."""
+    waits = [later - earlier for earlier, later in pairwise((now, *view.upcoming))]
+    return view.schedule.overlap is not Overlap.SKIP and bool(waits) and max(waits) <= lasts_s
+
+
+def _will_cover(schedule: Schedule, now: int, lasts_s: int) -> bool:
+    """Like `_covers`, for a schedule that does not exist yet. A cron schedule counts only once it exists."""
+    return (
+        schedule.overlap is not Overlap.SKIP
+        and 0 < schedule.interval_s <= lasts_s
+        and schedule.first_at <= now + lasts_s
+    )
