@@ -408,7 +408,7 @@ class CreatorReleases:
         decisions = await self._installer.read_decisions(digests)
         self._decisions.update(decisions)
         for digest, decision in decisions.items():
-            if decision is not None and digest in self._records:
+            if decision in (Decision.APPROVED, Decision.REJECTED) and digest in self._records:
                 self._update(digest, is_rejected=decision is Decision.REJECTED)
 
     def _read_secrets(self) -> None:
@@ -496,7 +496,16 @@ class CreatorReleases:
             digest: max(record.used_at, record.announced_at) if digest in proven else 0
             for digest, record in self._records.items()
         }
-        await self._installer.evict(self.config, used_at, self._pinned())
+        # Evicting without a decision could delete an accepted release in place of a rejected one.
+        unknown = {digest for digest in self._announced if self._decisions[digest] is Decision.UNREADABLE}
+        try:
+            await self._installer.evict(self.config, used_at, self._pinned() | unknown)
+        except OSError:
+            await self._save_records()
+            raise
+        await self._save_records()
+
+    async def _save_records(self) -> None:
         if _coarse(records := dict(self._records)) != _coarse(self._saved):
             await self._installer.in_thread(self._installer.folder.write_records, records)
             self._saved = records
@@ -542,7 +551,8 @@ class CreatorReleases:
                 self._installer.budget.charge(cpu_s=policy.TRIAL_START_COST_S)
             async with self._runtime.start(installation) as code:
                 job.code = code
-                self._update(job.digest, has_loaded=True, is_accepted=self._is_allowed(job), failure=None)
+                is_accepted = self._records[job.digest].is_accepted or self._is_allowed(job)
+                self._update(job.digest, has_loaded=True, is_accepted=is_accepted, failure=None)
                 self._succeed(job.digest)
                 self._unchecked.discard(job.digest)
                 job.settled.set()

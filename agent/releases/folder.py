@@ -65,26 +65,27 @@ class CreatorFolder:
             return None
 
     def read_decision(self, digest: bytes) -> Decision | None:
-        """Return the operator's approval or rejection of a release. An unreadable decision counts as a rejection, to be
-        safe.
-        """
+        """Return the operator's approval or rejection of a release, UNREADABLE, or None if there is none."""
         try:
             return Decision(self._decision_file(digest).read_text("ascii").strip())
         except FileNotFoundError:
             return None
         except (OSError, ValueError):
-            return Decision.REJECTED
+            return Decision.UNREADABLE
 
     def write_decision(self, digest: bytes, decision: Decision) -> None:
         """Replace the operator's decision. Raises OSError."""
         write_atomically(self._decision_file(digest), f"{decision.value}\n".encode())
 
     def read_records(self) -> dict[bytes, Record]:
-        """Return the saved release records. A missing or corrupt file gives no records, and the agent rebuilds them."""
+        """Return the saved release records. A missing or corrupt file gives no records, and the agent rebuilds them.
+
+        Raises OSError if the file cannot be read, so that the agent does not overwrite records that are intact.
+        """
         try:
             stored = json.loads((self.path / "records.json").read_bytes())
             return {bytes.fromhex(digest): _decode_record(fields) for digest, fields in stored.items()}
-        except (OSError, ValueError, TypeError, KeyError, AttributeError):
+        except (FileNotFoundError, NotADirectoryError, ValueError, TypeError, KeyError, AttributeError):
             return {}
 
     def write_records(self, records: Mapping[bytes, Record]) -> None:

@@ -132,7 +132,7 @@ class Installer:
 
         Raises:
             ReleaseError: A dependency cannot be installed, or a new installation exceeds `max_bytes`.
-            OSError: The folder cannot be written.
+            OSError: The folder cannot be read or written.
         """
         digest = bundle.digest
         installation = Installation(digest, bundle.manifest, self.folder.installed / digest.hex())
@@ -217,7 +217,7 @@ class Installer:
                 sealed = seal.read_seal(installation.folder)
                 if sealed is None or sealed.content_hash != seal.measure(installation.folder).content_hash:
                     return False
-        except OSError:
+        except seal.DAMAGE:
             return False
         self._fingerprints[installation.digest] = fingerprint
         return True
@@ -229,15 +229,24 @@ def _no_room(needed: int, left: int) -> ReleaseError:
     )
 
 
+def _children(folder: Path) -> list[Path]:
+    """List a folder that may be missing. Unlike `glob`, this raises OSError if the listing fails."""
+    try:
+        return list(folder.iterdir())
+    except seal.DAMAGE:
+        return []
+
+
 def _scan(folder: CreatorFolder) -> tuple[dict[bytes, int], dict[bytes, int]]:
     bundles, installed = {}, {}
     for leftover in (*folder.path.glob(f"{STAGING_PREFIX}*"), *folder.bundles.glob(f"{STAGING_PREFIX}*")):
         with suppress(OSError):
             leftover.unlink()
-    for file in folder.bundles.glob("*.tar"):
-        with suppress(OSError, ValueError):
-            bundles[bytes.fromhex(file.stem)] = file.stat().st_size
-    for path in folder.installed.glob("*"):
+    for file in _children(folder.bundles):
+        if file.suffix == ".tar":
+            with suppress(*seal.DAMAGE, ValueError):
+                bundles[bytes.fromhex(file.stem)] = file.stat().st_size
+    for path in _children(folder.installed):
         if (sealed := seal.read_seal(path)) is None:
             shutil.rmtree(path, ignore_errors=True)
         else:

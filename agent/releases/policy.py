@@ -39,6 +39,8 @@ class Decision(Enum):
 
     APPROVED = "approved"
     REJECTED = "rejected"
+    UNREADABLE = "unreadable"
+    """The decision is unknown, and could be a rejection. It stops the release while it lasts, and is never saved."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +94,8 @@ def hold(record: Record, decision: Decision | None, delay_s: float | None, now: 
     """Return the release's state if it is rejected or waiting for review. Return None if it is accepted."""
     if decision is Decision.REJECTED or (decision is None and record.is_rejected):
         return ReleaseState(ReleaseStatus.REJECTED)
+    if decision is Decision.UNREADABLE:
+        return ReleaseState(ReleaseStatus.REJECTED, "The agent cannot read the operator's decision")
     if decision is Decision.APPROVED or delay_s == 0:
         return None
     if delay_s is None:

@@ -14,6 +14,8 @@ from agent.releases.folder import write_atomically
 SEAL = "seal"
 BLOCK_BYTES = 4_096
 """Each file and folder is counted in whole blocks, so that many small files cannot evade the disk limit."""
+DAMAGE = (FileNotFoundError, NotADirectoryError, IsADirectoryError, PermissionError)
+"""The errors that show that files have changed. Others, such as a lack of file descriptors, say nothing about them."""
 
 
 class Seal(NamedTuple):
@@ -53,16 +55,20 @@ def write_seal(folder: Path, seal: Seal) -> None:
 
 
 def read_seal(folder: Path) -> Seal | None:
-    """Return the installation's seal, or None if the installation is missing or incomplete."""
+    """Return the installation's seal, or None if the installation is missing or incomplete. Raises OSError."""
     try:
         content_hash, disk_bytes = (folder / SEAL).read_text("ascii").split()
         return Seal(content_hash, int(disk_bytes))
-    except (OSError, ValueError):
+    except (*DAMAGE, ValueError):
         return None
 
 
+def _raise(error: OSError) -> None:
+    raise error
+
+
 def _entries(folder: Path) -> Iterator[tuple[Path, os.stat_result]]:
-    for parent, folders, files in os.walk(folder):
+    for parent, folders, files in os.walk(folder, onerror=_raise):
         folders.sort()
         for name in (*folders, *sorted(files)):
             path = Path(parent, name)

@@ -55,7 +55,8 @@ async def fetch_bundle(
         max_bytes: The largest `size` to accept.
         guard: The creator's address guard. Default: public HTTPS servers only.
         timeout_s: The time limit for each source.
-        work: The creator's budget. Each source that is tried costs `size`, whatever it returns.
+        work: The creator's budget. Each source that is tried costs `size`, whatever it returns. A URL that is refused
+            without a request costs MIN_CHARGE_BYTES.
 
     Raises:
         RefusedError: With DOWNLOAD_INVALID if `size` is out of range, which is final. With BUNDLE_UNAVAILABLE if every
@@ -65,14 +66,19 @@ async def fetch_bundle(
         raise _invalid(f"The announced size is {size} bytes; expected 1 to {max_bytes}.")
     guard, work = guard or AddressGuard(), work or Work()
     sources: dict[str, Callable[[], Awaitable[bytes | None]]] = {}
+    refused: set[str] = set()
     if store is not None:
         sources["Bus"] = partial(store.get, creator, digest, size)
     for number, url in enumerate(mirrors[:MAX_MIRRORS], 1):
         # Mirrors are named by number, because the URL is the author's text.
         sources[f"Mirror {number}"] = partial(_download, url, size, guard)
+        try:
+            guard.check_url(url)
+        except Exception:  # reported when the mirror's turn comes
+            refused.add(f"Mirror {number}")
     failures: list[str] = []
     for name, read in sources.items():
-        await work.admit(max(size, MIN_CHARGE_BYTES))
+        await work.admit(MIN_CHARGE_BYTES if name in refused else max(size, MIN_CHARGE_BYTES))
         try:
             async with asyncio.timeout(timeout_s):
                 data = await read()

@@ -121,7 +121,7 @@ def _import_with_folder_first(path: Path) -> ModuleType:
     """Import a file with its folder at the front of `sys.path`."""
     if module := _executed.get_cached_module(path):
         return module
-    root, name = _resolve_module_name(path)
+    root, name = resolve_module_name(path)
     sys.path[:0] = dict.fromkeys((str(path.parent), root))
     # Two folders may each have a workflow.py. The first keeps the name, by which pickle finds its functions.
     same_named_modules = {
@@ -144,7 +144,7 @@ def _import_without_shadowing(path: Path) -> ModuleType:
     """Import a file without shadowing modules that the command may import later."""
     if module := _executed.get_cached_module(path):
         return module
-    root, name = _resolve_module_name(path)
+    root, name = resolve_module_name(path)
     folders = [*dict.fromkeys((str(path.parent), root))]
     sys.path += folders
     package = name.rpartition(".")[0].partition(".")[0]
@@ -152,7 +152,7 @@ def _import_without_shadowing(path: Path) -> ModuleType:
         return importlib.import_module(name) if package else _exec_module(path, _unused_module_name(name))
 
 
-def _resolve_module_name(path: Path) -> tuple[str, str]:
+def resolve_module_name(path: Path) -> tuple[str, str]:
     """Return the file's import root and dotted module name, such as `desk.flow` for a file in a package.
 
     Without an `__init__.py`, package membership is inferred from the file's relative imports.

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.errors import ConfigError, ReleaseError
-from hourglass.project.workflow_files import load_workflow
+from hourglass.project.workflow_files import load_workflow, resolve_module_name
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle, pack_bundle
 from hourglass.releases.config import ReleaseConfig
@@ -40,6 +40,8 @@ def build_bundle(
     files, dependencies = _read(root, config)
     modules_before = set(sys.modules)
     relative_specs = {_relative_spec(root, spec, files) for spec in specs}
+    for spec in sorted(relative_specs):
+        _check_root_is_no_package(root, spec, files)
     workflows = {spec: load_workflow(str(root / spec)) for spec in sorted(relative_specs)}
     _check_imports(root, set(sys.modules) - modules_before, files)
     manifest = Manifest(
@@ -85,6 +87,18 @@ def _relative_spec(root: Path, spec: str, files: Mapping[str, bytes]) -> str:
             Reason.BUNDLE_INCOMPLETE, f"The workflow {quoted(spec)} is not among the project's bundled files."
         )
     return path + colon + name
+
+
+def _check_root_is_no_package(root: Path, spec: str, files: Mapping[str, bytes]) -> None:
+    """Raise ReleaseError if the workflow's module name includes the project folder, whose name a bundle omits."""
+    file = root / (spec if spec.endswith(".py") else spec.rpartition(":")[0])
+    import_root = Path(resolve_module_name(file)[0])
+    if not import_root.is_relative_to(root) or (import_root == root and "__init__.py" in files):
+        raise ReleaseError(
+            Reason.BUNDLE_INCOMPLETE,
+            f"The workflow {quoted(spec)} uses the project folder as a package, which agents cannot import. "
+            "Move the package into a subfolder, or delete the top-level __init__.py and use absolute imports.",
+        )
 
 
 def _check_imports(root: Path, modules: Iterable[str], files: Mapping[str, bytes]) -> None:

@@ -112,7 +112,11 @@ def reject(digest: DigestArgument, config: ConfigFile = None, creator: CreatorOp
     for folder in folders:
         _decide(folder, rejected, Decision.REJECTED)
     print_wrapped(f"✓ Rejected 0x{rejected.hex()}.")
-    if not any(rejected in folder.read_records() for folder in folders):
+    try:
+        is_known = any(rejected in folder.read_records() for folder in folders)
+    except OSError:
+        return  # the rejection is saved, and the records serve only the hint below
+    if not is_known:
         print_wrapped("The agent has not seen this digest yet. Check it with `hourglass agent releases`.")
 
 

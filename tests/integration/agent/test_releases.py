@@ -1,6 +1,8 @@
 """The release manager with real folders and confined processes. The chain and the store are in memory."""
 
 import asyncio
+import errno
+import os
 import shutil
 import threading
 from collections import defaultdict
@@ -14,6 +16,7 @@ import performer_work
 import pytest
 import samples
 from effort import PATIENCE
+from packaging.tags import sys_tags
 from release_samples import hash_of, release, source
 from wheel_samples import locked, write_wheel
 
@@ -32,7 +35,7 @@ from agent.sandbox.shared_slots import SharedSlots
 from hourglass.bus import fetch
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.releases import Announcement
-from hourglass.errors import ChainError, ConfigError, HandlerError
+from hourglass.errors import ChainError, ConfigError, HandlerError, RefusedError, ReleaseError
 from hourglass.reasons import Reason
 from hourglass.releases import install
 from hourglass.releases.build import build_bundle
@@ -415,7 +418,109 @@ async def test_approval_and_rejection_apply_at_once_without_the_chain(world: Wor
 def test_unreadable_decision_is_a_rejection(world: World) -> None:
     world.folder.write_decision(ONE.digest, Decision.APPROVED)
     next((world.folder.directory / "decisions").iterdir()).write_bytes(b"\xff")
-    assert world.folder.read_decision(ONE.digest) is Decision.REJECTED
+    held = policy.hold(policy.Record(0), world.folder.read_decision(ONE.digest), 0, 0)
+    assert held is not None
+    assert held.status is ReleaseStatus.REJECTED
+
+
+def fail_reads(patch: pytest.MonkeyPatch, suffix: str, times: int = 10**9) -> list[Path]:
+    """Make opening the files whose names end with `suffix` fail. Return the list of failed reads."""
+    real, failed = Path.open, list[Path]()
+
+    def flaky(path: Path, *arguments: Any, **options: Any) -> Any:
+        if path.name.endswith(suffix) and len(failed) < times:
+            failed.append(path)
+            raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
+        return real(path, *arguments, **options)
+
+    patch.setattr(Path, "open", flaky)
+    return failed
+
+
+async def test_failed_read_of_a_decision_is_not_saved(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    world.publish(ONE)
+    async with world.agent():
+        await world.reaches(ReleaseStatus.READY, ONE)
+        with monkeypatch.context() as patch:
+            fail_reads(patch, ONE.digest.hex())
+            assert "cannot read" in await world.reaches(ReleaseStatus.REJECTED, ONE)
+            await world.polls()
+        await world.reaches(ReleaseStatus.READY, ONE)
+        assert await world.call(ONE) == b"one"
+    assert not world.folder.read_records()[ONE.digest].is_rejected
+
+
+async def test_failed_read_of_the_records_loses_no_rejection(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    world.publish(ONE)
+    world.folder.write_records({ONE.digest: policy.Record(world.now, is_rejected=True)})
+    failed = fail_reads(monkeypatch, "records.json", times=1)
+    async with world.agent():
+        assert await world.call(ONE) is Reason.RELEASE_REJECTED
+    assert failed
+
+
+@pytest.mark.parametrize("name", ["seal", "workflow.py"])
+async def test_failed_read_deletes_no_installation(
+    world: World, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    before, restarted = installer.Installer(world.folder), installer.Installer(world.folder)
+
+    async def verify() -> None:
+        await restarted.scan()
+        await restarted.install(ONE, None, 2**20)
+
+    try:
+        installation = await before.install(ONE, None, 2**20)
+        fail_reads(monkeypatch, name, times=1)
+        with pytest.raises(OSError, match=os.strerror(errno.EMFILE)):
+            await verify()
+        assert (installation.code / "workflow.py").exists()
+        await verify()
+    finally:
+        before.close()
+        restarted.close()
+
+
+async def test_reinstallation_chooses_among_the_locked_wheels(world: World) -> None:
+    index, tag = world.directory / "wheels", str(next(iter(sys_tags())))
+    plain = write_wheel(index, "dep", {"dep.py": "plain"})
+    later = write_wheel(world.directory / "withheld", "dep", {"dep.py": "later"}, tag=tag)
+    for expected in ("plain", "later"):
+        await install.install_dependencies((locked(plain, later),), world.directory / expected, str(index))
+        assert (world.directory / expected / "dep.py").read_text() == expected
+        shutil.copy(later, index)
+
+
+@pytest.mark.parametrize(
+    ("folder", "file", "text"),
+    [
+        ("project", "__init__.py", ""),
+        ("my-project", "__init__.py", ""),
+        ("project", "workflow.py", "from . import helper"),
+    ],
+)
+def test_project_folder_that_is_a_package_does_not_build(
+    tmp_path: Path, folder: str, file: str, text: str
+) -> None:
+    (project := tmp_path / folder).mkdir()
+    (project / "workflow.py").write_text(source("b'ok'"))
+    (project / file).write_text(text)
+    with pytest.raises(ReleaseError, match="uses the project folder as a package"):
+        build_bundle(project)
+
+
+async def test_malformed_mirror_costs_the_minimum(monkeypatch: pytest.MonkeyPatch) -> None:
+    charges: list[int] = []
+
+    async def admit(_: object, size: int) -> None:
+        charges.append(size)
+
+    monkeypatch.setattr(work_budget.Work, "admit", admit)
+    with pytest.raises(RefusedError):
+        await fetch.fetch_bundle(ALICE, ONE.digest, 2**23, ("x", "y"), MemoryStore(), max_bytes=2**23)
+    assert charges == [2**23, fetch.MIN_CHARGE_BYTES, fetch.MIN_CHARGE_BYTES]
 
 
 async def test_new_secret_needs_no_restart(world: World) -> None:
