@@ -109,6 +109,10 @@ class Gateway:
                 if cached is not None:
                     # Copying a large response to the handler costs CPU, so cache hits are rate-limited too.
                     async with self._limits.slot():
+                        # The entry may have expired during the wait.
+                        with self._budget.charging():
+                            cached = self._cache.get(request, asyncio.get_running_loop().time())
+                    if cached is not None:
                         return cached
                 response = await self._send_with_retries(request, now + timeout_s)
         except TimeoutError:

@@ -23,7 +23,7 @@ VALUES_KEPT = 4
 """Number of recent values of a secret that are removed from responses. After a rotation, an earlier value may still be
 valid or in use by a request.
 """
-SCHEME = re.compile(r"(?i)^(?:bearer|token|basic|key|apikey|api-key|bot) (?=\S{8,}$)")
+SCHEME = re.compile(r"(?i)^(?:bearer|token|basic|key|apikey|api-key|bot) (?=\S.{7,}$)")
 """Matches the authentication scheme at the start of a secret, such as `Bearer `. A server may repeat the token without
 the scheme. Any other first word is part of the secret.
 """

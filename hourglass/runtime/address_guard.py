@@ -27,8 +27,8 @@ Resolve = Callable[[str], Awaitable[Sequence[str]]]
 """Returns the IP addresses of a host name. Raises OSError if the lookup fails."""
 
 MAX_URL_LENGTH = 8192
-MAX_ADDRESSES = 16
-"""How many of a host's addresses are tried."""
+MAX_ADDRESSES = 4
+"""How many of a host's addresses are tried. While they stall, a request holds one socket for each."""
 DNS_THREADS = 4
 URL_ERRORS = (ValueError, IndexError)
 """What yarl raises for a malformed URL. `https://[]@/` causes an IndexError."""
@@ -159,7 +159,11 @@ class AddressGuard:
             raise socket.gaierror(socket.EAI_NONAME, f"{host} has no address")
         if not self._is_exempt(host.removesuffix("."), port) and not all(map(is_public, addresses)):
             raise _forbidden(f"{host} resolves to an address that is not public.")
-        return addresses[:MAX_ADDRESSES]
+        tried = addresses[:MAX_ADDRESSES]
+        if len({address.version for address in tried}) == 1:
+            # This machine may be able to reach only the other IP version.
+            tried[-1] = next((one for one in addresses if one.version != tried[0].version), tried[-1])
+        return tried
 
     def session(
         self, *, max_connections: int = 16, reuse_connections: bool = True, **options: Any

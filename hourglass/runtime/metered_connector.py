@@ -1,11 +1,13 @@
 """An aiohttp connector for untrusted servers.
 
 By default, aiohttp parses all incoming data immediately, even on idle connections. It also keeps unlimited idle
-connections. No public option changes this, so this module overrides `_factory` and `_release`.
-tests/unit/runtime/test_metered_connector.py fails if an aiohttp upgrade changes these two.
+connections. No public option changes this, so this module overrides `_factory`, `_release` and
+`_wrap_create_connection`. tests/unit/runtime/test_metered_connector.py and test_tls_transport.py fail if an aiohttp
+upgrade changes them.
 """
 
 import asyncio
+import ssl
 from functools import partial
 from typing import Any
 
@@ -14,20 +16,22 @@ from aiohttp.client_proto import ResponseHandler
 from aiohttp.client_reqrep import ConnectionKey
 
 from hourglass.runtime.cpu_budget import CpuBudget
+from hourglass.runtime.tls_transport import TlsTransport
 
 SLICE_BYTES = 8 * 1024
-"""Maximum number of bytes parsed in one step. In the worst case, a response made of one-byte chunks, a step takes a few
-milliseconds.
+"""Maximum number of received bytes processed in one step. They may complete a TLS record of 16 KiB. In the worst case,
+a response made of one-byte chunks, a step takes a few milliseconds.
 """
 MAX_RESPONSES = 16
 """The limit on responses to one request, including interim (1xx) ones."""
+HANDSHAKE_TIMEOUT_S = 60.0
 
 
 class MeteredConnector(aiohttp.TCPConnector):
     """Parses responses within a CPU budget, keeps at most `limit` idle connections, and drops any that receives data.
 
     Args:
-        budget: Pays for parsing.
+        budget: Pays for TLS, including the handshake, and for parsing.
         options: The arguments of `aiohttp.TCPConnector`.
     """
 
@@ -35,6 +39,29 @@ class MeteredConnector(aiohttp.TCPConnector):
         super().__init__(**options)
         self._factory = partial(_MeteredHandler, self._loop, budget)  # type: ignore[assignment]
         self._idle: list[_MeteredHandler] = []
+
+    async def _wrap_create_connection(
+        self, *arguments: Any, **options: Any
+    ) -> tuple[asyncio.Transport, ResponseHandler]:
+        # The event loop gets a plain connection, so that the handler meters the bytes before TLS processes them.
+        context, host = options.pop("ssl", None), options.pop("server_hostname", None)
+        transport, handler = await super()._wrap_create_connection(*arguments, **options)
+        if not context:
+            return transport, handler
+        assert isinstance(handler, _MeteredHandler)
+        key = options["req"].connection_key
+        try:
+            async with asyncio.timeout(options["timeout"].sock_connect or HANDSHAKE_TIMEOUT_S):
+                return await handler.start_tls(context, host), handler
+        except BaseException as error:
+            handler.abort()
+            if isinstance(error, ssl.CertificateError):
+                raise aiohttp.ClientConnectorCertificateError(key, error) from error
+            if isinstance(error, ssl.SSLError):
+                raise aiohttp.ClientConnectorSSLError(key, error) from error
+            if isinstance(error, OSError) and not isinstance(error, TimeoutError):
+                raise aiohttp.ClientConnectorError(key, error) from error
+            raise
 
     def _release(self, key: ConnectionKey, protocol: ResponseHandler, *, should_close: bool = False) -> None:
         assert isinstance(protocol, _MeteredHandler)
@@ -49,7 +76,7 @@ class MeteredConnector(aiohttp.TCPConnector):
 
 
 class _MeteredHandler(ResponseHandler):
-    """A response handler that delays parsing until the CPU budget allows it. Socket reads pause meanwhile."""
+    """A response handler that delays TLS and parsing until the CPU budget allows them. Socket reads pause meanwhile."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, budget: CpuBudget) -> None:
         super().__init__(loop)
@@ -58,6 +85,19 @@ class _MeteredHandler(ResponseHandler):
         self._responses = 0
         self._unparsed = bytearray()
         self._parsing: asyncio.Task[None] | None = None
+        self._tls: TlsTransport | None = None
+
+    async def start_tls(self, context: ssl.SSLContext, host: str) -> TlsTransport:
+        # In TLS, the client speaks first. Earlier bytes must never be taken for a response.
+        if self.transport is None or not self.is_connected() or self._unparsed or self._tail:
+            raise ConnectionResetError(
+                "The server closed the connection or sent data before the TLS handshake."
+            )
+        with self._budget.charging():
+            self.transport = self._tls = tls = TlsTransport(self.transport, context, host)
+            tls.decrypt(b"")
+        await tls.established()
+        return tls
 
     @property
     def should_close(self) -> bool:
@@ -95,10 +135,10 @@ class _MeteredHandler(ResponseHandler):
 
     def connection_lost(self, exc: BaseException | None) -> None:
         if self._parsing is None:
-            super().connection_lost(exc)
+            self._finish(exc)
         else:
             # TLS delivers the end of the stream together with the last data.
-            self._parsing.add_done_callback(lambda _: ResponseHandler.connection_lost(self, exc))
+            self._parsing.add_done_callback(lambda _: self._finish(exc))
 
     def close(self) -> None:
         # A graceful close keeps the socket until the server has read everything and has answered TLS's shutdown.
@@ -113,8 +153,16 @@ class _MeteredHandler(ResponseHandler):
             transport.abort()
         super().close()
 
+    def _finish(self, error: BaseException | None) -> None:
+        if self._tls is not None:
+            self._tls.end()
+            error = self._tls.error or error
+        super().connection_lost(error)
+
     def _parse(self, data: bytes) -> None:
         with self._budget.charging():
+            if data and self._tls is not None and not (data := self._tls.decrypt(data)):
+                return
             super().data_received(data)
 
     async def _parse_in_turns(self) -> None:

@@ -37,7 +37,9 @@ def _symbol_pattern(piece: str) -> str:
         return f"{backslash}{{{len(piece)},{8 * len(piece)}}}"
     # Results are searched as Latin-1, in which each byte is a character.
     plain = {piece, piece.encode("utf-8", "replace").decode("latin-1"), *("+" if piece == " " else "")}
-    return f"(?:{escaped_pattern(piece)}|{'|'.join(map(re.escape, sorted(plain)))})"
+    # Form encoding writes a space as `+`, which a second encoding escapes.
+    escaped = "|".join(map(escaped_pattern, (" ", "+") if piece == " " else (piece,)))
+    return f"(?:{escaped}|{'|'.join(map(re.escape, sorted(plain)))})"
 
 
 @cache
