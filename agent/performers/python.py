@@ -33,15 +33,22 @@ from agent.performers.python_messages import (
 from agent.performers.python_process import PythonProcess, start_process
 from agent.performers.source_files import hash_sources
 from agent.sandbox.confinement import Confinement
+from agent.sandbox.metering import metered
 from agent.sandbox.output import escape
 from agent.sandbox.support import require_confined
 from hourglass.certificate.slots import ContractKind
-from hourglass.errors import ConfigError, DefinitionError, HandlerError
+from hourglass.errors import ChainError, ConfigError, DefinitionError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.runtime.timeouts import SharedTimeouts
 from hourglass.secrets.known import KNOWN, KnownSecrets
 from hourglass.secrets.redaction import ConfinedText, redact, truncate
-from hourglass.workflow.chain_reads import ChainSource, SeenEvent, pack_event, serve_chain_read
+from hourglass.workflow.chain_reads import (
+    ChainReadError,
+    ChainSource,
+    SeenEvent,
+    pack_event,
+    serve_chain_read,
+)
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickValue
@@ -254,7 +261,17 @@ class PythonPerformer:
 
     async def _serve_chain(self, source: ChainSource, request: Any) -> dict[str, Any]:
         async with nullcontext() if self.confinement is None else self.confinement.quota.chain_read():
-            return await serve_chain_read(source, request)
+            return await serve_chain_read(source, request, self._chain_error_detail)
+
+    def _chain_error_detail(self, error: ChainReadError) -> str:
+        """Return the detail that the handler may see. An RPC endpoint's error can quote the operator's API key."""
+        if self.release is None or self.confinement is None or not isinstance(error.__cause__, ChainError):
+            return error.detail
+        if not (budget := self.confinement.quota.log_lines).debt_s:
+            budget.spend(1)
+            detail = truncate(error.detail, MAX_ERROR_CHARACTERS)
+            log.warning("a handler's chain read failed", reason=error.reason.code, detail=detail)
+        return ""
 
     async def _serve_http(self, definition: bytes | None, deadline: float, message: object) -> dict[str, Any]:
         if (egress := self.workflow_egress.get(definition)) is None:
@@ -401,7 +418,7 @@ class PythonPerformer:
                 self.specs, self.environment, self._tasks, self.confinement, self.release
             )
             try:
-                self._adopt(await self._read_hello(worker), sources)
+                self._adopt(await metered(self._read_hello(worker), worker.quota), sources)
             except BaseException:
                 await worker.close()
                 raise

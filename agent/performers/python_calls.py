@@ -10,6 +10,8 @@ from typing import Any
 import structlog
 
 from agent.performers.python_messages import Call, Message
+from agent.sandbox.metering import metered
+from agent.sandbox.quota import Quota
 from hourglass.reasons import Reason, reason_by_code
 
 Service = Callable[[Any], Awaitable[Message]]
@@ -47,6 +49,8 @@ class CallServer:
     send: Callable[[Message], None]
     wait_until_writable: Callable[[], Awaitable[None]]
     slots: dict[str, asyncio.Semaphore]
+    quota: Quota | None = None
+    """The quota that pays for the CPU time of the calls, if the process is confined."""
     _requests: dict[int, RequestCalls] = field(default_factory=dict)
     _open_calls: int = 0
     _open_bytes: int = 0
@@ -90,6 +94,9 @@ class CallServer:
         self._open_bytes -= size
 
     async def _serve(self, call: Call, calls: RequestCalls) -> None:
+        await metered(self._perform(call, calls), self.quota)
+
+    async def _perform(self, call: Call, calls: RequestCalls) -> None:
         async with self.slots.setdefault(call.service, asyncio.Semaphore(MAX_CONCURRENT_CALLS)):
             try:
                 answer = await calls.services[call.service](call.arguments)

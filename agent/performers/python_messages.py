@@ -16,6 +16,8 @@ MAX_MESSAGE_BYTES = 4 * 2**20
 MAX_LIST_ITEMS = 1_024
 MAX_ITEMS = 16_384
 """Maximum number of list items and map entries in one message. Each becomes an object in the agent's memory."""
+MAX_DEPTH = 8
+"""Maximum number of nested lists and maps. Valid messages have at most five levels."""
 MAP_HEADERS = frozenset({*range(0x80, 0x90), 0xDE, 0xDF})
 LIST_HEADERS = frozenset({*range(0x90, 0xA0), 0xDC, 0xDD})
 """The first bytes of msgpack's maps and arrays."""
@@ -82,6 +84,8 @@ class MessageDecoder:
         self._start, self._items = self._start + size, 0
         if type(message) is not dict:
             raise ProtocolError(f"a message that is not a map of at most {MAX_MESSAGE_BYTES} bytes")
+        if self.last_items > MAX_DEPTH:
+            _check_depth(message)
         return message
 
     def _decode(self, data: bytearray) -> object:
@@ -112,6 +116,21 @@ class MessageDecoder:
 
     def _reject_extension(self, code: int, data: bytes) -> None:
         raise ProtocolError("a msgpack extension type")
+
+
+def _check_depth(message: Message) -> None:
+    """Raise ProtocolError if the message has more than MAX_DEPTH levels."""
+    level: list[Any] = [message]
+    for _ in range(MAX_DEPTH):
+        level = [
+            item
+            for container in level
+            for item in (container.values() if isinstance(container, dict) else container)
+            if isinstance(item, (list, dict))
+        ]
+        if not level:
+            return
+    raise ProtocolError(f"a message with more than {MAX_DEPTH} levels of nesting")
 
 
 def _check_declared_items(data: bytearray) -> None:

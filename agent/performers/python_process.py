@@ -6,7 +6,6 @@ import os
 import signal
 import socket
 import sys
-import time
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
@@ -32,6 +31,7 @@ from agent.performers.python_messages import (
     parse_message,
 )
 from agent.sandbox.confinement import START_DIRECTORY, Confinement, confined_environment
+from agent.sandbox.metering import metered, open_metered_pipe
 from agent.sandbox.output import log_untrusted_lines
 from agent.sandbox.quota import STARTS_PER_VIOLATION, Quota
 from agent.sandbox.thread_gate import admit_threads
@@ -88,7 +88,7 @@ class PythonProcess:
 
     def __post_init__(self) -> None:
         slots = {} if self.quota is None else self.quota.call_slots
-        self.calls = CallServer(self.send, self._wait_until_writable, slots)
+        self.calls = CallServer(self.send, self._wait_until_writable, slots, self.quota)
 
     @property
     def failure_reason(self) -> Reason:
@@ -134,7 +134,7 @@ class PythonProcess:
 
     async def receive(self) -> Message | None:
         """Return the worker's next message, or None once the pipe has closed. Raises ProtocolError."""
-        while (message := self._next_message()) is None:
+        while (message := self._decoder.next_message()) is None:
             try:
                 data = await self.responses.read(READ_BYTES)
             except ConnectionError:
@@ -144,24 +144,10 @@ class PythonProcess:
             self._decoder.feed(data)
         return message
 
-    def _next_message(self) -> Message | None:
-        """Decode buffered input at the author's expense, whether it is valid, invalid or incomplete."""
-        if self.quota is None:
-            return self._decoder.next_message()
-        began = time.thread_time()
-        try:
-            return self._decoder.next_message()
-        finally:
-            self.quota.charge_cpu(time.thread_time() - began)
-
     async def dispatch_responses(self) -> None:
         """Dispatch the worker's responses and calls until it exits, then fail all pending requests."""
         try:
-            while self.alive and (message := await self.receive()) is not None:
-                tokens = self._dispatch(parse_message(message))
-                if tokens and self.quota is not None:
-                    self.quota.messages.spend(tokens)
-                    await asyncio.sleep(self.quota.messages.debt_s)
+            await metered(self._dispatch_messages(), self.quota)
         except ProtocolError as error:
             self.kill_for_violation(f"The process sent {error}.")
         self.alive = False
@@ -174,6 +160,13 @@ class PythonProcess:
                 future.set_exception(HandlerError(self.failure_reason, exit_reason))
         self.pending.clear()
         await self.close()
+
+    async def _dispatch_messages(self) -> None:
+        while self.alive and (message := await self.receive()) is not None:
+            tokens = self._dispatch(parse_message(message))
+            if tokens and self.quota is not None:
+                self.quota.messages.spend(tokens)
+                await asyncio.sleep(self.quota.messages.debt_s)
 
     def _dispatch(self, message: Call | Response) -> int:
         """Handle one message from the worker, and return its cost in rate limit tokens. Small, expected responses cost
@@ -279,7 +272,11 @@ async def start_process(
         on_failure.callback(requests.close)
         agent_read_fd, worker_write_fd = os.pipe()
         workers_ends.callback(os.close, worker_write_fd)
-        responses, responses_transport = await open_pipe_reader(agent_read_fd)
+        responses, responses_transport = await (
+            open_pipe_reader(agent_read_fd)
+            if confinement is None
+            else open_metered_pipe(agent_read_fd, confinement.quota)
+        )
         on_failure.callback(responses_transport.close)
         output_read_fd, output_write_fd = os.pipe()
         workers_ends.callback(os.close, output_write_fd)
@@ -312,7 +309,7 @@ async def start_process(
             output = tasks.create_task(log_lines("handler", output_read_fd))
         else:
             source = {} if release is None else {"release": f"0x{release.hex()}"}
-            output = tasks.create_task(log_untrusted_lines(output_read_fd, quota.log_lines, **source))
+            output = tasks.create_task(log_untrusted_lines(output_read_fd, quota, **source))
         worker = PythonProcess(process, requests, responses, responses_transport, output, quota)
         if quota is not None:
             worker.start_supervision(tasks, quota, thread_gate)

@@ -21,7 +21,7 @@ from typing import Any
 
 MIB = 2**20
 ARCHITECTURES = ("x86_64", "aarch64")
-PR_SET_PDEATHSIG, PR_SET_NO_NEW_PRIVS = 1, 38
+PR_SET_PDEATHSIG, PR_SET_NO_NEW_PRIVS, PR_SET_THP_DISABLE = 1, 38, 41
 NICENESS = 5
 """The `nice` value of a sandboxed process. Each of its threads gets about a third of the CPU priority of an agent
 thread.
@@ -47,6 +47,8 @@ def confine(policy: dict[str, Any]) -> int:
     if os.getppid() != policy["parent"]:
         raise OSError(errno.ESRCH, "the agent is not the parent of the process")
     _limit_resources(policy["memory_mib"])
+    # A partly unmapped huge page stays allocated, but only its mapped part counts as memory use.
+    _prctl(PR_SET_THP_DISABLE, 1)
     _prctl(PR_SET_NO_NEW_PRIVS, 1)
     landlock.restrict_files(policy["readable"], policy["hidden"], abi)
     if policy["thread_gate"] is not None:

@@ -4,8 +4,9 @@ import asyncio
 
 import structlog
 
-from agent.performers.avs_process import next_line, open_pipe_reader
-from agent.sandbox.quota import TokenBucket
+from agent.performers.avs_process import next_line
+from agent.sandbox.metering import metered, open_metered_pipe
+from agent.sandbox.quota import Quota, TokenBucket
 from hourglass.secrets.redaction import truncate
 
 MAX_LINE_CHARACTERS = 2_000
@@ -31,9 +32,14 @@ def escape(text: str) -> str:
     return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
 
 
-async def log_untrusted_lines(descriptor: int, budget: TokenBucket, **fields: str) -> None:
+async def log_untrusted_lines(descriptor: int, quota: Quota, **fields: str) -> None:
     """Log the lines read from a pipe, within the budget, until its write end closes."""
-    reader, transport = await open_pipe_reader(descriptor)
+    await metered(_log_lines(descriptor, quota, fields), quota)
+
+
+async def _log_lines(descriptor: int, quota: Quota, fields: dict[str, str]) -> None:
+    reader, transport = await open_metered_pipe(descriptor, quota)
+    budget = quota.log_lines
     try:
         while line := await next_line(reader, DISCARD_INTERVAL_S):
             text = escape(truncate(line.decode(errors="replace").rstrip(), MAX_LINE_CHARACTERS))

@@ -27,6 +27,8 @@ MESSAGES_PER_S, MESSAGE_BURST = 2_000, 2_000
 """The average rate and the burst size of unrequested messages that an author's processes may send to the agent. At this
 rate, handling them takes a few percent of the agent's time.
 """
+PIPE_READS_PER_S, PIPE_READ_BURST = 1_000, 2_000
+"""The average rate and the burst size of reads from an author's pipes. Above the rate, output is read in batches."""
 STARTS_PER_S, START_BURST = 1, 16
 """The average rate and the burst size of an author's process starts."""
 STARTS_PER_VIOLATION = 2
@@ -90,6 +92,7 @@ class Quota:
     limits: SandboxLimits = field(default_factory=SandboxLimits)
     log_lines: TokenBucket = field(default_factory=lambda: TokenBucket(LOG_LINES_PER_S, LOG_BURST))
     messages: TokenBucket = field(default_factory=lambda: TokenBucket(MESSAGES_PER_S, MESSAGE_BURST))
+    pipe_reads: TokenBucket = field(default_factory=lambda: TokenBucket(PIPE_READS_PER_S, PIPE_READ_BURST))
     starts: TokenBucket = field(default_factory=lambda: TokenBucket(STARTS_PER_S, START_BURST))
     call_slots: dict[str, asyncio.Semaphore] = field(default_factory=dict)
     """The concurrency limit of each service that the agent provides to the processes."""

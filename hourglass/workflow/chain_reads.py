@@ -279,14 +279,18 @@ class RemoteChainSource:
                 raise TypeError(f"{other!r} is not a valid response to a chain read")
 
 
-async def serve_chain_read(source: ChainSource, request: Sequence[Any]) -> dict[str, Any]:
+async def serve_chain_read(
+    source: ChainSource,
+    request: Sequence[Any],
+    detail_of: Callable[[ChainReadError], str] = lambda error: error.detail,
+) -> dict[str, Any]:
     """Serve one chain read request from a handler process, encoding the value or the error as the response."""
     try:
         return {"value": await _perform_read(source, request)}
     except ContractError as error:
         return {"refused": str(error)}
     except ChainReadError as error:
-        return {"reason": error.reason.code, "detail": error.detail}
+        return {"reason": error.reason.code, "detail": detail_of(error)}
 
 
 def _are_topics(topics: list[Any]) -> bool:
@@ -306,8 +310,9 @@ async def _perform_read(source: ChainSource, request: Sequence[Any]) -> Any:
             return list(map(pack_event, await source.logs(Address(emitter), topics, blocks)))
         case ["blocks_within", int(seconds)] if seconds > 0:
             return await source.count_recent_blocks(seconds)
-        case other:
+        case _:
+            # The request is not quoted, because formatting an untrusted value can take seconds.
             raise ChainReadError(
                 Reason.HANDLER_FAILED,
-                f"{str(other)[:100]} is not a chain read request that the agent supports.",
+                "The message is not a chain read request that the agent supports.",
             )

@@ -16,6 +16,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import msgpack
 import pytest
@@ -45,10 +46,10 @@ from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.cli.doctor.sandbox import check_sandbox
 from hourglass.cli.local.handler_access import with_sandbox
-from hourglass.errors import ConfigError, HandlerError
+from hourglass.errors import ChainError, ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan
-from hourglass.workflow.chain_reads import ChainReader, ChainSource
+from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ChainSource
 from hourglass.workflow.identifiers import Address, Attempt, BlockNumber, ChainTime, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
 
@@ -524,3 +525,20 @@ async def test_stopping_a_starting_release_kills_its_process(
     job = asyncio.create_task(run())
     await asyncio.wait({job})
     assert await asyncio.wait_for(spawned[0].wait(), TIMEOUT_S) == -9
+
+
+async def test_huge_pages_are_disabled(start: Start) -> None:
+    pid = await act(await start("honest"), "pid")
+    assert "THP_enabled:\t0" in await asyncio.to_thread(Path(f"/proc/{pid}/status").read_text)
+
+
+async def test_rpc_error_of_a_handlers_read_is_withheld(start: Start) -> None:
+    error = ChainReadError(Reason.ENDPOINT_REFUSED, "rate limit for mock-key")
+    error.__cause__ = ChainError(error.reason, error.detail)
+    performer = await start("honest")
+    chain = ChainReader(BlockNumber(1), ChainTime(1), AsyncMock(balance=AsyncMock(side_effect=error)))
+    with capture_logs() as logs, pytest.raises(HandlerError) as caught:
+        await performer.perform(replace(call(performer, "read", 1), chain=chain), TIMEOUT_S)
+    assert caught.value.reason is Reason.ENDPOINT_REFUSED
+    assert "mock-key" not in caught.value.detail
+    assert error.detail in [entry.get("detail") for entry in logs]

@@ -134,3 +134,11 @@ def test_nested_maps_are_rejected_before_they_are_built() -> None:
     finally:
         tracemalloc.stop()
     assert peak < 8 * len(data)
+
+
+@pytest.mark.parametrize("level", [b"\x91", b"\x81\xa1a"])
+def test_deep_nesting_is_rejected(level: bytes) -> None:
+    deepest = b"\x81\xa1a" + level * (python_messages.MAX_DEPTH - 1)
+    assert decode(deepest + b"\x00")
+    with pytest.raises(ProtocolError, match="nesting"):
+        decode(deepest + level + b"\x00")

@@ -1,0 +1,83 @@
+"""Charges an author for the event loop time that the agent spends on the author's processes."""
+
+import asyncio
+import os
+import time
+import types
+from collections.abc import Awaitable, Callable, Generator
+from typing import Any, TypeVar, cast
+
+from agent.sandbox.quota import Quota
+
+PIPE_READ_COST_S = 50e-6
+"""CPU seconds charged for each read of a pipe. The event loop reads it, so the time cannot be measured."""
+
+T = TypeVar("T")
+
+
+@types.coroutine
+def metered(work: Awaitable[T], quota: Quota | None) -> Generator[Any, Any, T]:
+    """Await `work`, and charge the CPU time of each of its steps to the quota, if there is one."""
+    steps = work.__await__()
+    if quota is None:
+        return (yield from steps)
+    resume: Callable[[Any], Any] = steps.send
+    value: Any = None
+    while True:
+        began = time.thread_time()
+        try:
+            awaited = resume(value)
+        except StopIteration as stop:
+            return cast(T, stop.value)
+        finally:
+            quota.charge_cpu(time.thread_time() - began)
+        try:
+            resume, value = steps.send, (yield awaited)
+        except BaseException as error:
+            resume, value = steps.throw, error
+
+
+class _MeteredPipe(asyncio.Protocol):
+    """Feeds a stream reader, and stops reading while the reader is full or the author's read rate is exceeded."""
+
+    _transport: asyncio.ReadTransport
+
+    def __init__(self, reader: asyncio.StreamReader, quota: Quota) -> None:
+        self._reader, self._quota, self._pauses = reader, quota, 0
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.ReadTransport, transport)
+        # The reader's flow control goes through this object, so that neither pause can end the other.
+        self._reader.set_transport(cast(asyncio.BaseTransport, self))
+
+    def data_received(self, data: bytes) -> None:
+        self._reader.feed_data(data)
+        self._quota.charge_cpu(PIPE_READ_COST_S)
+        self._quota.pipe_reads.spend(1)
+        if debt_s := self._quota.pipe_reads.debt_s:
+            self.pause_reading()
+            asyncio.get_running_loop().call_later(debt_s, self.resume_reading)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._reader.feed_eof()
+
+    def pause_reading(self) -> None:
+        self._pauses += 1
+        if self._pauses == 1 and not self._transport.is_closing():
+            self._transport.pause_reading()
+
+    def resume_reading(self) -> None:
+        self._pauses -= 1
+        if not self._pauses and not self._transport.is_closing():
+            self._transport.resume_reading()
+
+
+async def open_metered_pipe(
+    descriptor: int, quota: Quota
+) -> tuple[asyncio.StreamReader, asyncio.ReadTransport]:
+    """Wrap the read end of a confined process's pipe in a stream reader. Closing the transport closes the pipe."""
+    reader = asyncio.StreamReader()
+    transport, _ = await asyncio.get_running_loop().connect_read_pipe(
+        lambda: _MeteredPipe(reader, quota), os.fdopen(descriptor, "rb", 0)
+    )
+    return reader, transport

@@ -1,0 +1,48 @@
+"""The agent's work on a confined process's bytes is bounded, and charged to the author."""
+
+import asyncio
+import os
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from agent.performers.python_calls import CallServer
+from agent.performers.python_messages import Call, Message
+from agent.sandbox.metering import PIPE_READ_COST_S, open_metered_pipe
+from agent.sandbox.quota import TokenBucket
+from hourglass.workflow.chain_reads import serve_chain_read
+
+
+async def test_invalid_chain_read_is_not_quoted() -> None:
+    assert await serve_chain_read(AsyncMock(), [["a"]]) == await serve_chain_read(AsyncMock(), ["b"])
+
+
+async def test_pipe_reads_are_charged_and_paced() -> None:
+    quota = Mock(pipe_reads=TokenBucket(20, 0, clock=lambda: 0.0))
+    read_end, write_end = os.pipe()
+    reader, transport = await open_metered_pipe(read_end, quota)
+    os.write(write_end, b"a")
+    assert await reader.read(9) == b"a"
+    quota.charge_cpu.assert_called_once_with(PIPE_READ_COST_S)
+    assert quota.pipe_reads.debt_s > 0
+    os.write(write_end, b"b")
+    os.close(write_end)
+    assert await reader.read() == b"b"
+    transport.close()
+
+
+async def test_serving_a_call_is_charged(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock, quota = Mock(return_value=0), Mock()
+    monkeypatch.setattr("agent.sandbox.metering.time", Mock(thread_time=clock))
+
+    async def service(arguments: object) -> Message:
+        clock.return_value += 1
+        await asyncio.sleep(0)
+        clock.return_value += 2
+        return {}
+
+    server = CallServer(Mock(), AsyncMock(), {}, quota)
+    with server.serving(1, {"service": service}) as calls:
+        server.begin(Call(1, 0, "service", None), 1)
+        await asyncio.gather(*calls.tasks)
+    assert [charge.args for charge in quota.charge_cpu.call_args_list] == [(1,), (2,)]
