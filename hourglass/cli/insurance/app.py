@@ -20,6 +20,7 @@ from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
 from hourglass.cli.fees.app import parse_ether_to_wei
+from hourglass.cli.insurance.refused_executions import require_no_event, require_no_stream, warn_about_streams
 from hourglass.cli.insurance.withdrawn_releases import require_announced, warn_about_withdrawn
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
@@ -59,6 +60,7 @@ async def list_(
     workflow_id = None if workflow is None else (await context.workflow(workflow, creator)).workflow_id
     offers = await cover.list_offers(workflow_id)
     await warn_about_withdrawn(payer, offers)
+    await warn_about_streams(payer.chain, offers)
     rows = [await _offer_row(cover, cover_offer) for cover_offer in offers]
     print_rows(
         output, "" if rows else "There is no offer yet: create one with `hourglass cover offer`.", rows
@@ -101,14 +103,16 @@ async def offer(
     so an outage costs you at most `--most`. The workflow must define a timeout for the whole execution. Insure only
     workflows whose definitions you have reviewed and whose operators you trust.
     """
-    deposit_wei, payload_hash = parse_ether_to_wei(deposit), keccak(parse_payload(input))
+    deposit_wei, payload = parse_ether_to_wei(deposit), parse_payload(input)
+    require_no_event(payload)
     max_insured_wei = deposit_wei // 10 if most is None else parse_ether_to_wei(most)
     payer = await context.payer()
     cover = await _find_insurance_contract(payer, contract)
     await _warn_about_legacy_offers(payer)
     workflow_id = (await context.workflow(workflow, creator)).workflow_id
     await require_announced(payer, workflow_id)
-    terms = workflow_id, payload_hash, max_insured_wei, round(premium * BPS_PER_PERCENT)
+    await require_no_stream(payer.chain, workflow_id)
+    terms = workflow_id, keccak(payload), max_insured_wei, round(premium * BPS_PER_PERCENT)
     await payer.send(cover.build_call("offerFor", *terms, value_wei=deposit_wei))
     own_offers = [
         cover_offer
@@ -133,7 +137,9 @@ async def renew(
     """
     payer = await context.payer()
     cover = await _find_insurance_contract(payer, contract)
-    await require_announced(payer, (await cover.read_offer(offer)).workflow_id)
+    workflow_id = (await cover.read_offer(offer)).workflow_id
+    await require_announced(payer, workflow_id)
+    await require_no_stream(payer.chain, workflow_id)
     await payer.send(cover.build_call("renew", offer))
     show_record(output, await _offer_row(cover, await cover.read_offer(offer)))
 

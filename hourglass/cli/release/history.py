@@ -75,7 +75,8 @@ class ReleaseHistory:
         """Return the release that a rollback selects by default. Raises ConfigError.
 
         Releases are ordered by their first registration, and the newest is assumed to be faulty. Among the others, the
-        most recently registered release is selected.
+        most recently registered release is selected. If a version without a release replaced the newest release, that
+        version is assumed to be faulty instead.
 
         A rollback does not change which release is newest. Running an interrupted rollback again therefore selects the
         same release. Withdrawn releases keep their place in the order, so a withdrawal cannot change the selection.
@@ -100,17 +101,31 @@ class ReleaseHistory:
         own |= {digest for name, digest in released if name in names and digest not in announced}
         registered = [digest for _, digest in released if digest in own]
         by_first_registration = list(dict.fromkeys(registered))
-        if len(by_first_registration) <= 1:
+        candidates = [
+            digest
+            for digest in registered
+            if digest != by_first_registration[-1] or self._was_replaced_by_local_files(digest)
+        ]
+        if not candidates:
             raise unknown_name_error(
                 f"{self.creator} has no earlier release to return to: see `hourglass release list`."
             )
-        target = next(digest for digest in reversed(registered) if digest != by_first_registration[-1])
+        target = candidates[-1]
         if target not in announced:
             raise unknown_name_error(
                 f"The previous release, {short_digest(target)}, was withdrawn: name a digest from "
                 "`hourglass release list`."
             )
         return announced[target]
+
+    def _was_replaced_by_local_files(self, digest: bytes) -> bool:
+        """Return True if one of this release's workflows has a later version without a release."""
+        first = {each.definition.name: each.version for each in reversed(self.versions_of(digest))}
+        return any(
+            release_of(each.definition) is None
+            and each.version > first.get(each.definition.name, each.version)
+            for each in self.versions
+        )
 
 
 async def require_releases(chain: EvmChain, config: ChainConfig) -> EvmReleases:

@@ -81,19 +81,26 @@ async def _check_streams(
     force: bool,
 ) -> None:
     latest = await payer.chain.latest_workflow(payer.address, definition.name)
-    if latest is None or (lasts_s := _stream_duration_s(definition)) is None:
+    if latest is None or not (durations := _stream_durations_s(definition)):
         return
     now = (await payer.chain.head()).timestamp
     for stream in await StreamMover(payer, latest).list_running():
         payload, old = stream.start.payload, stream.version.definition
         existing = [view for view in views if view.schedule.payload == payload]
-        if (
-            old == definition
-            or any(_covers(view, now, lasts_s) for view in existing)
-            or any(_will_cover(each, now, lasts_s) for each in planned if each.payload == payload)
-        ):
+        new = [each for each in planned if each.payload == payload]
+        uncovered = {
+            name: lasts_s
+            for name, lasts_s in durations.items()
+            if not any(_covers(view, now, lasts_s) for view in existing)
+            and not any(_will_cover(each, now, lasts_s) for each in new)
+        }
+        if old == definition or not uncovered:
             continue
-        is_shorter = lasts_s < (_stream_duration_s(old) or 0)
+        before = _stream_durations_s(old)
+        # A stream with a new name may replace any earlier stream, so it is compared with the shortest.
+        shortest_s = min(before.values(), default=0)
+        shortened = [lasts_s for name, lasts_s in uncovered.items() if lasts_s < before.get(name, shortest_s)]
+        is_shorter, lasts_s = bool(shortened), min(shortened or uncovered.values())
         subject = f"Executions of {definition.name} will last {lasts_s} s"
         stream_id = f"0x{stream.start.execution_id.hex()}"
         if not existing:
@@ -111,9 +118,13 @@ async def _check_streams(
         print_note(f"! {text}")
 
 
-def _stream_duration_s(definition: WorkflowDefinition) -> int | None:
-    """Return the timeout of the workflow's shortest stream, or None if it has no stream."""
-    return min((phase.timeout_s for phase in definition.phases if phase.is_stream), default=None)
+def _stream_durations_s(definition: WorkflowDefinition) -> dict[str, int]:
+    """Return how long each stream lasts, by phase name. The execution's timeout also ends a stream."""
+    return {
+        phase.name: min(phase.timeout_s, definition.execution_timeout_s or phase.timeout_s)
+        for phase in definition.phases
+        if phase.is_stream
+    }
 
 
 def _covers(view: ScheduleView, now: int, lasts_s: int) -> bool:

@@ -23,17 +23,19 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import Payer, describe_call, open_silent_payer
 from hourglass.cli.release.handover import StreamMover
-from hourglass.cli.release.publishing import publish_project
+from hourglass.cli.release.publishing import load_workflows, publish_project
 from hourglass.cli.release.rollback import roll_back
 from hourglass.cli.release.switching import Switch, SwitchOptions
 from hourglass.client.execution import start
+from hourglass.client.registration import register
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.extensions.insurance.contract import second_version_contract
+from hourglass.extensions.insurance.contract import EvmCover, second_version_contract
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 from hourglass.workflow.release import release_of
+from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
 
 SOURCE = """
 from hourglass import Consumer, Context, Workflow, price_above
@@ -393,3 +395,55 @@ async def test_rollback_names_the_trigger_sources_that_it_does_not_restore(
         monkeypatch.setitem(globals(), "FORCED", replace(FORCED, trigger_sources=()))
         await author.publishing(2, "shop")()
         assert f"does not restore: {SOURCE_ACCOUNT}" in await author.run("release", "rollback", "--force")
+
+
+async def test_commands_keep_insurance_away_from_streams_and_events(
+    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(globals(), "SOURCE", SOURCE.replace('("ticker")', '("ticker", timeout=4000)'))
+    async with author_on(shared_chain, tmp_path) as author:
+        workflow_id = (await author.publishing(1, "ticker")()).registrations["ticker"].workflow_id
+        await author.run("deploy", "execution-cover")
+        cover = await EvmCover.find(author.payer.chain)
+        await author.payer.send(cover.build_call("offerFor", workflow_id, bytes(32), 1, 200, value_wei=10))
+        for command in (("offer", f"0x{workflow_id.hex()}", "5", "--premium", "2"), ("renew", "0")):
+            assert "has a stream" in await author.run("cover", *command, is_refused=True)
+        event = encode_event_payload(StartingEvent(SOURCE_ACCOUNT, bytes(32), 0, (), b""))
+        offer = "cover", "offer", "audit", "5", "--premium", "2", "--input", f"0x{event.hex()}"
+        assert "refers to an event" in await author.run(*offer, is_refused=True)
+        assert "Offer 0 insures a stream" in await author.run("cover", "list")
+        await author.run("cover", "withdraw")
+        assert "insures a stream" not in await author.run("cover", "list")
+
+
+@pytest.mark.parametrize(
+    "change", [('("ticker")', '("ticker", timeout=600)'), ('"6h2m"', '"10m"')], ids=["workflow", "stream"]
+)
+async def test_the_gap_check_sees_every_stream_and_the_workflows_timeout(
+    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, change: tuple[str, str]
+) -> None:
+    source = SOURCE.replace('"1h"', '"6h2m"').replace("@daily", "6h") + (
+        '@ticker.continuous(**TERMS, timeout="10m", interval="1s", keep="latest", after=[])\n'
+        "async def opening(ctx: Context) -> int: return 1\n"
+    )
+    async with author_on(shared_chain, tmp_path) as author:
+        monkeypatch.setitem(globals(), "SOURCE", source)
+        first = await author.publishing(1, "ticker", deposit="1")()
+        await author.run("schedule", "run-now", first.schedules[0]["schedule"])
+        monkeypatch.setitem(globals(), "SOURCE", source.replace(*change))
+        author.publishing(2, "ticker")
+        with pytest.raises(ConfigError, match="will have gaps"):
+            await publish_project(author.payer, tmp_path / "release-2", SwitchOptions())
+
+
+async def test_rollback_from_local_files_returns_to_the_last_release(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        payer = author.payer
+        await author.publishing(1, "audit")()
+        last = await author.publishing(2, "audit")()
+        (local,) = load_workflows(tmp_path / "release-2")
+        await register(payer.chain, payer.sender, local.compile(), drop_release=True)
+        for _ in range(2):
+            assert (await roll_back(payer, None, None, FORCED)).digest == last.digest
