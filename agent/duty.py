@@ -122,8 +122,8 @@ class OperatorIO(PipelineIO, Protocol):
         """Run the phase's reducer on the proposed observations and return the encoded result."""
         ...
 
-    def check_release(self, release: ReleaseId) -> Rejection | None:
-        """Reject a release that the operator does not accept now."""
+    def check_release(self, release: ReleaseId, definition_hash: bytes) -> Rejection | None:
+        """Reject a release unless it is accepted now, has loaded, and compiled to the definition."""
         ...
 
     def schedule_tick(self, request: PhaseRequest, after_s: float) -> None:
@@ -514,8 +514,8 @@ class Duty:
 
     async def _sign(self, verified: SigningPermit[ChainSnapshot], result: bytes) -> Attestation | Rejection:
         # A series or a remembered result gets here without a call to the release's code.
-        release = verified.snapshot.release
-        if release is not None and (rejection := self.io.check_release(release)):
+        release, view = verified.snapshot.release, verified.snapshot.view
+        if release is not None and (rejection := self.io.check_release(release, view.definition_hash)):
             return rejection
         signed = await verified.attest(result)
         if isinstance(signed, Attestation):

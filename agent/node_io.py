@@ -175,10 +175,10 @@ class NodeIO:
         own = None if release is None else await self.connections.handlers.releases.chain(release.creator)
         return self.reader.chain if own is None else own
 
-    def check_release(self, release: ReleaseId) -> Rejection | None:
-        """Reject a release that the operator does not accept now."""
+    def check_release(self, release: ReleaseId, definition_hash: bytes) -> Rejection | None:
+        """Reject a release unless it is accepted now, has loaded, and compiled to the definition."""
         try:
-            self.connections.handlers.releases.require_accepted(release)
+            self.connections.handlers.releases.require_loaded(release, definition_hash)
         except HandlerError as error:
             return Rejection(error.reason, error.detail)
         return None

@@ -119,7 +119,7 @@ class Operator:
         self.origins.append(origin)
         return self.cause
 
-    def check_release(self, release):
+    def check_release(self, release, definition_hash):
         return self.outcomes.get("check_release")
 
     def schedule_tick(self, request, after_s) -> None:

@@ -236,6 +236,11 @@ class CreatorReleases:
         self._failures, self._retries_resume_at = 0, 0.0
         self._wake.set()
 
+    def stop_processes(self) -> None:
+        """Stop all jobs at once, without waiting for their calls."""
+        for job in self._jobs:
+            job.stop()
+
     def states(self) -> dict[bytes, ReleaseState]:
         """Return the state of each announced release, latest first."""
         return {digest: self._state(digest) for digest in self._announced}
@@ -287,6 +292,21 @@ class CreatorReleases:
             raise HandlerError(reason, f"Release 0x{digest.hex()} of {self.address}.")
         if (hold := self._hold(digest)) is not None:
             raise self._refusal(digest, hold)
+
+    def require_loaded(self, digest: bytes, definition_hash: bytes) -> None:
+        """Raise HandlerError unless the release is accepted, has loaded, and compiled to the definition.
+
+        It need not be running or installed now, so an idle or evicted release does not miss the end of its series.
+        """
+        self.require_accepted(digest)
+        record = self._records[digest]
+        if not record.has_loaded:
+            self._require_servable(digest)
+            raise HandlerError(Reason.RELEASE_STARTING, f"The release is 0x{digest.hex()}.")
+        if definition_hash.hex() not in record.definitions:
+            raise HandlerError(
+                Reason.RELEASE_MISMATCH, f"Release 0x{digest.hex()}, definition 0x{definition_hash.hex()}."
+            )
 
     def _require_servable(self, digest: bytes) -> None:
         self.require_accepted(digest)
@@ -553,6 +573,7 @@ class CreatorReleases:
                 job.code = code
                 is_accepted = self._records[job.digest].is_accepted or self._is_allowed(job)
                 self._update(job.digest, has_loaded=True, is_accepted=is_accepted, failure=None)
+                self._update(job.digest, definitions=tuple(sorted(map(bytes.hex, code.definition_hashes))))
                 self._succeed(job.digest)
                 self._unchecked.discard(job.digest)
                 job.settled.set()

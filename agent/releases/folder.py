@@ -145,9 +145,10 @@ def _decode_record(fields: Mapping[str, Any]) -> Record:
         fields["is_rejected"] is True,
         None if secrets is None else tuple(map(str, secrets)),
         tuple(map(str, fields["hosts"])),
-        fields["has_loaded"] is True,
+        fields["has_loaded"] is True and "definitions" in fields,
         None
         if failure is None
         else (reason_by_code(failure[0]) or Reason.CODE_DOES_NOT_LOAD, str(failure[1])),
         int(fields["used_at"]),
+        tuple(map(str, fields.get("definitions", ()))),
     )

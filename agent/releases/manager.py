@@ -12,8 +12,9 @@ from agent.releases.creator import CreatorReleases, Sources
 from agent.releases.folder import locked_directory
 from agent.releases.performer import ReleasePerformer
 from agent.releases.port import NoReleases, ReleaseId
+from agent.sandbox.confinement import protected_paths, require_not_exposed, runtime_paths
 from hourglass.chain.port import Chain
-from hourglass.errors import HourglassError
+from hourglass.errors import ConfigError, HourglassError
 from hourglass.secrets.known import KnownSecrets
 from hourglass.workflow.identifiers import Address
 from messages.releases import ReleaseState, encode_release_states
@@ -71,12 +72,12 @@ class ReleaseManager:
         releases = self._creators.get(creator)
         return KnownSecrets() if releases is None else releases.known_secrets
 
-    def require_accepted(self, release: ReleaseId) -> None:
-        """Raise HandlerError unless the operator accepts the release now."""
+    def require_loaded(self, release: ReleaseId, definition_hash: bytes) -> None:
+        """Raise HandlerError unless the release is accepted now, has loaded, and compiled to the definition."""
         if (creator := self._creators.get(release.creator)) is None:
-            NoReleases().require_accepted(release)
+            NoReleases().require_loaded(release, definition_hash)
         else:
-            creator.require_accepted(release.digest)
+            creator.require_loaded(release.digest, definition_hash)
 
     def states(self) -> Mapping[Address, Mapping[bytes, ReleaseState]]:
         """Return the states of each accepted creator's announced releases, latest first."""
@@ -107,6 +108,12 @@ class ReleaseManager:
             if address not in self._creators or self._creators[address].config != creator
         }
         self._config = config.model_copy(update={"directory": self._config.directory})
+        try:
+            require_not_exposed(protected_paths(config), runtime_paths())
+        except ConfigError:
+            # Running processes can already read the file. Their next start reports the reason.
+            for releases in self._creators.values():
+                releases.stop_processes()
         removed = []
         for address in self._creators.keys() - accepted.keys():
             del self._creators[address]
@@ -124,16 +131,30 @@ class ReleaseManager:
             await asyncio.wait(removed)
 
     async def _watch_settings(self, changed_settings: ChangedSettings) -> None:
+        pending: ReleasesConfig | None = None
         while True:
             await asyncio.sleep(self._config.poll_interval_s)
+            is_retry = False
             try:
-                config = changed_settings()
-                if config is not None and config != self._config:
-                    await self.configure(config)
-                    log.info("applied the changed `releases` setting", creators=len(config.creators))
+                changed = changed_settings()
+                is_retry, pending = changed is None, changed or pending
+                if pending is not None and pending != self._config:
+                    await self._apply_change(pending)
+                    log.info("applied the changed `releases` setting", creators=len(pending.creators))
+                pending = None
             except HourglassError as error:
-                log.warning(
-                    "the changed settings are invalid; the earlier ones stay in use", detail=error.detail
-                )
+                if not is_retry:
+                    log.warning(
+                        "the changed settings are invalid; the earlier ones stay in use", detail=error.detail
+                    )
             except Exception:
-                log.exception("the changed settings could not be applied; the earlier ones stay in use")
+                if not is_retry:
+                    log.exception("the changed settings could not be applied; the earlier ones stay in use")
+
+    async def _apply_change(self, config: ReleasesConfig) -> None:
+        """Apply the setting. Removed creators stop even if another creator's entry cannot be used."""
+        accepted = {Address.parse(creator.address) for creator in config.creators}
+        kept = tuple(entry for entry in self._config.creators if Address.parse(entry.address) in accepted)
+        if len(kept) < len(self._config.creators):
+            await self.configure(self._config.model_copy(update={"creators": kept}))
+        await self.configure(config)

@@ -69,6 +69,8 @@ class Record:
     """The reason code and description of the failure, if the latest attempt to prepare the release failed."""
     used_at: int = 0
     """The Unix time at which the release was last called."""
+    definitions: tuple[str, ...] = ()
+    """The hashes, in hex, of the definitions to which the code compiled when it last loaded."""
 
 
 def observe(record: Record | None, announced_at: int) -> Record:

@@ -41,8 +41,8 @@ class Releases(Protocol):
         """
         ...
 
-    def require_accepted(self, release: ReleaseId) -> None:
-        """Raise HandlerError unless the operator accepts the release now."""
+    def require_loaded(self, release: ReleaseId, definition_hash: bytes) -> None:
+        """Raise HandlerError unless the release is accepted now, has loaded, and compiled to the definition."""
         ...
 
     def states(self) -> Mapping[Address, Mapping[bytes, ReleaseState]]:
@@ -73,7 +73,7 @@ class NoReleases:
         """Return no secrets."""
         return KnownSecrets()
 
-    def require_accepted(self, release: ReleaseId) -> None:
+    def require_loaded(self, release: ReleaseId, definition_hash: bytes) -> None:
         """Raise HandlerError(CREATOR_NOT_ACCEPTED)."""
         self.performer(release)
 

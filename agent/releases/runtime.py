@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
+from itertools import chain
 from pathlib import Path
 
 from agent.egress.egress import Egress
@@ -64,6 +65,7 @@ class ConfinedRuntime(Downloader):
         protected: The agent's keys and other files that no release may be able to read.
         chain_slots: The pool that the chain reads of all creators share.
         histories: The histories of the creator's secrets, which outlive a change of settings.
+        creator_paths: The paths in each creator's latest settings. They are protected too.
     """
 
     def __init__(
@@ -74,8 +76,10 @@ class ConfinedRuntime(Downloader):
         protected: tuple[Path, ...],
         chain_slots: SharedSlots,
         histories: dict[str, SecretHistory] | None = None,
+        creator_paths: Mapping[str, tuple[Path, ...]] | None = None,
     ) -> None:
         super().__init__(config, store)
+        self._creator_paths = {} if creator_paths is None else creator_paths
         self._environment = {**environment, **config.environment}
         self._protected = (*protected, *protected_paths(config))
         self._quota = Quota(config.limits, chain_slots=chain_slots)
@@ -99,7 +103,7 @@ class ConfinedRuntime(Downloader):
             readable=(installation.code,),
             import_paths=(installation.packages,),
             quota=self._quota,
-            protected=self._protected,
+            protected=(*self._protected, *chain.from_iterable(self._creator_paths.values())),
             directory=installation.code,
         )
         async with PythonPerformer.start(
@@ -141,9 +145,13 @@ class ConfinedRuntimes:
     ) -> None:
         self._shared = store, environment, protected, chain_slots
         self._histories: dict[str, dict[str, SecretHistory]] = {}
+        self._paths: dict[str, tuple[Path, ...]] = {}
 
     def __call__(self, config: CreatorConfig) -> ConfinedRuntime:
         """Create a runtime for the creator. It also redacts the secrets from the creator's earlier settings. Raises
         ConfigError.
         """
-        return ConfinedRuntime(config, *self._shared, self._histories.setdefault(config.address.lower(), {}))
+        address = config.address.lower()
+        runtime = ConfinedRuntime(config, *self._shared, self._histories.setdefault(address, {}), self._paths)
+        self._paths[address] = protected_paths(config)
+        return runtime

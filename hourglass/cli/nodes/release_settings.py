@@ -17,11 +17,13 @@ class SettingsFile:
     latest: ReleasesConfig | None
     _previous: bytes | None = None
     _applied: bytes | None = None
+    _failed: bytes | None = None
 
     def changed_releases(self) -> ReleasesConfig | None:
         """Return the new `releases` setting if the settings file has changed, and otherwise None.
 
-        Each change is returned only once. Raises ConfigError if the new settings are invalid.
+        Each change is returned only once. Raises ConfigError, also once, if the new settings are invalid. Later calls
+        try them again, because the cause may be temporary.
         """
         if self.path is None or self.latest is None or not self.path.is_file():
             return None
@@ -33,8 +35,14 @@ class SettingsFile:
         # Wait until the file is stable for one poll: half of `delay_s: 24h` is also valid.
         if content != previous or content == self._applied:
             return None
-        self._applied = content
-        config = load_node_settings(self.path, AgentConfig)
+        try:
+            config = load_node_settings(self.path, AgentConfig)
+        except Exception:
+            if content == self._failed:
+                return None
+            self._applied, self._failed = None, content
+            raise
+        self._applied, self._failed = content, None
         self.latest = config.releases or self.latest.model_copy(update={"creators": ()})
         register_secrets_for_redaction(self.latest)
         return self.latest

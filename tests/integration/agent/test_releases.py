@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+import certifi
 import performer_work
 import pytest
 import samples
@@ -29,7 +30,7 @@ from agent.releases.folder import CreatorFolder
 from agent.releases.manager import ReleaseManager
 from agent.releases.policy import Decision
 from agent.releases.port import ReleaseId
-from agent.releases.runtime import ConfinedRuntime
+from agent.releases.runtime import ConfinedRuntime, ConfinedRuntimes
 from agent.sandbox import confinement
 from agent.sandbox.shared_slots import SharedSlots
 from hourglass.bus import fetch
@@ -254,11 +255,11 @@ async def test_rejection_outlasts_the_loss_of_the_decisions_folder(world: World)
         assert await world.call(ONE) is Reason.RELEASE_REJECTED
         for creator, reason in ((ALICE, Reason.RELEASE_REJECTED), (BOB, Reason.CREATOR_NOT_ACCEPTED)):
             with pytest.raises(HandlerError) as refusal:
-                world.manager.require_accepted(ReleaseId(creator, ONE.digest))
+                world.manager.require_loaded(ReleaseId(creator, ONE.digest), hash_of(ONE))
             assert refusal.value.reason is reason
         world.folder.write_decision(ONE.digest, Decision.APPROVED)
         await world.reaches(ReleaseStatus.READY, ONE)
-        world.manager.require_accepted(ReleaseId(ALICE, ONE.digest))
+        world.manager.require_loaded(ReleaseId(ALICE, ONE.digest), hash_of(ONE))
 
 
 async def test_creator_cannot_flush_a_remembered_rejection(
@@ -722,3 +723,49 @@ async def test_approval_outlasts_a_withdrawal(world: World) -> None:
         world.publish(ONE)
         await world.polls()
         assert await world.call(ONE) == b"one"
+
+
+async def test_signature_needs_a_release_that_has_loaded_with_the_definition(world: World) -> None:
+    def refusal(bundle: Bundle, definition: Bundle) -> Reason:
+        with pytest.raises(HandlerError) as raised:
+            world.manager.require_loaded(ReleaseId(ALICE, bundle.digest), hash_of(definition))
+        return raised.value.reason
+
+    world.publish(TWO)
+    world.store.objects.clear()
+    world.publish(ONE)
+    async with world.agent():
+        await world.reaches(ReleaseStatus.READY, ONE)
+        await world.reaches(ReleaseStatus.FAILED, TWO)
+        assert (refusal(TWO, TWO), refusal(ONE, TWO)) == (Reason.BUNDLE_UNAVAILABLE, Reason.RELEASE_MISMATCH)
+        await until(lambda: any(record.definitions for record in world.folder.read_records().values()))
+    async with world.agent():
+        await world.reaches(ReleaseStatus.READY, ONE)
+        world.manager.require_loaded(ReleaseId(ALICE, ONE.digest), hash_of(ONE))
+
+
+async def test_secret_added_live_is_protected_from_other_creators(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (readable := world.directory / "lib").mkdir()
+    (key := readable / "bob.key").write_text("stand-in-secret-of-bob-0123456789")
+    key.chmod(0o600)
+    monkeypatch.setattr(confinement, "SYSTEM_PATHS", (*confinement.SYSTEM_PATHS, str(readable)))
+    before = world.config()
+    bob = world.config((BOB,), egress={"secrets": {"K": {"file": str(key), "hosts": ["api.example.com"]}}})
+    sources = Sources(world, world.head_time, ConfinedRuntimes(world.store, {}, (), SharedSlots(8)))
+    world.publish(ONE)
+    async with ReleaseManager.open(before, sources) as world.manager:
+        assert await world.call(ONE) == b"one"
+        await world.manager.configure(before.model_copy(update={"creators": before.creators + bob.creators}))
+        assert await world.call(ONE) is Reason.SANDBOX_EXPOSES_SECRET
+
+
+async def test_failed_settings_change_removes_creators_and_is_retried(world: World) -> None:
+    ca_file = world.directory / "ca.pem"
+    changes = iter([world.config((BOB,), egress={"ca_file": str(ca_file)})])
+    sources = Sources(world, world.head_time, ConfinedRuntimes(world.store, {}, (), SharedSlots(8)))
+    async with ReleaseManager.open(world.config(), sources, lambda: next(changes, None)) as manager:
+        await until(lambda: not manager.states())
+        shutil.copy(certifi.where(), ca_file)
+        await until(lambda: set(manager.states()) == {BOB})
