@@ -8,6 +8,8 @@ from hashlib import sha256
 from agent.egress.requests import Request, Response, header
 
 MAX_AGE = re.compile(r"(?:^|[ ,])max-age=([0-9]{1,9})(?:$|[ ,])")
+AGE = re.compile(r"0*([0-9]{1,10})")
+"""Ten digits exceed every `max-age`, so further digits do not matter."""
 ENTRY_OVERHEAD_BYTES = 512
 HEADER_OVERHEAD_BYTES = 160
 """The approximate memory that Python needs for an entry and for a header, in addition to their contents."""
@@ -27,9 +29,9 @@ class ResponseCache:
         if entry is None or now - entry[0] >= max_age_s:
             return None
         self._entries.move_to_end(key)
-        requested_at, response = entry
+        created_at, response = entry
         headers = (pair for pair in response.headers if pair[0] != "age")
-        return replace(response, headers=(*headers, ("age", str(int(now - requested_at)))))
+        return replace(response, headers=(*headers, ("age", str(int(now - created_at)))))
 
     def put(self, request: Request, response: Response, requested_at: float) -> None:
         """Store a response if the request asks for caching and the response allows it."""
@@ -41,7 +43,7 @@ class ResponseCache:
             return
         if (previous := self._entries.pop(key := _key(request), None)) is not None:
             self._bytes -= _size(previous[1])
-        self._entries[key] = (requested_at, response)
+        self._entries[key] = (requested_at - _upstream_age_s(response), response)
         self._bytes += _size(response)
         while self._bytes > self._max_bytes:
             self._bytes -= _size(self._entries.popitem(last=False)[1][1])
@@ -50,6 +52,12 @@ class ResponseCache:
 def _max_age_s(request: Request) -> int:
     found = MAX_AGE.search(header(request.headers, "cache-control").lower())
     return int(found[1]) if found and request.method == "GET" and not request.body else 0
+
+
+def _upstream_age_s(response: Response) -> int:
+    # The time spent in other caches. RFC 9111, section 5.1: use the first value, and ignore an invalid one.
+    found = AGE.match(header(response.headers, "age"))
+    return int(found[1]) if found else 0
 
 
 def _key(request: Request) -> bytes:

@@ -2,6 +2,7 @@
 
 A secret must be the whole value of its header or parameter. A server's error message may quote a short excerpt of the
 value. By adding padding, a handler could otherwise choose the excerpt and read the secret piece by piece.
+The rest of a URL can still serve as padding, so a secret is allowed in URLs only if the operator says so.
 """
 
 import re
@@ -13,7 +14,7 @@ from urllib.parse import unquote
 from yarl import URL
 
 from agent.egress.requests import Request, canonical_name
-from agent.egress.secret_history import WireForm
+from agent.egress.secret_history import WireForm, decoded_credentials
 from agent.egress.secrets import BoundSecret
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
@@ -53,7 +54,11 @@ def _in_header(name: str, value: str, is_unique: bool, lookup: Lookup) -> str:
         raise _misplaced(secret, f"in the header {name[:64]!a}")
     before, after = found.string[: found.start()], found.string[found.end() :]
     if is_unique and credentials is None and SCHEME.fullmatch(before) and not after:
-        return before + _wire_text(secret, WireForm.HEADER)
+        text = _wire_text(secret, WireForm.HEADER)
+        # A server decodes whatever follows `Basic`, and may repeat it in a form that the scrubber does not know.
+        if before.lower() == "basic " and secret.is_real and decoded_credentials(text) is None:
+            raise _misplaced(secret, "after `Basic`, because it is not the base64 of `user:password`")
+        return before + text
     is_password = secret.binding.basic_user is not None and (before, after) == (
         f"{secret.binding.basic_user}:",
         "",

@@ -75,6 +75,15 @@ class SecretHistory:
         return [echoes for searches in self.values.values() for echoes in searches.values()]
 
 
+def decoded_credentials(token: str) -> str | None:
+    """Return the `user:password` that a token encodes, or None if it encodes none that the scrubber searches for."""
+    with suppress(ValueError):
+        credentials = b64decode(token + "=" * (-len(token) % 4), validate=True).decode()
+        if ":" in credentials and credentials.isprintable() and credentials.count("\\") <= MAX_BACKSLASHES:
+            return credentials
+    return None
+
+
 def _wire_forms(value: str, binding: SecretBinding) -> dict[WireForm, str]:
     forms = {WireForm.HEADER: value, WireForm.BASIC_USER: b64encode(f"{value}:".encode()).decode()}
     if binding.basic_user is not None:
@@ -92,11 +101,9 @@ def _echo_variants(token: str, is_value: bool) -> Iterator[Secret]:
     yield from map(Secret, {token.lower(), token.upper()} - {token})
     if "fj" in token:  # the only letters with a name in HTML5, which PHP uses
         yield Secret(token.replace("fj", "&fjlig;"))
-    with suppress(ValueError):
+    if is_value and (credentials := decoded_credentials(token)) is not None:
         # A server decodes the credentials of Basic authentication. Some APIs leave the user or password empty.
-        credentials = b64decode(token + "=" * (-len(token) % 4), validate=True).decode() if is_value else ""
-        if ":" in credentials and credentials.isprintable() and credentials.count("\\") <= MAX_BACKSLASHES:
-            yield Secret(credentials.strip(":"))
+        yield Secret(credentials.strip(":"))
     for escape in ("%{:02x}", "%{:02X}", "\\u{:04x}", "\\u{:04X}", "&#{};", "&#x{:x};", "&#x{:X};"):
         yield Secret("".join(map(escape.format, token.encode())), is_literal=True)
     for encoding in ("utf-16-le", "utf-32-le"):

@@ -66,6 +66,11 @@ class BoundSecret:
         """Return the secret that is stored in the operator's file."""
         return cls(history.name, config, partial(_read_file, config.file), known, history)
 
+    @property
+    def is_real(self) -> bool:
+        """False for a stand-in, such as the test kit's."""
+        return self._known is not None
+
     def is_bound_to(self, host: str, port: int | None) -> bool:
         """Return True if the host may receive the secret."""
         return covers(self.binding.hosts, host, port)

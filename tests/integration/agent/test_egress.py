@@ -505,6 +505,30 @@ async def test_decoded_basic_credentials_are_scrubbed(world: World) -> None:
     assert (await world.client().get(world.url(), headers={"Authorization": f"Basic {KEY}"})).text == KEY
 
 
+@pytest.mark.parametrize("scheme", ["Basic", "bASIC"])
+async def test_key_relabelled_as_basic_credentials_is_not_sent(world: World, scheme: str) -> None:
+    world.file.write_text("7Qx2Hn2Lm5Rc9Tb4wK1pVd8sYe3JgA6u")
+    request = world.client(known=KnownSecrets()).get(
+        world.url(), headers={"Authorization": f"{scheme} {KEY}"}
+    )
+    assert await refusal(request) is Reason.SECRET_NOT_ALLOWED
+    assert not world.seen
+
+
+@pytest.mark.parametrize(
+    ("age", "is_cached"),
+    [("3600", True), ("7200", False), ("9" * 5_000, False)],
+    ids=["fresh", "stale", "huge"],
+)
+async def test_cache_counts_the_upstream_age(world: World, age: str, is_cached: bool) -> None:
+    world.replies = [web.Response(text="old", headers={"Age": age})]
+    client, headers = world.client(), {"Cache-Control": "max-age=7200"}
+    await client.get(world.url(), headers=headers)
+    again = await client.get(world.url(), headers=headers)
+    assert again.text == ("old" if is_cached else "2")
+    assert not is_cached or int(again.headers["Age"]) >= 3600
+
+
 @pytest.mark.parametrize("before_boundary", [0, 1, 20])
 async def test_echo_is_scrubbed_across_search_windows(world: World, before_boundary: int) -> None:
     padding = "." * (WINDOW - before_boundary)
