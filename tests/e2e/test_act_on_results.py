@@ -100,7 +100,7 @@ def test_the_guide_does_what_it_says(reader: Reader) -> None:
     until("the price", lambda: "5001.00" in reader.run(look, price_feed))
 
     vault = reader.author.create(reader.shell.folder, f"{CONTRACTS}/Vault.sol:Vault")
-    assert f"call pause() of {vault}" in reader.run(guard, vault)
+    assert f"call pause() on {vault}" in reader.run(guard, vault)
     address_in(reader.run(starter))
 
     own = address_in(reader.run(create, reader.chain["deliveries"]))

@@ -219,7 +219,7 @@ async def suffer(cast: Cast) -> None:
 async def fail_to_start(cast: Cast) -> None:
     """For every reason that has to do with a secret."""
     given, bus = cast.environment, cast.play.network.nats.port
-    await refuses_to_start(cast.told, f"has no {VARIABLE}")
+    await refuses_to_start(cast.told, f"{VARIABLE} is not set")
     await refuses_to_start(cast.told, "password is wrong", **{VARIABLE: cast.password + "?"})
     for process in (cast.told, cast.aggregator):
         guard(process, f"http://127.0.0.1:{NOBODY_LISTENS}", bus)
