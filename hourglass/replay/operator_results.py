@@ -179,7 +179,7 @@ class ReplayIO:
         Operators made that check in the original run, and a recording lacks the events that are needed to repeat it.
         """
 
-    def check_release(self, release: ReleaseId) -> None:
+    def check_release(self, release: ReleaseId, definition_hash: bytes) -> None:
         """Accept any release, because a replay signs nothing."""
 
     def schedule_tick(self, request: PhaseRequest, after_s: float) -> None:
