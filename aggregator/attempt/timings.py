@@ -116,7 +116,7 @@ class ResponseRecord:
     tick: Tick
     round: Round
     about: str
-    """What the response contains: the `short_hash` of a value, or the reason code of a refusal."""
+    """The content of the response: the `short_hash` of a value, or the reason code of a refusal."""
     detail: str = field(default="", compare=False)
     """The operator's free-text explanation of a refusal. If the refusal is repeated, the first text is kept."""
 

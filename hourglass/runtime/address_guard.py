@@ -31,7 +31,7 @@ MAX_ADDRESSES = 4
 """How many of a host's addresses are tried. While they stall, a request holds one socket for each."""
 DNS_THREADS = 4
 URL_ERRORS = (ValueError, IndexError)
-"""What yarl raises for a malformed URL. `https://[]@/` causes an IndexError."""
+"""The exceptions that yarl raises for a malformed URL. `https://[]@/` causes an IndexError."""
 
 # From IANA's special-purpose address registries. `ipaddress.is_global` differs between Python patch releases.
 NON_PUBLIC = tuple(

@@ -11,8 +11,9 @@ from hourglass.workflow.reducers import ALL_BPS
 
 
 class ManipulationMethod(Enum):
-    """What an attacker must control to manipulate a result. Values appear in the JSON output of `hourglass workflow
-    validate`.
+    """The resource that an attacker must control to manipulate a result.
+
+    Values appear in the JSON output of `hourglass workflow validate`.
     """
 
     SHARE = "share of stake"

@@ -17,7 +17,7 @@ class DevConfig(StrictModel):
     """How local networks run the project's handlers. Real operators ignore these settings."""
 
     sandbox: bool = False
-    """Whether to run the handlers in the sandbox that operators use for releases, if this system supports the sandbox.
+    """Run the handlers in the sandbox that operators use for releases, if this system supports the sandbox.
     `hourglass new` turns this setting on.
     """
     secrets: dict[str, SecretPlacement] = Field(default={})

@@ -41,7 +41,7 @@ class SwitchOptions:
     timeout_s: float = 600.0
     """The time limit for a quorum to become ready."""
     force: bool = False
-    """Whether to register the workflows even if too few operators report that they are ready."""
+    """Register the workflows even if too few operators report that they are ready."""
     trigger_sources: tuple[Address, ...] | None = None
     """The addresses that may trigger conditional phases. With None, each workflow keeps the addresses of its latest
     version.

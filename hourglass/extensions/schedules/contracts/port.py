@@ -126,7 +126,7 @@ class OccurrenceOutcome:
     For an event schedule, this is the hash of the event's transaction.
     """
     outcome: str
-    """What happened to the occurrence: "started", "skipped" or "missed"."""
+    """The outcome of the occurrence: "started", "skipped" or "missed"."""
     execution_id: ExecutionId | None = None
     until: int | None = None
     """The time at which a period of missed occurrences ends (exclusive). None unless the outcome is "missed"."""
