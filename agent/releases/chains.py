@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from agent.releases.config import CreatorConfig
-from agent.sandbox.quota import CHAIN_READ_BURST_S, MIB, TokenBucket
+from agent.sandbox.quota import CHAIN_READ_BURST_S, MIB
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.endpoints.opening import open_endpoints
@@ -18,6 +18,7 @@ from hourglass.chain.endpoints.rpc import RateLimitedError, RpcConnection
 from hourglass.chain.loop_time import loop_time
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
+from hourglass.runtime.token_bucket import TokenBucket
 from hourglass.workflow.identifiers import Address
 
 MAX_CONCURRENT_REQUESTS = 16

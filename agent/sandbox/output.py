@@ -6,7 +6,8 @@ import structlog
 
 from agent.performers.avs_process import next_line
 from agent.sandbox.metering import metered, open_metered_pipe
-from agent.sandbox.quota import Quota, TokenBucket
+from agent.sandbox.quota import Quota
+from hourglass.runtime.token_bucket import TokenBucket
 from hourglass.secrets.redaction import truncate
 
 MAX_LINE_CHARACTERS = 2_000

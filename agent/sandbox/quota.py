@@ -9,14 +9,14 @@ import asyncio
 import os
 import re
 import signal
-import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from agent.sandbox.config import SandboxLimits
 from agent.sandbox.shared_slots import SharedSlots
+from hourglass.runtime.token_bucket import TokenBucket
 
 MIB = 2**20
 SAMPLE_INTERVAL_S = 0.1
@@ -44,25 +44,6 @@ MEMORY_FIELDS = re.compile(rb"^Vm(?:RSS|PTE|Swap):\s*(\d+) kB$", re.MULTILINE)
 """The process status fields that count as memory use: resident pages, page tables and swapped pages. Page tables count
 because scattered mappings can make them very large.
 """
-
-
-@dataclass(slots=True)
-class TokenBucket:
-    """A token bucket rate limiter whose balance may go negative, because a cost is often known only after the work."""
-
-    rate: float
-    capacity: float
-    clock: Callable[[], float] = time.monotonic
-    _full_at: float = 0.0
-
-    def spend(self, tokens: float) -> None:
-        """Take tokens, even if there are too few."""
-        self._full_at = max(self._full_at, self.clock()) + tokens / self.rate
-
-    @property
-    def debt_s(self) -> float:
-        """The time until the balance is no longer negative."""
-        return max(0.0, self._full_at - self.clock() - self.capacity / self.rate)
 
 
 @dataclass(frozen=True, slots=True)

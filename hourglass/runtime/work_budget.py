@@ -7,6 +7,8 @@ from collections.abc import Callable
 from concurrent.futures import Executor
 from typing import Any, TypeVar
 
+from hourglass.runtime.token_bucket import TokenBucket
+
 T = TypeVar("T")
 
 BYTES_PER_S, BURST_BYTES = 512 * 1024, 32 * 1024 * 1024
@@ -37,22 +39,19 @@ class WorkBudget(Work):
 
     def __init__(self, threads: Executor, clock: Callable[[], float] = time.monotonic) -> None:
         super().__init__(threads)
-        self._clock = clock
-        self._bytes_full_at = self._cpu_full_at = float("-inf")
+        self._bytes = TokenBucket(BYTES_PER_S, BURST_BYTES, clock)
+        self._cpu = TokenBucket(CPU_SHARE, BURST_CPU_S, clock)
         self._lock = threading.Lock()
 
     def wait_s(self, reserve: float = 0.0) -> float:
         """Return the time until both buckets hold the fraction `reserve` of their capacity."""
-        bytes_at = self._bytes_full_at - (1 - reserve) * BURST_BYTES / BYTES_PER_S
-        cpu_at = self._cpu_full_at - (1 - reserve) * BURST_CPU_S / CPU_SHARE
-        return max(0.0, max(bytes_at, cpu_at) - self._clock())
+        return max(self._bytes.time_until(reserve), self._cpu.time_until(reserve))
 
     def charge(self, size: int = 0, cpu_s: float = 0.0) -> None:
         """Subtract bytes and CPU seconds. May be called from any thread."""
         with self._lock:
-            now = self._clock()
-            self._bytes_full_at = max(self._bytes_full_at, now) + size / BYTES_PER_S
-            self._cpu_full_at = max(self._cpu_full_at, now) + cpu_s / CPU_SHARE
+            self._bytes.spend(size)
+            self._cpu.spend(cpu_s)
 
     async def admit(self, size: int = 0) -> None:
         """Wait until neither bucket is overdrawn, and subtract `size` bytes."""

@@ -9,7 +9,7 @@ import pytest
 from agent.performers.python_calls import CallServer
 from agent.performers.python_messages import Call, Message
 from agent.sandbox.metering import PIPE_READ_COST_S, open_metered_pipe
-from agent.sandbox.quota import TokenBucket
+from hourglass.runtime.token_bucket import TokenBucket
 from hourglass.workflow.chain_reads import serve_chain_read
 
 
