@@ -24,6 +24,7 @@ EXPORTED = (
     "Deliveries",
     "Reports",
     "Releases",
+    "GasDeposits",
     "RemoteDeliveries",
     "RemoteDeliveriesWithLimits",
     "Schedules",

@@ -18,7 +18,7 @@ library GasPayments {
 
     /// @dev The minimum intrinsic gas of a transaction (EIP-2780; 21,000 before it), plus calldata gas for a selector
     /// and five words, one of which is a hash.
-    uint256 private constant TRANSACTION_GAS = 15_000 + 1_000;
+    uint256 internal constant TRANSACTION_GAS = 15_000 + 1_000;
     uint256 private constant ZERO_BYTE_GAS = 4;
     uint256 private constant OTHER_BYTE_GAS = 16;
     /// @dev Gas reserved for the code that runs after the payment.
@@ -36,7 +36,7 @@ library GasPayments {
         if (!found) return meter;
         meter.vault = address(uint160(vault));
         if (msg.sender == tx.origin && msg.sender.code.length == 0) {
-            meter.gasAtStart += TRANSACTION_GAS + _calldataGas(data);
+            meter.gasAtStart += TRANSACTION_GAS + calldataGas(data);
         }
     }
 
@@ -62,7 +62,7 @@ library GasPayments {
     }
 
     /// @dev Returns the calldata gas of `data`.
-    function _calldataGas(bytes calldata data) private pure returns (uint256) {
+    function calldataGas(bytes calldata data) internal pure returns (uint256) {
         uint256 nonZero = 0;
         for (uint256 i = 0; i < data.length; i += 32) {
             nonZero += _nonZeroBytes(uint256(bytes32(data[i:])));

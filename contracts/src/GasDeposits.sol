@@ -1,0 +1,261 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+import {ReentrancyGuardTransient} from "@openzeppelin/contracts/utils/ReentrancyGuardTransient.sol";
+import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
+import {SafeCast} from "@openzeppelin/contracts/utils/math/SafeCast.sol";
+
+import {Report} from "./interfaces/IReports.sol";
+import {GasPayments} from "./libraries/GasPayments.sol";
+import {GasPrices} from "./libraries/GasPrices.sol";
+
+/// @title The functions that GasDeposits calls on a feed or on a RemoteDeliveries contract
+interface IReimbursedTarget {
+    function update(bytes calldata proof) external;
+    function latestRound() external view returns (uint256);
+    function deliver(bytes calldata report, bytes calldata certificate) external;
+}
+
+/// @title Reimburses feed updates and destination-chain deliveries from a sponsor's deposit
+/// @notice A sponsor deposits ether, sets a daily limit and lists the contracts that it pays for. A relayer sends its
+/// call through this contract, which forwards the call and pays the relayer in the same transaction. A call either does
+/// useful work and is paid, or reverts. The contract has no owner, and has the same address on every chain.
+/// @dev Invariants: the contract holds the sum of all balances, and no payment takes a sponsor's spending on one UTC
+/// day above its limit. Every function that changes state is `nonReentrant`, so a target cannot change a sponsor's
+/// terms during a call, and no gas is measured twice.
+contract GasDeposits is ReentrancyGuardTransient {
+    // ── Errors and events ────────────────────────────────────────────────────────────────────────────
+
+    /// @notice The sponsor does not pay for calls to this contract. The sponsor must list it with `setTarget`.
+    error TargetNotSponsored(address sponsor, address target);
+    /// @notice The sponsor pays only the relayers that it has listed. Ask the sponsor to add this one with `setTerms`.
+    error RelayerNotSponsored(address sponsor, address relayer);
+    /// @notice The sponsor's interval between paid calls to this contract has not passed. Retry at `dueAt`.
+    error PaidTooRecently(uint256 dueAt);
+    /// @notice The gas price is above the sponsor's cap. Retry when gas is cheaper.
+    error GasPriceAboveCap(uint256 cap, uint256 actual);
+    /// @notice The call used more gas than the sponsor pays for. The sponsor must raise the target's `maxGas`.
+    error GasAboveCap(uint256 cap, uint256 actual);
+    /// @notice The sponsor's balance or remaining daily limit is too small. Deposit more, or raise the limit.
+    error GasDepositTooSmall(uint256 available, uint256 needed);
+    /// @notice The feed ignored the update, or has no `latestRound` function. Submit a newer value.
+    error FeedNotAdvanced(address feed);
+    /// @notice A third party started the execution, so the creator does not pay. Call RemoteDeliveries directly.
+    error StartNotSponsored(address initiator);
+    /// @notice The list of relayers is too long. List at most `limit`, or none to allow any relayer.
+    error TooManyRelayers(uint256 limit);
+    /// @notice The account cannot receive this ether. Use another account.
+    error CannotReceive(address account);
+
+    event GasDeposited(address indexed sponsor, address indexed from, uint256 amount);
+    event GasWithdrawn(address indexed sponsor, address indexed recipient, uint256 amount);
+    event TermsSet(address indexed sponsor, uint96 perDay, uint64 maxGasPrice, address[] relayers);
+    event TargetSet(address indexed sponsor, address indexed target, uint32 maxGas, uint32 interval);
+    event Reimbursed(address indexed sponsor, address indexed target, address indexed relayer, uint256 amount);
+
+    // ── Constants and storage ────────────────────────────────────────────────────────────────────────
+
+    uint256 public constant MAX_RELAYERS = 16;
+    /// @dev A lower bound on the gas used after the measurement: a storage write, an event and the transfer.
+    uint256 private constant PAYMENT_GAS = 10_000;
+    /// @dev The GasPriceOracle predeploy of OP Stack chains. The address has no code on other chains.
+    address private constant L1_FEE_ORACLE = 0x420000000000000000000000000000000000000F;
+
+    struct Account {
+        uint96 balance; //   96
+        uint96 spent; //    192: wei paid on `day`
+        uint64 day; //      256: days since the Unix epoch
+        uint96 perDay;
+        uint64 maxGasPrice;
+        address[] relayers;
+        address[] targets;
+    }
+
+    struct Target {
+        uint32 maxGas; // zero if the sponsor does not pay for this target
+        uint32 interval;
+        uint64 paidAt;
+        bool isListed; // true once the target is in `Account.targets`
+    }
+
+    mapping(address sponsor => Account) private _accounts;
+    /// @notice Returns a sponsor's settings for a target, and the time of the latest paid call to it.
+    mapping(address sponsor => mapping(address target => Target)) public targetOf;
+
+    // ── Sponsors ─────────────────────────────────────────────────────────────────────────────────────
+
+    /// @notice Adds the ether sent to the sponsor's balance. Anyone may fund a sponsor; only the sponsor can withdraw.
+    function deposit(address sponsor) external payable nonReentrant {
+        if (sponsor == address(0) || sponsor == address(this)) revert CannotReceive(sponsor);
+        _accounts[sponsor].balance += SafeCast.toUint96(msg.value);
+        emit GasDeposited(sponsor, msg.sender, msg.value);
+    }
+
+    /// @notice Sends `amount` wei of the caller's balance to `recipient`. The maximum uint256 means the whole balance.
+    function withdraw(uint256 amount, address recipient) external nonReentrant {
+        Account storage account = _accounts[msg.sender];
+        if (amount == type(uint256).max) amount = account.balance;
+        if (amount > account.balance) revert GasDepositTooSmall(account.balance, amount);
+        account.balance -= uint96(amount);
+        emit GasWithdrawn(msg.sender, recipient, amount);
+        _send(recipient, amount);
+    }
+
+    /// @notice Replaces the caller's terms. Payments made earlier on the same day count against the new limit.
+    /// @param perDay The most wei to pay per UTC day, for all targets together.
+    /// @param maxGasPrice The highest gas price to pay, in wei.
+    /// @param relayers The only accounts to pay. If the list is empty, any account is paid.
+    function setTerms(uint96 perDay, uint64 maxGasPrice, address[] calldata relayers) external nonReentrant {
+        if (relayers.length > MAX_RELAYERS) revert TooManyRelayers(MAX_RELAYERS);
+        Account storage account = _accounts[msg.sender];
+        (account.perDay, account.maxGasPrice) = (perDay, maxGasPrice);
+        account.relayers = relayers;
+        emit TermsSet(msg.sender, perDay, maxGasPrice, relayers);
+    }
+
+    /// @notice Lists a feed or a RemoteDeliveries contract that the caller pays for. The caller trusts the target to
+    /// report useful work truthfully.
+    /// @param maxGas The most gas that one call may use, including its calldata. Zero stops payments.
+    /// @param interval The minimum number of seconds between two paid calls.
+    function setTarget(address target, uint32 maxGas, uint32 interval) external nonReentrant {
+        Target storage settings = targetOf[msg.sender][target];
+        if (!settings.isListed) _accounts[msg.sender].targets.push(target);
+        (settings.maxGas, settings.interval, settings.isListed) = (maxGas, interval, true);
+        emit TargetSet(msg.sender, target, maxGas, interval);
+    }
+
+    // ── Relayers ─────────────────────────────────────────────────────────────────────────────────────
+
+    /// @notice Calls `feed.update(proof)` and reimburses the caller from the sponsor's balance.
+    /// @return amount The wei paid.
+    /// Requirements: the sponsor pays for this feed (TargetNotSponsored) and caller (RelayerNotSponsored), at this time
+    /// (PaidTooRecently) and gas price (GasPriceAboveCap); the feed's `latestRound` increases (FeedNotAdvanced); the
+    /// sponsor covers the gas used (GasAboveCap, GasDepositTooSmall).
+    function updateFeed(address sponsor, address feed, bytes calldata proof)
+        external
+        nonReentrant
+        returns (uint256 amount)
+    {
+        uint256 gasAtStart = gasleft();
+        _admit(sponsor, feed);
+        uint256 round = _latestRound(feed);
+        IReimbursedTarget(feed).update(proof);
+        if (_latestRound(feed) <= round) revert FeedNotAdvanced(feed);
+        return _reimburse(sponsor, feed, gasAtStart);
+    }
+
+    /// @notice Calls `deliveries.deliver(report, certificate)` and reimburses the caller from the balance of the
+    /// workflow's creator, whom the signed report names. RemoteDeliveries rejects a repeated delivery.
+    /// @return amount The wei paid.
+    /// Requirements: the creator or a trusted starter started the execution (StartNotSponsored), and the creator's
+    /// terms are met as in `updateFeed`.
+    function deliverReport(address deliveries, bytes calldata report, bytes calldata certificate)
+        external
+        nonReentrant
+        returns (uint256 amount)
+    {
+        uint256 gasAtStart = gasleft();
+        Report memory decoded = abi.decode(report, (Report));
+        if (!decoded.isOwnStart) revert StartNotSponsored(decoded.certified.initiator);
+        _admit(decoded.certified.creator, deliveries);
+        IReimbursedTarget(deliveries).deliver(report, certificate);
+        return _reimburse(decoded.certified.creator, deliveries, gasAtStart);
+    }
+
+    // ── Views ────────────────────────────────────────────────────────────────────────────────────────
+
+    /// @notice Returns a sponsor's balance, the wei that it can still pay today, and its terms.
+    function accountOf(address sponsor)
+        external
+        view
+        returns (uint256 balance, uint256 available, uint256 perDay, uint256 maxGasPrice, address[] memory relayers)
+    {
+        Account storage account = _accounts[sponsor];
+        return (account.balance, _available(account), account.perDay, account.maxGasPrice, account.relayers);
+    }
+
+    /// @notice Returns every contract that a sponsor has listed, including those whose `maxGas` is now zero.
+    function targetsOf(address sponsor) external view returns (address[] memory) {
+        return _accounts[sponsor].targets;
+    }
+
+    // ── Internals ────────────────────────────────────────────────────────────────────────────────────
+
+    /// @dev Checks the terms before the expensive call, so that a relayer loses little if they have just changed.
+    function _admit(address sponsor, address target) private {
+        Account storage account = _accounts[sponsor];
+        Target storage settings = targetOf[sponsor][target];
+        if (settings.maxGas == 0) revert TargetNotSponsored(sponsor, target);
+        if (!_allowsCaller(account.relayers)) revert RelayerNotSponsored(sponsor, msg.sender);
+        uint256 dueAt = uint256(settings.paidAt) + settings.interval;
+        if (block.timestamp < dueAt) revert PaidTooRecently(dueAt);
+        uint256 price = GasPrices.refunded(type(uint256).max);
+        if (price > account.maxGasPrice) revert GasPriceAboveCap(account.maxGasPrice, price);
+        uint256 available = _available(account);
+        if (available <= PAYMENT_GAS * price) revert GasDepositTooSmall(available, PAYMENT_GAS * price + 1);
+        settings.paidAt = uint64(block.timestamp);
+    }
+
+    /// @dev Pays for the gas used since `gasAtStart`. The transaction's own costs count only if an EOA calls this
+    /// contract directly, because a contract could claim them once for each call in a batch.
+    function _reimburse(address sponsor, address target, uint256 gasAtStart) private returns (uint256 amount) {
+        if (msg.sender == tx.origin && msg.sender.code.length == 0) {
+            gasAtStart += GasPayments.TRANSACTION_GAS + GasPayments.calldataGas(msg.data);
+            amount = _l1Fee();
+        }
+        Account storage account = _accounts[sponsor];
+        uint256 available = _available(account);
+        uint256 maxGas = targetOf[sponsor][target].maxGas;
+        uint256 gasUsed = gasAtStart + PAYMENT_GAS - gasleft();
+        if (gasUsed > maxGas) revert GasAboveCap(maxGas, gasUsed);
+        amount = Math.min(amount + gasUsed * GasPrices.refunded(account.maxGasPrice), maxGas * account.maxGasPrice);
+        if (amount > available) revert GasDepositTooSmall(available, amount);
+        (account.balance, account.spent, account.day) =
+        (account.balance - uint96(amount), _spentToday(account) + uint96(amount), _today());
+        emit Reimbursed(sponsor, target, msg.sender, amount);
+        _send(msg.sender, amount);
+    }
+
+    /// @dev Returns the L1 data fee of this call on an OP Stack chain, or zero elsewhere. `getL1FeeUpperBound` would be
+    /// cheaper, but ignores compression, so a relayer would profit from padding the calldata with zeros.
+    function _l1Fee() private view returns (uint256) {
+        if (L1_FEE_ORACLE.code.length == 0) return 0;
+        return _readWord(L1_FEE_ORACLE, abi.encodeWithSignature("getL1Fee(bytes)", msg.data));
+    }
+
+    /// @dev Returns zero if the call reverts, as a guarded feed's does while the feed has no value to serve.
+    function _latestRound(address feed) private view returns (uint256) {
+        return _readWord(feed, abi.encodeCall(IReimbursedTarget.latestRound, ()));
+    }
+
+    function _readWord(address account, bytes memory data) private view returns (uint256) {
+        (bool success, bytes memory result) = account.staticcall(data);
+        return success && result.length == 32 ? abi.decode(result, (uint256)) : 0;
+    }
+
+    function _allowsCaller(address[] storage relayers) private view returns (bool) {
+        uint256 count = relayers.length;
+        for (uint256 i = 0; i < count; ++i) {
+            if (relayers[i] == msg.sender) return true;
+        }
+        return count == 0;
+    }
+
+    function _available(Account storage account) private view returns (uint256) {
+        return Math.min(account.balance, account.perDay - Math.min(account.perDay, _spentToday(account)));
+    }
+
+    function _spentToday(Account storage account) private view returns (uint96) {
+        return account.day == _today() ? account.spent : 0;
+    }
+
+    function _today() private view returns (uint64) {
+        return uint64(block.timestamp / 1 days);
+    }
+
+    function _send(address recipient, uint256 amount) private {
+        if (recipient == address(0)) revert CannotReceive(recipient);
+        (bool success,) = recipient.call{value: amount}("");
+        if (!success) revert CannotReceive(recipient);
+    }
+}
