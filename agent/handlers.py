@@ -13,6 +13,7 @@ from agent.releases.port import NoReleases, Releases
 from agent.stream_values import (
     as_tick_observations,
     decode_stream_observations,
+    encode_signed_value,
     encode_stream_observation,
     value_count_after_tick,
 )
@@ -27,7 +28,6 @@ from hourglass.workflow.identifiers import Address, ChainTime
 from hourglass.workflow.observation_limits import allows_large_observations
 from hourglass.workflow.phases import PLANS, PhaseType
 from hourglass.workflow.series import TickValue
-from hourglass.workflow.streams import StreamValue
 from hourglass.workflow.trigger_conditions import Condition, FilteredEvent
 from messages.types import PhaseRequest, Proposal
 
@@ -136,9 +136,13 @@ class Handlers:
         require_no_secret(value, work.public_inputs, self._secrets_for(snapshot))
         if not slot.tick or not snapshot.schedule.keeps_latest:
             return value
-        tick_value = TickValue.decode(value)
+        tick_value, schedule = TickValue.decode(value), snapshot.schedule
         return encode_stream_observation(
-            tick_value.value, tick_value.stop, snapshot.schedule.due_time(slot.tick), code.stream_count
+            tick_value.value,
+            tick_value.stop,
+            schedule.due_time(slot.tick),
+            code.stream_count,
+            schedule.max_value_bytes,
         )
 
     async def watch(self, code: Invocation) -> list[bytes] | None:
@@ -202,9 +206,8 @@ class Handlers:
         if tick == 0:
             return value
         if streamed is not None:
-            return StreamValue(
-                snapshot.schedule.due_time(tick), value_count_after_tick(streamed, tick), value
-            ).encode()
+            count = value_count_after_tick(streamed, tick)
+            return encode_signed_value(snapshot.schedule, tick, count, value, view.definition_hash)
         return TickValue(_has_stop_quorum(proposal, snapshot), value).encode()
 
 

@@ -12,22 +12,24 @@ from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainTime, StakeWeight, Tick
 from hourglass.workflow.reducers import Weighed, stake_weighted_median
-from hourglass.workflow.series import TickValue
-from hourglass.workflow.streams import MAX_STREAM_VALUE_BYTES, StreamValue
+from hourglass.workflow.series import TickSchedule, TickValue
+from hourglass.workflow.streams import MAX_STREAM_VALUE_BYTES, StreamFormat, StreamValue
 
 WeightedObservation = tuple[bytes, StakeWeight]
 """An operator's encoded observation, and its stake."""
 
 
-def encode_stream_observation(value: bytes, stop: bool, due: ChainTime, count: int) -> bytes:
+def encode_stream_observation(
+    value: bytes, stop: bool, due: ChainTime, count: int, max_bytes: int = MAX_STREAM_VALUE_BYTES
+) -> bytes:
     """Encode a stream observation. `count` is the number of certified values seen so far. Raises HandlerError."""
     if stop:
         raise HandlerError(
             Reason.HANDLER_FAILED,
             'The handler raised EarlyStop, but a phase with keep="latest" runs until its timeout.',
         )
-    if len(value) > MAX_STREAM_VALUE_BYTES:
-        detail = f"The value has {len(value)} bytes; the limit is {MAX_STREAM_VALUE_BYTES}."
+    if len(value) > max_bytes:
+        detail = f"The value has {len(value)} bytes; the limit is {max_bytes}."
         raise HandlerError(Reason.RESULT_TOO_LARGE, detail)
     return StreamValue(due, count, value).encode()
 
@@ -39,7 +41,7 @@ def decode_stream_observations(
     found = []
     for raw, weight in observations:
         with suppress(ValueError):
-            found.append((StreamValue.decode(raw), weight))
+            found.append((StreamValue.decode(raw, StreamFormat.PLAIN), weight))
     if not found:
         raise HandlerError(Reason.REDUCER_FAILED, "None of the observations is a valid stream value.")
     return found
@@ -62,3 +64,11 @@ def value_count_after_tick(observations: Sequence[tuple[StreamValue, StakeWeight
     """Return the stream's value count including this tick."""
     counts = [Weighed(value.count, weight) for value, weight in observations]
     return min(stake_weighted_median.reduce(counts) + 1, tick)
+
+
+def encode_signed_value(
+    schedule: TickSchedule, tick: Tick, count: int, value: bytes, definition_hash: bytes
+) -> bytes:
+    """Encode the value that operators attest for a tick. `definition_hash` must come from the chain."""
+    signed_hash = definition_hash if schedule.format.definition_bytes else b""
+    return StreamValue(schedule.due_time(tick), count, value, signed_hash, schedule.format).encode()

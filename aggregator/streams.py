@@ -62,6 +62,9 @@ class ProvenStreamValue:
     def to_json(self) -> dict[str, Any]:
         """Return the value and its proof in the API's JSON format."""
         signed = self.proof.signed
+        definition = (
+            {"definition_hash": "0x" + signed.definition_hash.hex()} if signed.definition_hash else {}
+        )
         return {
             "execution": "0x" + self.execution_id.hex(),
             "phase": self.phase_name,
@@ -69,6 +72,7 @@ class ProvenStreamValue:
             "time": signed.time,
             "count": signed.count,
             "value": "0x" + signed.value.hex(),
+            **definition,
             "proof": "0x" + self.proof.encode().hex(),
         }
 

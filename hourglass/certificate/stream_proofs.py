@@ -26,9 +26,18 @@ from hourglass.workflow.identifiers import (
     Round,
     Tick,
 )
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams import StreamFormat, StreamValue
 
 PROOF_ABI = "(uint32,uint64,address,uint32,uint32,uint32,uint64,uint32,bytes,bytes)"
+PROOF_TYPES = {
+    StreamFormat.PLAIN: (PROOF_ABI,),
+    StreamFormat.WITH_DEFINITION: (PROOF_ABI, "bytes32"),
+}
+"""The ABI types of a proof in each format."""
+FORMAT_BY_FIRST_WORD = {
+    abi.encode(["uint256"], [abi.WORD * len(types)]): format for format, types in PROOF_TYPES.items()
+}
+"""A proof starts with the offset of its first value, which differs between the formats."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,19 +74,21 @@ class StreamProof:
         """Return the ABI encoding that `StreamFeed.update` accepts."""
         signed = self.signed
         header = self.version, self.execution_number, str(self.initiator), self.attempt, self.tick, self.round
-        return abi.encode([PROOF_ABI], [(*header, signed.time, signed.count, signed.value, self.certificate)])
+        values = (*header, signed.time, signed.count, signed.value, self.certificate), signed.definition_hash
+        types = PROOF_TYPES[signed.format]
+        return abi.encode(types, values[: len(types)])
 
     @classmethod
     def decode(cls, data: bytes) -> "StreamProof":
         """Decode an ABI-encoded proof. Raises ValueError for invalid data."""
-        ((version, number, initiator, attempt, tick, round, time, count, value, certificate),) = abi.decode(
-            [PROOF_ABI], data
-        )
-        initiator_address, signed = Address.parse(initiator), StreamValue(time, count, value)
+        format = FORMAT_BY_FIRST_WORD.get(data[: abi.WORD], StreamFormat.PLAIN)
+        fields, *rest = abi.decode(PROOF_TYPES[format], data)
+        version, number, initiator, attempt, tick, round, time, count, value, certificate = fields
+        signed = StreamValue(time, count, value, rest[0] if rest else b"", format)
         return cls(
             version,
             number,
-            initiator_address,
+            Address.parse(initiator),
             Attempt(attempt),
             Tick(tick),
             Round(round),

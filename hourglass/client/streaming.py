@@ -26,7 +26,7 @@ from hourglass.errors import ConfigError, HourglassError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Attempt, ChainTime, ExecutionId, PhaseIndex
-from hourglass.workflow.series import decode_continuous_metadata
+from hourglass.workflow.series import decode_continuous_metadata, stream_format_of
 from hourglass.workflow.streams import MAX_STREAM_PAYLOAD_BYTES
 
 if TYPE_CHECKING:
@@ -98,6 +98,12 @@ class StreamVerifier:
         chain, workflow, index = self.chain, self.registered, self.phase_index
         if proof.version != workflow.version:
             detail = f"The value is from version {proof.version} of the workflow, not {workflow.version}."
+            raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)
+        signed, format = proof.signed, stream_format_of(workflow.definition.phases[index].metadata)
+        if signed.format is not format or signed.definition_hash not in (b"", workflow.definition_hash):
+            detail = (
+                f"The value was not signed for the workflow's definition, 0x{workflow.definition_hash.hex()}."
+            )
             raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)
         identity = chain.chain_id, chain.state_machine, workflow.creator, workflow.definition.name
         source = StreamSource(*identity, index, self.payload, workflow.operator_set(index))

@@ -44,7 +44,7 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.reducers import Reducer, Weighed, stake_weighted_median
 from hourglass.workflow.series import Series, encode_continuous_metadata, series_codec
 from hourglass.workflow.start_rules import AutomaticStarts
-from hourglass.workflow.streams import Latest, stream_result_codec
+from hourglass.workflow.streams import Latest, StreamFormat, stream_result_codec
 from hourglass.workflow.trigger_conditions import Condition, DynamicCondition
 from hourglass.workflow.trigger_encoding import encode, has_event_filters, needs_code
 from hourglass.workflow.triggers import to_condition
@@ -294,6 +294,7 @@ class Workflow(AutomaticStarts):
         interval: Duration,
         keep: Literal["latest"],
         deliver_when: UpdateRule | None = None,
+        sign_definition: bool = False,
         **common: Unpack[DecoratorKeywords],
     ) -> Callable[[Handler[int]], Phase[Latest[int]]]: ...
 
@@ -308,6 +309,7 @@ class Workflow(AutomaticStarts):
         reduce: Reducer[T],
         keep: Literal["latest"],
         deliver_when: UpdateRule | None = None,
+        sign_definition: bool = False,
         **common: Unpack[DecoratorKeywords],
     ) -> Callable[[Handler[T]], Phase[Latest[T]]]: ...
 
@@ -322,6 +324,7 @@ class Workflow(AutomaticStarts):
         reduce: Reducer[Any] = stake_weighted_median,
         keep: str = "all",
         deliver_when: UpdateRule | None = None,
+        sign_definition: bool = False,
         **common: Unpack[DecoratorKeywords],
     ) -> Callable[[Handler[Any]], Phase[Any]]:
         """Add a CONTINUOUS phase, in which operators observe and agree on a value at a fixed interval.
@@ -340,6 +343,9 @@ class Workflow(AutomaticStarts):
                 it is not limited to 168 ticks, clients and contracts can use each value immediately, and the result is
                 a `Latest`. A stream cannot have `after`.
             deliver_when: When to update the `StreamFeed` contracts in a stream's `deliver_to`. See `moved_by`.
+            sign_definition: Sign the workflow's definition hash with each value of a stream, so that a feed can check
+                which release produced the value. Feeds with a trust policy need this; a plain `StreamFeed` rejects
+                such values.
             **common: The other phase options listed under `Workflow`.
 
         Returns:
@@ -364,12 +370,14 @@ class Workflow(AutomaticStarts):
                 raise DefinitionError(f'{where}: `keep` is "all" or "latest".')
             if keeps_latest:
                 _check_stream(base_phase, deliver_when)
-            elif deliver_when is not None:
-                raise DefinitionError(f'{where}: `deliver_when` is for phases with keep="latest".')
+            elif deliver_when is not None or sign_definition:
+                option = "sign_definition" if sign_definition else "deliver_when"
+                raise DefinitionError(f'{where}: `{option}` is for phases with keep="latest".')
+            format = StreamFormat.WITH_DEFINITION if sign_definition else StreamFormat.PLAIN
             interval_s = parse_seconds(interval, where, "its interval")
             try:
                 metadata = encode_continuous_metadata(
-                    interval_s, updates, reduce.name, keeps_latest, deliver_when
+                    interval_s, updates, reduce.name, keeps_latest, deliver_when, format=format
                 )
             except ValueError as error:
                 detail = f"{where}: its interval or updates are out of range: {error}."

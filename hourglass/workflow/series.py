@@ -26,7 +26,7 @@ from hourglass.workflow.reducers import Weighed, stake_weighted_median
 from hourglass.workflow.streams import (
     FINAL_MARGIN_DIVISOR,
     FINAL_MARGIN_S,
-    MAX_STREAM_VALUE_BYTES,
+    StreamFormat,
     StreamValue,
     encode_final_stream_result,
 )
@@ -51,6 +51,8 @@ DEFAULT_REDUCER = stake_weighted_median.name
 DELIVERY_RULE_PATTERN = re.compile(r"deliver=([0-9]{1,5}),([0-9]{1,6}) ")
 """Matches a stream's `deliver_when` rule in its metadata: the deviation in basis points and the heartbeat in seconds.
 """
+FORMAT_MARKERS = {StreamFormat.WITH_DEFINITION: "sign=definition ", StreamFormat.KEYED: "values=keyed "}
+"""The text that precedes the reducer's name in a stream's metadata, for each format other than PLAIN."""
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Series[int](…)
@@ -196,6 +198,8 @@ class ContinuousPlan:
     """True for a stream, which ticks until the timeout and keeps only the latest value."""
     deliver_when: UpdateRule | None = None
     """The rule for updating a stream's feeds, or None."""
+    format: StreamFormat = StreamFormat.PLAIN
+    """The format of a stream's signed values."""
 
 
 def encode_continuous_metadata(
@@ -204,6 +208,8 @@ def encode_continuous_metadata(
     reducer: str,
     keeps_latest: bool = False,
     deliver_when: UpdateRule | None = None,
+    *,
+    format: StreamFormat = StreamFormat.PLAIN,
 ) -> bytes:
     """Encode a CONTINUOUS phase's metadata: the interval, the number of updates and the reducer's name.
 
@@ -217,8 +223,11 @@ def encode_continuous_metadata(
             )
         if DELIVERY_RULE_PATTERN.match(reducer):
             raise ValueError("a reducer's name can't begin with 'deliver='")
+        if reducer.startswith(tuple(FORMAT_MARKERS.values())):
+            raise ValueError(f"a reducer's name can't begin with {reducer.split()[0]!r}")
         rule = "" if deliver_when is None else f"deliver={deliver_when.deviation},{deliver_when.heartbeat_s} "
-        return abi.encode(["uint256", "uint256", "string"], [interval_s, 1, STREAM_PREFIX + rule + reducer])
+        name = STREAM_PREFIX + rule + FORMAT_MARKERS.get(format, "") + reducer
+        return abi.encode(["uint256", "uint256", "string"], [interval_s, 1, name])
     if reducer.startswith(STREAM_PREFIX):
         raise ValueError(f"a reducer's name can't begin with {STREAM_PREFIX!r}")
     if reducer == DEFAULT_REDUCER:
@@ -237,10 +246,22 @@ def decode_continuous_metadata(metadata: bytes) -> ContinuousPlan:
         if rule_match := DELIVERY_RULE_PATTERN.match(reducer):
             reducer = reducer[rule_match.end() :]
             rule = UpdateRule(BasisPoints(int(rule_match[1])), int(rule_match[2]))
-        return replace(plan, reducer=reducer, keeps_latest=True, deliver_when=rule)
+        marked = (format for format, marker in FORMAT_MARKERS.items() if reducer.startswith(marker))
+        format = next(marked, StreamFormat.PLAIN)
+        reducer = reducer.removeprefix(FORMAT_MARKERS.get(format, ""))
+        return replace(plan, reducer=reducer, keeps_latest=True, deliver_when=rule, format=format)
     if plan.reducer == DEFAULT_REDUCER:
         raise ValueError("the metadata names the default reducer, which must be omitted")
     return plan
+
+
+@lru_cache(1_024)
+def stream_format_of(metadata: bytes) -> StreamFormat:
+    """Return the format of a stream's values. Metadata that cannot be decoded gives PLAIN, as in earlier releases."""
+    try:
+        return decode_continuous_metadata(metadata).format
+    except ValueError:
+        return StreamFormat.PLAIN
 
 
 @dataclass(frozen=True, slots=True)
@@ -261,6 +282,8 @@ class TickSchedule:
     """The attempt's deadline. If the execution ends earlier, the remaining ticks do not run."""
     keeps_latest: bool = False
     """True for a stream, which keeps only the latest value."""
+    format: StreamFormat = StreamFormat.PLAIN
+    """The format of a stream's signed values."""
 
     def __post_init__(self) -> None:
         if self.interval_s < 1:
@@ -282,13 +305,13 @@ class TickSchedule:
     def max_value_bytes(self) -> int:
         """The maximum size of one tick's value, in bytes."""
         if self.keeps_latest:
-            return MAX_STREAM_VALUE_BYTES
+            return self.format.max_value_bytes
         return min(max_series_value_bytes(self.tick_count), MAX_OBSERVATION_BYTES - 1)
 
     def decode_certified_value(self, data: bytes) -> "CertifiedValue":
         """Decode a tick's signed value. Raises ValueError if it is malformed or too large for this schedule."""
         if self.keeps_latest:
-            return StreamValue.decode(data)
+            return StreamValue.decode(data, self.format)
         value, max_bytes = TickValue.decode(data), self.max_value_bytes
         if len(value.value) > max_bytes:
             raise ValueError(
@@ -349,7 +372,9 @@ def tick_schedule_of(metadata: bytes, started_at: int, deadline: int) -> TickSch
     """
     interval_s, updates = abi.decode(["uint256", "uint256"], metadata[: 2 * abi.WORD])
     if is_stream_metadata(metadata):
-        return TickSchedule(started_at, interval_s, 0, deadline, keeps_latest=True)
+        return TickSchedule(
+            started_at, interval_s, 0, deadline, keeps_latest=True, format=stream_format_of(metadata)
+        )
     return TickSchedule(started_at, interval_s, updates, deadline)
 
 

@@ -6,21 +6,18 @@ relayer.
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from enum import IntEnum
 from typing import Any, ClassVar, Generic, TypeVar
 
 from hourglass.workflow import abi
 from hourglass.workflow.definition import MAX_OBSERVATION_BYTES
-from hourglass.workflow.identifiers import ChainTime, Tick
+from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, Tick
 from hourglass.workflow.value_codecs import ValueType
 
 T = TypeVar("T")
 LATEST_ABI = ("uint32", "uint32", "uint64", "bytes")
 """The ABI types of a stream's result: tick count, certified count, timestamp of the latest value, and that value."""
 
-STREAM_VALUE_TAG = 2
-"""The first byte of a stream's signed value. It distinguishes the value from that of a series, which starts with 0 or
-1.
-"""
 TIME_BYTES, COUNT_BYTES = 8, 4
 HEADER_BYTES = 1 + TIME_BYTES + COUNT_BYTES
 MAX_STREAM_VALUE_BYTES = MAX_OBSERVATION_BYTES - HEADER_BYTES
@@ -37,6 +34,26 @@ servers limit request lines to 8,190 bytes.
 """
 RETAINED_TICKS = 8
 """The number of recent stream ticks that an aggregator retains, and requests again after a restart."""
+
+
+class StreamFormat(IntEnum):
+    """The first byte of a stream's signed value. The value of a series starts with 0 or 1."""
+
+    PLAIN = 2
+    WITH_DEFINITION = 3
+    """The workflow's definition hash precedes the value (`sign_definition=True`)."""
+    KEYED = 4
+    """The workflow's definition hash precedes the Merkle root of many values (`dict[str, int]`)."""
+
+    @property
+    def definition_bytes(self) -> int:
+        """The size of the signed definition hash, or 0 if the format has none."""
+        return 0 if self is StreamFormat.PLAIN else WORD_BYTES
+
+    @property
+    def max_value_bytes(self) -> int:
+        """The maximum size of the signed value."""
+        return WORD_BYTES if self is StreamFormat.KEYED else MAX_STREAM_VALUE_BYTES - self.definition_bytes
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Latest[int](…)
@@ -69,8 +86,9 @@ class Latest(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class StreamValue:
-    """One value of a stream, with its timestamp and count, in the form that operators sign. Observations have the same
-    form.
+    """One value of a stream, with its timestamp and count, in the form that operators sign.
+
+    The observations of a single value have the PLAIN form, whichever form is signed.
     """
 
     time: ChainTime
@@ -78,23 +96,35 @@ class StreamValue:
     count: int
     """A lower bound on the number of values that the stream has produced, including this value."""
     value: bytes
+    definition_hash: bytes = b""
+    """The hash of the workflow definition that produced the value. Empty in the PLAIN format."""
+    format: StreamFormat = StreamFormat.PLAIN
     stop: ClassVar[bool] = False
     """Always False: a stream cannot stop early."""
 
     def encode(self) -> bytes:
-        """Encode as the byte 2, the time as a uint64, the count as a uint32, and then the value."""
+        """Encode as the format byte, the time (uint64), the count (uint32), any definition hash, and the value."""
         time, count = self.time.to_bytes(TIME_BYTES, "big"), self.count.to_bytes(COUNT_BYTES, "big")
-        return bytes([STREAM_VALUE_TAG]) + time + count + self.value
+        return bytes([self.format]) + time + count + self.definition_hash + self.value
 
     @classmethod
-    def decode(cls, data: bytes) -> "StreamValue":
-        """Decode a stream value. Raises ValueError if it is malformed or too large."""
-        if len(data) < HEADER_BYTES or data[0] != STREAM_VALUE_TAG:
-            raise ValueError("a stream's value must begin with a header: the byte 2, a timestamp and a count")
-        if len(data) > HEADER_BYTES + MAX_STREAM_VALUE_BYTES:
-            raise ValueError(f"a stream's value exceeds the limit of {MAX_STREAM_VALUE_BYTES} bytes")
-        time, count = data[1 : 1 + TIME_BYTES], data[1 + TIME_BYTES : HEADER_BYTES]
-        return cls(ChainTime(int.from_bytes(time, "big")), int.from_bytes(count, "big"), data[HEADER_BYTES:])
+    def decode(cls, data: bytes, expected: StreamFormat | None = None) -> "StreamValue":
+        """Decode a stream value. Raises ValueError if it is malformed, too large or not in the expected format."""
+        allowed = tuple(StreamFormat) if expected is None else (expected,)
+        if len(data) < HEADER_BYTES or data[0] not in allowed:
+            tags = " or ".join(map(str, allowed))
+            raise ValueError(
+                f"a stream's value must begin with a header: the byte {tags}, a timestamp and a count"
+            )
+        format = StreamFormat(data[0])
+        start = HEADER_BYTES + format.definition_bytes
+        if len(data) > start + format.max_value_bytes:
+            raise ValueError(f"a stream's value exceeds the limit of {format.max_value_bytes} bytes")
+        if len(data) < start + (WORD_BYTES if format is StreamFormat.KEYED else 0):
+            raise ValueError(f"a stream's value of {len(data)} bytes is too short for format {format}")
+        time = ChainTime(int.from_bytes(data[1 : 1 + TIME_BYTES], "big"))
+        count = int.from_bytes(data[1 + TIME_BYTES : HEADER_BYTES], "big")
+        return cls(time, count, data[start:], data[HEADER_BYTES:start], format)
 
 
 def encode_stream_result(latest: Latest[bytes]) -> bytes:

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from typing import Any
 
 import pytest
 from samples import BACKEND
@@ -24,6 +25,7 @@ from hourglass.workflow.abi_signatures import parse_event_signature
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.streams import StreamValue
 from messages.types import TickCertificate
 
 
@@ -246,7 +248,7 @@ async def test_a_long_event_is_read_again_from_the_chain_of_which_the_recording_
     assert "--network" in offline.now
 
 
-def ticker(pick: Callable[[Iterable[int]], int]) -> Workflow:
+def ticker(pick: Callable[[Iterable[int]], int], **options: Any) -> Workflow:
     workflow = Workflow("ticker")
 
     @reducer("pick")
@@ -254,7 +256,7 @@ def ticker(pick: Callable[[Iterable[int]], int]) -> Workflow:
         return pick(observation.value for observation in observations)
 
     @workflow.continuous(
-        operator_set=1, threshold="66.67%", timeout=80, interval=20, keep="latest", reduce=picked
+        operator_set=1, threshold="66.67%", timeout=80, interval=20, keep="latest", reduce=picked, **options
     )
     async def price(ctx: Context) -> int:
         return 1_000 * ctx.tick + ctx.operator[0]
@@ -262,8 +264,9 @@ def ticker(pick: Callable[[Iterable[int]], int]) -> Workflow:
     return workflow
 
 
-async def test_stream_is_compared_tick_by_tick_while_it_runs_and_after_it_ends() -> None:
-    workflow = ticker(max)
+@pytest.mark.parametrize("signs", [False, True])
+async def test_stream_is_compared_tick_by_tick_while_it_runs_and_after_it_ends(signs: bool) -> None:
+    workflow = ticker(max, sign_definition=signs)
     async with memory_network(workflow) as network:
         execution = await network.execute()
         for tick in (1, 2):
@@ -273,6 +276,12 @@ async def test_stream_is_compared_tick_by_tick_while_it_runs_and_after_it_ends()
         await network.streamed(execution, workflow.phases[0], 3)
         await network.ended(execution)
         ended = await record(network.chain, MemoryBus(network.hub), execution)
+    signed = {
+        (one.message.certified.value[0], StreamValue.decode(one.message.certified.value).definition_hash)
+        for one in ended.messages
+        if isinstance(one.message, TickCertificate)
+    }
+    assert signed == {(3, ended.workflow.definition_hash) if signs else (2, b"")}
     for recording, ticks in ((midway, [1, 2]), (ended, [1, 2, 3])):
         for code, verdict in ((workflow, ReplayVerdict.EXACT), (ticker(min), ReplayVerdict.DIFFERS)):
             results = await rerun(recording, code, running(code, recording))

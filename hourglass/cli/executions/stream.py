@@ -119,6 +119,8 @@ def _print_value(proof: StreamProof, output: Format) -> None:
             "raw": "0x" + signed.value.hex(),
             "proof": "0x" + proof.encode().hex(),
         }
+        if signed.definition_hash:
+            row["definition_hash"] = "0x" + signed.definition_hash.hex()
         typer.echo(json.dumps(row))
     else:
         print_wrapped(f"{datetime.fromtimestamp(signed.time, UTC):%Y-%m-%d %H:%M:%S} UTC  {value.text}")

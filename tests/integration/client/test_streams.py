@@ -40,7 +40,8 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.series import encode_continuous_metadata
+from hourglass.workflow.streams import StreamFormat, StreamValue
 
 CREATOR, ANYBODY = Address(b"\xcc" * 20), Address(b"\x11" * 20)
 PHASE, PAYLOAD, NUMBER = PhaseIndex(0), b"ETH", 7
@@ -52,10 +53,12 @@ WORKFLOW = RegisteredWorkflow(
 SOURCE = StreamSource(samples.CHAIN_ID, samples.MACHINE, CREATOR, "ticker", PHASE, PAYLOAD, samples.SET)
 
 
-def proof_at(after_s: int, value: int = 5, signers: Any = range(4)) -> StreamProof:
+def proof_at(after_s: int, value: int = 5, signers: Any = range(4), **changes: Any) -> StreamProof:
     """What these operators have signed after so many seconds."""
     signed = StreamValue(ChainTime(samples.STARTED_AT + after_s), after_s, value.to_bytes(32, "big"))
-    made = StreamProof(1, NUMBER, ANYBODY, Attempt(1), Tick(after_s + 1), Round(0), signed, b"")
+    made = StreamProof(
+        1, NUMBER, ANYBODY, Attempt(1), Tick(after_s + 1), Round(0), replace(signed, **changes), b""
+    )
     about = made.message_hash(SOURCE)
     digest = certificate_digest(samples.TIMESTAMP, about)
     by = {samples.OPERATORS[one]: sign(samples.KEYS[one], digest, samples.BACKEND) for one in signers}
@@ -266,3 +269,16 @@ async def test_value_carries_the_gas_allowance_for_its_absent_operators(absent: 
 async def test_a_value_of_another_version_is_rejected() -> None:
     with pytest.raises(RefusedError, match="from version 1 of the workflow, not 2"):
         await checks_of(replace(WORKFLOW, version=2)).check(proof_at(1))
+
+
+async def test_signed_definition_must_be_the_registered_one() -> None:
+    format = StreamFormat.WITH_DEFINITION
+    stream = samples.streaming(metadata=encode_continuous_metadata(1, 0, "median", True, format=format))
+    workflow = replace(WORKFLOW, definition=WorkflowDefinition("ticker", (stream,)))
+    proof = proof_at(1, format=format, definition_hash=WORKFLOW.definition_hash)
+    await checks_of(workflow).check(StreamProof.decode(proof.encode()))
+    for other in (proof_at(1), proof_at(1, format=format, definition_hash=bytes(32))):
+        with pytest.raises(RefusedError, match="not signed for the workflow's definition"):
+            await checks_of(workflow).check(other)
+    with pytest.raises(RefusedError, match="not signed for the workflow's definition"):
+        await checks_of().check(proof)

@@ -120,7 +120,11 @@ def test_there_are_never_more_values_than_ticks() -> None:
 
 
 def test_an_observation_that_is_none_does_not_count() -> None:
-    others = [(b"", StakeWeight(99)), (b"\0" + bytes(32), StakeWeight(99))]
+    others = [
+        (b"", StakeWeight(99)),
+        (b"\0" + bytes(32), StakeWeight(99)),
+        (b"\3" + bytes(76), StakeWeight(99)),
+    ]
     assert value_count_after_tick(decode_stream_observations([*others, *seen((7, 1))]), Tick(100)) == 8
     with pytest.raises(HandlerError) as failed:
         decode_stream_observations(others)
