@@ -15,6 +15,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.decoding import format_contract_error
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.report_finality import is_completed_by_block, last_final_block
+from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BlockNumber, ReferenceTimestamp
@@ -22,7 +23,7 @@ from messages.types import ReportRequest
 
 CONSUMER, CERTIFIED = 1, 3
 """Field positions in the contract's `Report`."""
-CONFIRMATIONS, PAYLOAD = 3, 10
+CONFIRMATIONS, PHASE_STARTED_AT, PAYLOAD, RESULT = 3, 9, 10, 11
 """Field positions in the contract's `Consumer` and `CertifiedResult` structs."""
 
 
@@ -56,7 +57,9 @@ class ReportReader:
                 return Rejection(Reason.RESULT_NOT_FINAL, "The report changed while it was being read.")
         return ReportSnapshot(
             table,
-            signable_reports(request.operator_set, report, fields, view.as_of),
+            signable_reports(
+                request.operator_set, report, fields, view.as_of, _definition_behind(view, fields)
+            ),
             request.execution_id,
             fields[CERTIFIED][PAYLOAD],
             (view.block, view.as_of),
@@ -98,3 +101,14 @@ class ReportReader:
         return Rejection(
             Reason.RESULT_NOT_FINAL, f"The result is not in the final blocks, which end at {last}."
         )
+
+
+def _definition_behind(view: PhaseView, report: Sequence[Any]) -> bytes | None:
+    """Return the definition hash in `view` if that same read shows the report's result, and None otherwise.
+
+    The view and the report are two reads. Across a reorg, the same workflow and execution IDs can belong to another
+    definition, whose result must not be signed under this hash.
+    """
+    certified = report[CERTIFIED]
+    is_same = (view.result_hash, view.started_at) == (keccak(certified[RESULT]), certified[PHASE_STARTED_AT])
+    return view.definition_hash if is_same else None

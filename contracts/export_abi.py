@@ -30,6 +30,8 @@ EXPORTED = (
     "TimelockController",
     "RemoteDeliveries",
     "RemoteDeliveriesWithLimits",
+    "GuardedDeliveries",
+    "GuardedRemoteDeliveries",
     "Schedules",
     "TimedSchedule",
     "EventSchedule",

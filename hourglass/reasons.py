@@ -850,6 +850,21 @@ class Reason(Enum):
                 "`hourglass workflow deliver`."
         ),
     )
+    GUARD_STOPPED = (
+        "guard_stopped", Fault.WORLD,
+        "The guardian stopped deliveries and feeds on this chain.",
+        "The guard is stopped, or the execution started before the guard was resumed. Its results are never delivered.",
+        "Ask the AVS why it stopped. After its owner has run `hourglass guardian resume`, execute the workflow again.",
+    )
+    VERSION_NOT_TRUSTED = (
+        "version_not_trusted", Fault.AUTHOR,
+        "The consumer's trust policy does not admit this version of the workflow.",
+        "The definition was never proposed, is waiting for its delay, was vetoed or revoked, or breaks the policy.",
+        (
+            "Run `hourglass policy show` for the consumer's policy. If you did not register this version, treat the "
+            "creator's key as stolen."
+        ),
+    )
     NOT_DUE = (
         "not_due", Fault.NOBODY,
         "The schedule is not due.",

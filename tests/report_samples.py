@@ -5,7 +5,7 @@ from typing import Any
 import samples
 
 from agent.checks import Identity
-from hourglass.certificate.digests import expiring_report_id, report_id
+from hourglass.certificate.digests import expiring_report_id, report_id, report_id_with_definition
 from hourglass.certificate.slots import ObservationSlot, report_slot
 from hourglass.testing.fakes.chain.report_rules import REPORT_ABI
 from hourglass.workflow.abi import decode, encode
@@ -21,12 +21,14 @@ RESULT = b"result"
 ME = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE, reports=REPORTS)
 
 
-def slot(expiry: int | None = None, **told: Any) -> ObservationSlot:
+def slot(expiry: int | None = None, definition: bytes | None = None, **told: Any) -> ObservationSlot:
     """The slot of the report that `answer` gives."""
     (report,) = decode([REPORT_ABI], answer(**told))
     which = report_id(samples.SET, report)
     if expiry is not None:
         which = expiring_report_id(which, expiry)
+    if definition is not None:
+        which = report_id_with_definition(which, definition)
     return report_slot(samples.CHAIN_ID, REPORTS, which, samples.TIMESTAMP)
 
 

@@ -70,7 +70,7 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
     /// or a trusted starter started the execution.
     address private transient _starter;
     address private transient _startedFor;
-    bool private transient _isDelivering;
+    bool internal transient _isDelivering;
 
     constructor(
         uint256 homeChain_,
@@ -113,6 +113,7 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
         _requireNotInFuture(certified.phaseStartedAt);
         OperatorSet memory operatorSet = OperatorSet(avs, operatorSetId);
         bytes32 reportId = ReportDigests.expiringId(ReportDigests.reportId(operatorSet, decoded), expiresAt);
+        reportId = _readExtension(report, certified.workflowId, reportId);
         _requireCertified(operatorSet, reportId, keccak256(report), certificate);
         _isDelivering = true;
         if (decoded.isOwnStart) (_starter, _startedFor) = (certified.initiator, certified.creator);
@@ -173,6 +174,12 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
         return Quorum.defaultLimits(verifier_, operatorSet).minStake;
     }
 
+    /// @dev Reads the words that a subclass expects between the report and its expiry, and returns the ID under which
+    /// operators sign that format. The caller verifies the certificate afterwards.
+    function _readExtension(bytes calldata, bytes32, bytes32 expiringId) internal virtual returns (bytes32) {
+        return expiringId;
+    }
+
     /// @dev Excludes executions from before this contract's deployment. A previous RemoteDeliveries may have delivered
     /// their results to the same consumer, and this contract has no record of those deliveries.
     function _earliestStart(Consumer memory consumer) internal view override returns (uint64) {
@@ -184,6 +191,7 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
     /// Tracking deliveries per consumer instead would let anyone replay all past results into a new consumer.
     function _markDelivered(Consumer memory consumer, CertifiedResult memory certified)
         internal
+        virtual
         override
         returns (bool)
     {

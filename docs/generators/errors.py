@@ -79,6 +79,7 @@ SECTIONS = (
             "CertifiedResults.sol",
             "ConsumerCalls.sol",
             "RemoteDeliveries.sol",
+            "GuardChecks.sol",
             "consumers/ResultConsumer.sol",
             "consumers/PriceFeed.sol",
             "consumers/FixedCall.sol",

@@ -60,6 +60,12 @@ SECTIONS = (
         ("RemoteDeliveriesWithLimits.sol", "RemoteDeliveries.sol", *RESULTS),
         "RemoteDeliveries",
     ),
+    Section("GuardedDeliveries", ("GuardedDeliveries.sol", "GuardChecks.sol"), "Deliveries"),
+    Section(
+        "GuardedRemoteDeliveries",
+        ("GuardedRemoteDeliveries.sol", "GuardChecks.sol"),
+        "RemoteDeliveriesWithLimits",
+    ),
     Section("Schedules", ("Schedules.sol",)),
     Section("TimedSchedule", ("schedules/TimedSchedule.sol", "schedules/ScheduleAccount.sol")),
     Section("EventSchedule", ("schedules/EventSchedule.sol", "schedules/ScheduleAccount.sol")),

@@ -192,6 +192,11 @@ def expiring_report_id(base_id: bytes, expires_at: int) -> bytes:
     return _hash_words(base_id, expires_at)
 
 
+def report_id_with_definition(expiring_id: bytes, definition_hash: bytes) -> bytes:
+    """Compute `ReportDigests.idWithDefinition`, the ID of an expiring report that carries a definition hash."""
+    return _hash_words(expiring_id, definition_hash)
+
+
 def report_message_hash(slot: Slot, report: bytes) -> MessageHash:
     """Compute `ReportDigests.messageHash`, which binds the `Reports` contract, the report ID and the operator table."""
     return MessageHash(

@@ -12,7 +12,7 @@ request.
 from collections.abc import Sequence
 from typing import Any
 
-from hourglass.certificate.digests import expiring_report_id, report_id
+from hourglass.certificate.digests import expiring_report_id, report_id, report_id_with_definition
 from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, OperatorSetId
 
 PERIOD_S = 1_800
@@ -50,7 +50,11 @@ def next_expiry(report: Sequence[Any], now: ChainTime) -> ChainTime | None:
 
 
 def signable_reports(
-    operator_set: OperatorSetId, encoded: bytes, report: Sequence[Any], now: ChainTime
+    operator_set: OperatorSetId,
+    encoded: bytes,
+    report: Sequence[Any],
+    now: ChainTime,
+    definition_hash: bytes | None = None,
 ) -> dict[bytes, bytes]:
     """Return the encoded reports that an operator may sign at chain time `now`, by report ID.
 
@@ -61,9 +65,15 @@ def signable_reports(
         encoded: The raw return value of `Reports.reportOf`.
         report: The same value, decoded.
         now: A block timestamp of the source chain, no later than the block at which the report was read.
+        definition_hash: The hash of the definition that produced the result. With it, each expiry also gets the form
+            that `GuardedRemoteDeliveries` accepts.
     """
     base_id = report_id(operator_set, report)
-    return {base_id: encoded} | {
-        expiring_report_id(base_id, expiry): encoded + expiry.to_bytes(WORD_BYTES, "big")
-        for expiry in valid_expiries(report, now)
-    }
+    signable = {base_id: encoded}
+    for expiry in valid_expiries(report, now):
+        expiring_id, expiry_word = expiring_report_id(base_id, expiry), expiry.to_bytes(WORD_BYTES, "big")
+        signable[expiring_id] = encoded + expiry_word
+        if definition_hash is not None:
+            identifier = report_id_with_definition(expiring_id, definition_hash)
+            signable[identifier] = encoded + definition_hash + expiry_word
+    return signable

@@ -123,6 +123,10 @@ REASONS = {
     # Reports
     "ReportExpired": Reason.REPORT_EXPIRED,
     "StartedInFuture": Reason.CERTIFICATE_REJECTED,
+    # Guards and trust policies
+    "GuardStopped": Reason.GUARD_STOPPED,
+    "DefinitionNotTrusted": Reason.VERSION_NOT_TRUSTED,
+    "StartedBeforeResume": Reason.GUARD_STOPPED,
     # The certificate verifiers
     "CertificateStale": Reason.TABLE_STALE,
     "TableExpired": Reason.TABLE_STALE,

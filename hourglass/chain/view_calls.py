@@ -30,7 +30,7 @@ T = TypeVar("T")
 COMPANION_CONTRACTS = (
     "TaskMailbox",
     "Deliveries",
-    "RemoteDeliveries",
+    "GuardedRemoteDeliveries",
     "TimedSchedule",
     "EventSchedule",
     "ExecutionCover",
@@ -38,6 +38,8 @@ COMPANION_CONTRACTS = (
     "LocalCore",
     "StreamFeed",
     "Releases",
+    "Guard",
+    "TrustPolicy",
 )
 """Other bundled contracts whose ABIs are used to decode custom errors."""
 UNKNOWN_ID_ERRORS = frozenset({"UnknownWorkflow", "UnknownExecution", "UnknownPhase"})

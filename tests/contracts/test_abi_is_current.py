@@ -29,6 +29,8 @@ EXPORTED = (
     "Freezer",
     "Governor",
     "Guard",
+    "GuardedDeliveries",
+    "GuardedRemoteDeliveries",
     "KeyRegistrar",
     "LoadPricer",
     "LocalCore",

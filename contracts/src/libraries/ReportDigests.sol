@@ -35,6 +35,12 @@ library ReportDigests {
         return keccak256(abi.encode(reportId_, expiresAt));
     }
 
+    /// @notice Returns the ID of an expiring report that also carries the workflow's definition hash. A signature for
+    /// one format is therefore invalid for the other.
+    function idWithDefinition(bytes32 expiringId_, bytes32 definitionHash) internal pure returns (bytes32) {
+        return keccak256(abi.encode(expiringId_, definitionHash));
+    }
+
     /// @notice Returns the message hash that a certificate for a report signs.
     /// @param homeChain The ID of the source chain, where `reports` is deployed.
     /// @param reportHash The keccak256 hash of the encoded report followed by its expiry.

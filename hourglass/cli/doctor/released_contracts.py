@@ -111,6 +111,8 @@ CURRENT_CONTRACTS = (
     *dict.fromkeys(build.name for build in RELEASED_BUILDS.values()),
     "StreamFeedWithLimits",
     "RemoteDeliveriesWithLimits",
+    "GuardedDeliveries",
+    "GuardedRemoteDeliveries",
 )
 """The names of the contracts whose current build `identify_build` recognizes."""
 

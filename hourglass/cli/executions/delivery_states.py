@@ -6,11 +6,13 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from hourglass.chain.client import EvmChain
+from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.report_finality import last_final_block
 from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.delivery.contracts.guards import read_guard
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.reports_port import is_delivery_complete
@@ -26,6 +28,7 @@ DECLINED = "the consumer does not need it"
 UNTRUSTED = "the workflow's creator does not trust the account that started it"
 UNTRUSTED_INITIATOR_ERRORS = ("InitiatorNotTrusted", "StartedByStranger")
 """The errors with which consumer contracts reject an execution from an untrusted initiator."""
+BLOCKED = "it will not be delivered"
 UP_TO_DATE = "up to date"
 FEED_STATE_PRIORITY = {"declined": 0, "due": 1, "failing": 2, UP_TO_DATE: 3}
 """Ranks the states that aggregators can report for a stream feed.
@@ -134,6 +137,10 @@ async def read_delivery_states(
         for report in await asyncio.to_thread(fetch_delivery_reports, network, execution_id):
             if (state := states.get(report["phase"])) is not None:
                 states[report["phase"]] = _with_aggregator_report(state, report)
+        states = {
+            phase: await _with_guard(state, deliveries, chain, execution_id)
+            for phase, state in states.items()
+        }
     all_states: DeliveryStatesByPhase = {phase: (state,) for phase, state in states.items()}
     if network.chains:
         number = number or await deliveries.get_execution_number(execution_id)
@@ -202,9 +209,10 @@ async def _read_cross_chain_states(
                         state = replace(
                             state, blocks_left=left, needs_finality=confirmations == UNTIL_FINALIZED
                         )
+                        state = await _with_guard(state, remote, chain, execution_id)
                 except ChainError as error:
                     state = replace(state, error=f"{error.reason.summary} {error.detail}")
-                if not state.is_delivered:
+                if not state.is_delivered and state.next_step != BLOCKED:
                     if aggregator_reports is None:
                         aggregator_reports = await asyncio.to_thread(
                             _fetch_cross_chain_reports, network, execution_id
@@ -217,11 +225,24 @@ async def _read_cross_chain_states(
     return states
 
 
+async def _with_guard(
+    state: DeliveryState, deliveries: DeployedContract, source: EvmChain, execution_id: ExecutionId
+) -> DeliveryState:
+    """Return the state with the reason why the guard of `deliveries` blocks the result, if it does."""
+    guard = None if state.is_delivered else await read_guard(deliveries.chain, deliveries.address)
+    execution = None if guard is None else await source.execution(execution_id)
+    if guard is None or execution is None or not (obstacle := guard.obstacle(execution.started_at)):
+        return state
+    return replace(state, error=obstacle, next_step=BLOCKED, blocks_left=0)
+
+
 def _with_aggregator_report(state: DeliveryState, report: dict[str, Any]) -> DeliveryState:
     """Return the state with the error and next step from an aggregator's report."""
     match report["state"]:
         case "given up":
             next_step = f"given up after {report['tries']} tries"
+        case "declined" if report["error"].startswith(Reason.GUARD_STOPPED.summary):
+            next_step = BLOCKED
         case "declined":
             next_step = UNTRUSTED if report["error"].startswith(UNTRUSTED_INITIATOR_ERRORS) else DECLINED
         case _:

@@ -25,6 +25,7 @@ from hourglass.certificate.report_expiry import (
 )
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import PhaseView
+from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
@@ -68,6 +69,8 @@ class Scene:
     reported: list[Rejection] = field(default_factory=list)
     cause: Rejection | None = None
     reader: ReportReader | None = None
+    viewed: dict[str, Any] = field(default_factory=dict)
+    """Fields of the phase's view."""
 
     @property
     def signing(self) -> "Scene":
@@ -84,7 +87,7 @@ class Scene:
         return self.cause
 
     async def phase(self, *_: object) -> PhaseView:
-        return samples.view(as_of=self.now, block=HEAD, started_block=STARTED)
+        return samples.view(as_of=self.now, block=HEAD, started_block=STARTED, **self.viewed)
 
     async def finalized_block_number(self) -> int:
         return self.final
@@ -161,6 +164,28 @@ async def test_only_a_permitted_expiry_is_signed(now: int, expiry: int, is_signe
     scene = Scene(now=now)
     await scene.hears(replace(REQUEST, slot=report_samples.slot(expiry)))
     expected = [report_samples.answer() + expiry.to_bytes(32, "big")] if is_signed else []
+    assert [unsigned.result for unsigned in scene.signed] == expected
+
+
+DEFINITION = b"\xde" * 32
+
+
+@pytest.mark.parametrize(
+    ("requested", "viewed", "is_signed"),
+    [
+        (DEFINITION, {}, True),
+        (b"\x66" * 32, {}, False),
+        (DEFINITION, {"result_hash": keccak(b"a result on another fork")}, False),
+        (DEFINITION, {"started_at": samples.STARTED_AT + 1}, False),
+    ],
+)
+async def test_only_the_definition_hash_behind_the_result_is_signed(
+    requested: bytes, viewed: dict[str, Any], is_signed: bool
+) -> None:
+    on_chain = {"definition_hash": DEFINITION, "result_hash": keccak(report_samples.RESULT)}
+    scene = Scene(now=EXPIRY - 1, viewed=on_chain | viewed)
+    await scene.hears(replace(REQUEST, slot=report_samples.slot(EXPIRY, requested)))
+    expected = [report_samples.answer() + DEFINITION + EXPIRY.to_bytes(32, "big")] if is_signed else []
     assert [unsigned.result for unsigned in scene.signed] == expected
 
 

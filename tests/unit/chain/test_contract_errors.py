@@ -151,7 +151,9 @@ def test_no_reason_stands_for_an_error_that_no_contract_has() -> None:
         "EventSchedule",
         "ExecutionCover",
         "StreamFeed",
-        "RemoteDeliveries",
+        "GuardedRemoteDeliveries",
+        "Guard",
+        "TrustPolicy",
     )
     assert REASONS.keys() <= all_errors().union(*map(all_errors, others))
 

@@ -8,6 +8,7 @@ from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.decoding import format_contract_error
 from hourglass.chain.other_errors import decode_external_error
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES
 
 KNOWN_CONTRACTS = (
@@ -16,7 +17,9 @@ KNOWN_CONTRACTS = (
     "FixedCall",
     "WorkflowStarter",
     "WorkflowStateMachine",
-    "RemoteDeliveries",
+    "GuardedRemoteDeliveries",
+    "Guard",
+    "TrustPolicy",
     "Freezer",
     "Governor",
     "Treasury",
@@ -54,12 +57,23 @@ def decode_delivery_revert(data: bytes) -> DeliveryRefusal:
     name, fields = load_contract("Deliveries").decode_error(data)
     if name == "ConsumerFailed" and fields:
         _, reason = fields
+        if reason_for_contract_error(*_decode_error(reason)) is Reason.VERSION_NOT_TRUSTED:
+            # The policy may admit the version later. Retries are simulations with backoff, and cost no gas.
+            return _explained(RefusalOutcome.TRY_AGAIN, Reason.VERSION_NOT_TRUSTED, reason)
         return DeliveryRefusal(_classify_consumer_error(reason), error_text(reason))
+    if reason_for_contract_error(*_decode_error(data)) is Reason.GUARD_STOPPED:
+        # No retry can succeed: after a resume, the execution will have started before it.
+        return _explained(RefusalOutcome.DECLINED, Reason.GUARD_STOPPED, data)
     if name in OUTCOME_BY_ERROR or name == "NotAConsumer":
         return DeliveryRefusal(OUTCOME_BY_ERROR.get(name, RefusalOutcome.TRY_AGAIN), error_text(data))
     return DeliveryRefusal(
         RefusalOutcome.TRY_AGAIN, error_text(data), reason_for_contract_error(*_decode_error(data))
     )
+
+
+def _explained(outcome: RefusalOutcome, reason: Reason, data: bytes) -> DeliveryRefusal:
+    """Build a refusal whose text starts with the reason's summary, from which commands recognize the reason."""
+    return DeliveryRefusal(outcome, f"{reason.summary} {error_text(data)}", reason)
 
 
 def error_text(data: bytes) -> str:

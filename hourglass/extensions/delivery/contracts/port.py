@@ -17,6 +17,9 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 
+TRUST_REASONS = (Reason.GUARD_STOPPED, Reason.VERSION_NOT_TRUSTED)
+"""The reasons of the refusals that a guard or a trust policy causes."""
+
 
 @dataclass(frozen=True, slots=True)
 class ConsumerSet:

@@ -13,7 +13,8 @@ from hourglass.chain.destination_config import destination_advice
 from hourglass.chain.endpoints.advice import ErrorAdviceRpc, with_error_advice
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.delivery.contracts.port import DeliveryRefusal
+from hourglass.extensions.delivery.contracts.guards import read_guard_address
+from hourglass.extensions.delivery.contracts.port import TRUST_REASONS, DeliveryRefusal
 from hourglass.extensions.delivery.contracts.reports_port import (
     ConsumerRegistration,
     DeliverReport,
@@ -35,6 +36,8 @@ from hourglass.workflow.identifiers import (
 
 WORD_BITS = 256
 CONFIG_VIEWS = ("homeChain", "reports", "verifier", "avs", "operatorSetId", "threshold")
+VERDICTS_ON_RESULT = (Reason.CONSUMER_FAILED, *TRUST_REASONS)
+"""The refusals that concern the result itself. New signatures would not change them."""
 
 
 @dataclass(slots=True)
@@ -62,8 +65,9 @@ class EvmRemoteDeliveries(DeployedContract):
                     await self.read_one(view) for view in CONFIG_VIEWS
                 ]
                 limits = await self._read_limits()
+                guard = await read_guard_address(self.chain, self.address)
             self._terms = RemoteDeliveriesConfig(
-                source_chain, reports, verifier, OperatorSetId(avs, number), threshold, limits
+                source_chain, reports, verifier, OperatorSetId(avs, number), threshold, limits, guard
             )
         return self._terms
 
@@ -112,7 +116,7 @@ class EvmRemoteDeliveries(DeployedContract):
         data = self.contract.encode_call("deliver", report, certificate)
         with self._label_errors_with_chain():
             found = await estimate_delivery_gas(self.chain, self.address, data, sender)
-            if isinstance(found, DeliveryRefusal) and found.reason is not Reason.CONSUMER_FAILED:
+            if isinstance(found, DeliveryRefusal) and found.reason not in VERDICTS_ON_RESULT:
                 # The consumer is not at fault (for example, the table was replaced or disabled), so the delivery must
                 # not be abandoned.
                 raise ChainError(found.reason, found.error)

@@ -78,6 +78,8 @@ class RemoteDeliveriesConfig:
     The value is None for a contract of an earlier release. Such a contract has no limits, and accepts only reports
     without an expiry.
     """
+    guard: Address | None = None
+    """The guard of a `GuardedRemoteDeliveries`. Such a contract accepts only reports that carry the definition hash."""
 
 
 class Reports(Protocol):

@@ -28,6 +28,7 @@ from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import (
+    TRUST_REASONS,
     Delivered,
     Deliveries,
     DeliverResult,
@@ -281,6 +282,8 @@ class DeliveryWork(Work[PendingDelivery]):
                 if isinstance(prepared, DeliverResult) and prepared.is_checked_on_chain:
                     await send(prepared)
                     return
+                if isinstance(prepared, DeliveryRefusal) and prepared.reason in TRUST_REASONS:
+                    return
                 await asyncio.sleep(MEMPOOL_POLL_INTERVAL_S)
         except ChainError as error:
             if isinstance(error, RevertedError) and error.was_mined and arguments.workflow_id is not None:
@@ -362,7 +365,10 @@ class DeliveryWork(Work[PendingDelivery]):
             WorkState.GIVEN_UP: "a delivery is given up",
             WorkState.DECLINED: "the consumer does not need this result",
         }.get(progress.state, "a delivery is tried again later")
-        self.log_event(delivery, event, Reason.CONSUMER_FAILED, refusal.error, is_given_up)
+        if refusal.reason is Reason.GUARD_STOPPED:
+            event = "the guard blocks this result"
+        reason = refusal.reason if refusal.reason in TRUST_REASONS else Reason.CONSUMER_FAILED
+        self.log_event(delivery, event, reason, refusal.error, is_given_up)
 
     def log_fields(self, delivery: PendingDelivery) -> dict[str, object]:
         """Return the log fields that identify the delivery."""

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from aggregator.leader_rotation import WorkState, retry_forever
-from hourglass.certificate.digests import expiring_report_id, report_id
+from hourglass.certificate.digests import expiring_report_id, report_id, report_id_with_definition
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S, next_expiry
 from hourglass.certificate.slots import report_slot
 from hourglass.chain.past_events import BackfillBatch
@@ -157,6 +157,11 @@ class CrossChainDeliveries:
                 detail = f"The report's phase started at least {MAX_RESULT_AGE_S // 86_400} days ago."
                 raise ChainError(Reason.REPORT_EXPIRED, detail)
             identifier = expiring_report_id(identifier, expires_at)
+        if terms.guard is not None:
+            view = await self.chain.phase(execution_id, phase_index)
+            if view is None:
+                raise ChainError(Reason.RESULT_NOT_FINAL, "The RPC endpoint has not seen the execution yet.")
+            identifier = report_id_with_definition(identifier, view.definition_hash)
         request = ReportRequest(
             report_slot(self.chain.chain_id, self.reports.address, identifier, timestamp),
             terms.operator_set,

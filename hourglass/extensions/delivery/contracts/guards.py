@@ -1,0 +1,56 @@
+"""Reads the guard of a deliveries contract or a feed."""
+
+from dataclasses import dataclass
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.errors import ChainError, RevertedError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+
+
+@dataclass(frozen=True, slots=True)
+class GuardState:
+    """The state of a `Guard` contract."""
+
+    address: Address
+    is_stopped: bool
+    resumed_at: int
+    """The timestamp of the last `resume`, or 0."""
+
+    def obstacle(self, started_at: int) -> str:
+        """Return the reason why the results of an execution with this start time are not delivered, or ""."""
+        if self.is_stopped:
+            return f"{Reason.GUARD_STOPPED.summary} Guard {self.address} is still stopped"
+        if started_at <= self.resumed_at:
+            return f"{Reason.GUARD_STOPPED.summary} The execution started before guard {self.address} was resumed"
+        return ""
+
+
+async def read_optional(chain: EvmChain, contract: str, address: Address, function: str) -> Address | None:
+    """Call a view that returns an address. Return None if it is zero, or the contract or the view is missing.
+
+    Raises ChainError if the RPC endpoint fails.
+    """
+    try:
+        (found,) = await chain.view(load_contract(contract), address, function)
+    except ChainError as error:
+        if isinstance(error, RevertedError) or error.reason is Reason.CONTRACT_MISSING:
+            return None
+        raise
+    return None if found == ZERO_ADDRESS else Address(found)
+
+
+async def read_guard_address(chain: EvmChain, guarded: Address) -> Address | None:
+    """Return the guard of a deliveries contract or a feed, or None if it has none. Raises ChainError."""
+    return await read_optional(chain, "GuardedDeliveries", guarded, "guard")
+
+
+async def read_guard(chain: EvmChain, guarded: Address) -> GuardState | None:
+    """Return the state of a contract's guard, or None if it has none. Raises ChainError."""
+    if (guard := await read_guard_address(chain, guarded)) is None:
+        return None
+    (is_stopped,), (resumed_at,) = [
+        await chain.view(load_contract("Guard"), guard, view) for view in ("stopped", "resumedAt")
+    ]
+    return GuardState(guard, is_stopped, resumed_at)
