@@ -41,6 +41,8 @@ EXPORTED = (
     "PriceFeed",
     "StreamFeed",
     "StreamFeedWithLimits",
+    "GuardedFixedCall",
+    "GuardedPriceFeed",
     "FixedCall",
     "RemotePriceFeed",
     "RemoteFixedCall",

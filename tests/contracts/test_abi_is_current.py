@@ -30,6 +30,8 @@ EXPORTED = (
     "Governor",
     "Guard",
     "GuardedDeliveries",
+    "GuardedFixedCall",
+    "GuardedPriceFeed",
     "GuardedRemoteDeliveries",
     "KeyRegistrar",
     "LoadPricer",

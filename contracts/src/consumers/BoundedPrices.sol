@@ -1,0 +1,108 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+/// @title Limits on the sign, age and rate of change of a feed's prices
+/// @notice Change is measured in windows of `changePeriod` seconds of block time. All prices in a window are compared
+/// with the last price before it, so many updates move the price no further than one. The limit compounds for each
+/// period since the previous window opened, so a real jump of any size is accepted after a finite wait.
+abstract contract BoundedPrices {
+    /// @notice A feed's limits. All zeros accept any positive price.
+    /// @param maxAge The maximum age of a submitted price, in seconds, or 0 for no limit.
+    /// @param staleAfter The age in seconds beyond which Chainlink-style getters revert, or 0 for no limit.
+    /// @param maxChange The maximum change per period, in basis points of the lower price, or 0 for no limit.
+    /// @param changePeriod The length of that period, in seconds.
+    /// @param allowNonPositive Accepts zero and negative values. It cannot be combined with `maxChange`.
+    struct Bounds {
+        uint32 maxAge;
+        uint32 staleAfter;
+        uint16 maxChange;
+        uint32 changePeriod;
+        bool allowNonPositive;
+    }
+
+    /// @dev Prices may differ from `anchor` by `periods` times `maxChange`, compounded, until the window closes.
+    struct Window {
+        int192 anchor;
+        uint32 openedAt;
+        uint32 periods;
+    }
+
+    /// @notice The bound on change is incomplete. Set `maxChange` and `changePeriod` together, for positive prices only.
+    error BoundsMalformed();
+    /// @notice The price is zero or negative. Check the workflow's sources, or deploy a feed with `allowNonPositive`.
+    error PriceNotPositive(int256 price);
+    /// @notice The price moved more than the feed allows. The limit widens with each period, so submit again later.
+    error ChangeTooLarge(int256 latest, int256 price);
+    /// @notice The value is older than the feed's `maxAge`. Submit a newer value.
+    error TooOld(uint256 time);
+    /// @notice The latest price is older than the feed's `staleAfter`. Update the feed first.
+    error AnswerStale(uint256 updatedAt);
+
+    /// @dev The fixed-point unit of growth factors. Its square times a 192-bit price fits in a word.
+    uint256 private constant ONE = 1e9;
+    uint256 private constant BASIS_POINTS = 10_000;
+
+    uint32 public immutable maxAge;
+    uint32 public immutable staleAfter;
+    uint16 public immutable maxChange;
+    uint32 public immutable changePeriod;
+    bool public immutable allowNonPositive;
+
+    constructor(Bounds memory bounds) {
+        bool limitsChange = bounds.maxChange != 0;
+        if (limitsChange != (bounds.changePeriod != 0) || (limitsChange && bounds.allowNonPositive)) {
+            revert BoundsMalformed();
+        }
+        (maxAge, staleAfter, allowNonPositive) = (bounds.maxAge, bounds.staleAfter, bounds.allowNonPositive);
+        (maxChange, changePeriod) = (bounds.maxChange, bounds.changePeriod);
+    }
+
+    /// @dev Reverts unless `_tryMove` accepts the price.
+    function _move(Window storage window, int192 latest, int192 price) internal {
+        if (!_hasValidSign(price)) revert PriceNotPositive(price);
+        if (!_tryMove(window, latest, price)) revert ChangeTooLarge(latest, price);
+    }
+
+    /// @dev Returns true if the price is within bounds, in which case the caller must store it.
+    /// @param latest The stored price, or 0 if there is no valid one. A first price has nothing to be compared with.
+    function _tryMove(Window storage window, int192 latest, int192 price) internal returns (bool) {
+        if (!_hasValidSign(price)) return false;
+        if (maxChange == 0) return true;
+        uint32 periods = 1;
+        if (latest == 0) {
+            latest = price;
+        } else {
+            periods = (uint32(block.timestamp) - window.openedAt) / changePeriod;
+            if (periods == 0) return _isWithin(window.anchor, price, window.periods);
+            if (!_isWithin(latest, price, periods)) return false;
+        }
+        (window.anchor, window.openedAt, window.periods) = (latest, uint32(block.timestamp), periods);
+        return true;
+    }
+
+    function _hasValidSign(int256 price) internal view returns (bool) {
+        return price > 0 || allowNonPositive;
+    }
+
+    /// @dev Returns true if two positive prices differ by at most `maxChange`, compounded `periods` times. A limit above
+    /// a factor of 10^9 counts as no limit.
+    function _isWithin(int192 first, int192 second, uint256 periods) internal view returns (bool) {
+        uint256 factor = ONE;
+        uint256 square = ONE + maxChange * ONE / BASIS_POINTS;
+        for (; periods != 0; periods >>= 1) {
+            if (periods & 1 == 1) factor = factor * square / ONE;
+            if (factor > ONE * ONE || square > ONE * ONE) return true;
+            square = square * square / ONE;
+        }
+        (int192 low, int192 high) = first < second ? (first, second) : (second, first);
+        return uint192(high) * ONE <= uint192(low) * factor;
+    }
+
+    function _isTooOld(uint256 time) internal view returns (bool) {
+        return maxAge != 0 && time + maxAge < block.timestamp;
+    }
+
+    function _requireNotStale(uint256 updatedAt) internal view {
+        if (staleAfter != 0 && updatedAt + staleAfter < block.timestamp) revert AnswerStale(updatedAt);
+    }
+}

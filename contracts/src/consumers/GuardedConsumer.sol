@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+import {IGuard} from "../interfaces/IGuard.sol";
+import {IGuardedDeliveries} from "../interfaces/IGuardedDeliveries.sol";
+import {CertifiedResult} from "../interfaces/IResultConsumer.sol";
+import {ITrustPolicy} from "../interfaces/ITrustPolicy.sol";
+import {ResultConsumer} from "./ResultConsumer.sol";
+
+/// @title Base contract for consumers that the creator's key alone cannot change
+/// @notice Inherit from this contract and implement `_actOnTrusted`. In addition to ResultConsumer's checks, a result
+/// must come from a definition that the policy trusts, from one phase, and from one payload. The policy's owner takes
+/// the creator's place in `ignoreEarlier`. The contract works on the source chain and on destination chains.
+abstract contract GuardedConsumer is ResultConsumer {
+    /// @notice The results that a consumer accepts.
+    /// @param deliveries GuardedDeliveries, or GuardedRemoteDeliveries on a destination chain.
+    /// @param payloadHash The keccak256 hash of the execution payload. Zero accepts any payload, and requires a policy
+    /// that lists its starters.
+    struct Subscription {
+        address deliveries;
+        address creator;
+        string workflowName;
+        ITrustPolicy policy;
+        uint32 phaseIndex;
+        bytes32 payloadHash;
+    }
+
+    /// @notice The result belongs to a different phase. Set this consumer only for phase `expected`.
+    error OtherPhase(uint32 expected, uint32 actual);
+    /// @notice The execution has a different payload. Execute the workflow with the payload that this consumer pins.
+    error OtherPayload(bytes32 expected, bytes32 actual);
+    /// @notice The policy and the deliveries contract have different guards. Deploy the policy with `expected`.
+    error OtherGuard(address expected, address actual);
+    /// @notice The creator's key could choose any payload. Pin a payload, or list the starters in the policy.
+    error PayloadNotPinned();
+
+    ITrustPolicy public immutable policy;
+    IGuard public immutable guard;
+    uint32 public immutable phaseIndex;
+    bytes32 public immutable payloadHash;
+
+    constructor(Subscription memory subscription)
+        ResultConsumer(subscription.deliveries, subscription.creator, subscription.workflowName)
+    {
+        (policy, guard) = (subscription.policy, subscription.policy.guard());
+        (phaseIndex, payloadHash) = (subscription.phaseIndex, subscription.payloadHash);
+        IGuard expected = IGuardedDeliveries(deliveries).guard();
+        if (guard != expected) revert OtherGuard(address(expected), address(guard));
+        if (policy.workflowNameHash() != workflowNameHash) {
+            revert ITrustPolicy.OtherWorkflowName(subscription.workflowName);
+        }
+        if (payloadHash == 0 && !policy.listsStarters()) revert PayloadNotPinned();
+    }
+
+    /// @dev Handles a result that has passed all checks. If this function reverts, the delivery stays pending and can
+    /// be retried.
+    function _actOnTrusted(CertifiedResult calldata certified) internal virtual;
+
+    /// @dev The deliveries contract has the same guard, and has already applied it.
+    function _act(CertifiedResult calldata certified) internal override {
+        if (!_acceptsPhase(certified.phaseIndex)) revert OtherPhase(phaseIndex, certified.phaseIndex);
+        bytes32 actual = keccak256(certified.payload);
+        if (payloadHash != 0 && actual != payloadHash) revert OtherPayload(payloadHash, actual);
+        policy.requireTrusted(IGuardedDeliveries(deliveries).definitionOf(certified.workflowId));
+        _actOnTrusted(certified);
+    }
+
+    /// @dev Override to accept more phases, such as a fallback.
+    function _acceptsPhase(uint32 index) internal view virtual returns (bool) {
+        return index == phaseIndex;
+    }
+
+    function _creatorHere() internal view virtual override returns (address) {
+        return policy.owner();
+    }
+
+    function _isTrusted(address initiator) internal view virtual override returns (bool) {
+        return policy.listsStarters() ? policy.isStarter(initiator) : super._isTrusted(initiator);
+    }
+}
