@@ -4,7 +4,8 @@ A verifier does not have to trust the sender of a proof. The verifier computes t
 and takes the stake from the operator table.
 """
 
-from dataclasses import dataclass
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
 
 from hourglass.bls.curve import Backend
 from hourglass.certificate.certification import AnyTable, decode_certificate, verify_certificate_for_curve
@@ -26,12 +27,14 @@ from hourglass.workflow.identifiers import (
     Round,
     Tick,
 )
+from hourglass.workflow.keyed.tree import KeyedTree, KeyedValue
 from hourglass.workflow.streams import StreamFormat, StreamValue
 
 PROOF_ABI = "(uint32,uint64,address,uint32,uint32,uint32,uint64,uint32,bytes,bytes)"
 PROOF_TYPES = {
     StreamFormat.PLAIN: (PROOF_ABI,),
     StreamFormat.WITH_DEFINITION: (PROOF_ABI, "bytes32"),
+    StreamFormat.KEYED: (PROOF_ABI, "bytes32", "(bytes32,int64,uint64,bytes32[])[]"),
 }
 """The ABI types of a proof in each format."""
 FORMAT_BY_FIRST_WORD = {
@@ -69,14 +72,20 @@ class StreamProof:
     signed: StreamValue
     certificate: bytes
     """The ABI-encoded certificate. It includes a proof for every non-signer, so that it is valid on any chain."""
+    keyed: tuple[KeyedValue, ...] = ()
+    """The chosen values of a keyed stream, each with its path to the signed root."""
+
+    def with_keys(self, tree: KeyedTree, ids: Iterable[bytes]) -> "StreamProof":
+        """Return the proof of these keys, in the given order. Keys that the tree lacks are left out."""
+        return replace(self, keyed=tuple(filter(None, map(tree.prove, ids))))
 
     def encode(self) -> bytes:
         """Return the ABI encoding that `StreamFeed.update` accepts."""
         signed = self.signed
         header = self.version, self.execution_number, str(self.initiator), self.attempt, self.tick, self.round
-        values = (*header, signed.time, signed.count, signed.value, self.certificate), signed.definition_hash
+        fields = *header, signed.time, signed.count, signed.value, self.certificate
         types = PROOF_TYPES[signed.format]
-        return abi.encode(types, values[: len(types)])
+        return abi.encode(types, (fields, signed.definition_hash, self.keyed)[: len(types)])
 
     @classmethod
     def decode(cls, data: bytes) -> "StreamProof":
@@ -94,6 +103,7 @@ class StreamProof:
             Round(round),
             signed,
             certificate,
+            tuple(KeyedValue(*entry) for entries in rest[1:] for entry in entries),
         )
 
     def compute_execution_id(self, source: StreamSource) -> ExecutionId:
@@ -133,3 +143,7 @@ class StreamProof:
             )
         if not quorum_reached(weights, table.total_weights, threshold):
             raise RefusedError(Reason.CERTIFICATE_REJECTED, "Too little stake has signed the stream value.")
+        for value in self.keyed:
+            if value.root != self.signed.value:
+                detail = f"The value of key 0x{value.id.hex()} is not under the signed root."
+                raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)

@@ -1,0 +1,1 @@
+"""Keyed streams: many integer values per tick, certified under one Merkle root."""

@@ -1,0 +1,67 @@
+"""The stream vectors match the code, and the format that docs/protocol.md describes."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+import samples
+from conformance.stream_vectors import SOURCE, TABLES, build
+from eth_abi.packed import encode_packed
+from eth_hash.auto import keccak
+from vectors import load
+
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.errors import RefusedError
+
+VECTORS = load("stream_proofs")
+
+
+def raw(text: str) -> bytes:
+    return bytes.fromhex(text[2:])
+
+
+def check(proof: StreamProof, curve: str) -> None:
+    proof.check(SOURCE, TABLES[curve], samples.THRESHOLD, samples.BACKEND)
+
+
+def test_the_code_still_produces_the_vectors() -> None:
+    assert build() == VECTORS
+
+
+@pytest.mark.parametrize("tree", VECTORS["trees"], ids=lambda tree: len(tree["values"]))
+def test_trees_match_a_separate_implementation(tree: dict[str, Any]) -> None:
+    leaves = {}
+    for one in tree["values"]:
+        id = raw(one["key"]) if one["key"].startswith("0x") else keccak(one["key"].encode())
+        fields = 0, id, int(one["value"]), int(one["confidence"])
+        node = leaves[id] = keccak(encode_packed(["uint8", "bytes32", "int64", "uint64"], fields))
+        assert (id, node) == (raw(one["id"]), raw(one["leaf"]))
+        for sibling in one["path"]:
+            node = keccak(b"\1" + b"".join(sorted([node, raw(sibling)])))
+        assert node == raw(tree["root"])
+    level = [leaves[id] for id in sorted(leaves)]
+    while len(level) > 1:
+        pairs = [sorted(level[start : start + 2]) for start in range(0, len(level), 2)]
+        level = [keccak(b"\1" + b"".join(pair)) if len(pair) == 2 else pair[0] for pair in pairs]
+    assert level == [raw(tree["root"])]
+
+
+@pytest.mark.parametrize("case", VECTORS["proofs"], ids=lambda case: case["name"])
+def test_a_proof_verifies_only_with_a_quorum(case: dict[str, Any]) -> None:
+    proof = StreamProof.decode(raw(case["proof"]))
+    assert proof.encode() == raw(case["proof"])
+    assert [one.value for one in proof.keyed] == [int(one["value"]) for one in case["values"]]
+    if case["has_quorum"]:
+        check(proof, case["curve"])
+    else:
+        with pytest.raises(RefusedError, match="Too little"):
+            check(proof, case["curve"])
+
+
+@pytest.mark.parametrize("changes", [{"value": 1}, {"confidence": 1}, {"id": bytes(32)}, {"path": ()}])
+def test_a_changed_keyed_value_is_rejected(changes: dict[str, Any]) -> None:
+    case = next(case for case in VECTORS["proofs"] if case["values"])
+    proof = StreamProof.decode(raw(case["proof"]))
+    *others, last = proof.keyed
+    with pytest.raises(RefusedError, match="not under the signed root"):
+        check(replace(proof, keyed=(*others, last._replace(**changes))), case["curve"])
