@@ -1,0 +1,1 @@
+"""Describes an AVS in one file, and finds, plans and applies its deployment."""

@@ -1,0 +1,267 @@
+"""The model of the AVS file, `avs.yaml`."""
+
+from typing import Self
+
+from pydantic import Field, model_validator
+
+from hourglass.avs.networks import STAKE_CHAIN_OF, EigenLayerAddresses, with_built_in_addresses
+from hourglass.avs.values import AddressList, Amount, BusUrl, Curve, Name, NonZeroAddress, Threshold
+from hourglass.chain.config import ConnectionConfig, TransactionsConfig
+from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
+from hourglass.chain.transactions.account_config import KeyConfig
+from hourglass.settings.types import FilePath, StrictModel
+
+MAX_OPERATORS = 100
+"""The longest allowlist whose storage fits into the launch transaction."""
+MAX_AGGREGATORS = 32
+MAX_FEE = 2**96 - 1
+CORE_NAMES = (
+    "allocation_manager",
+    "delegation_manager",
+    "permission_controller",
+    "key_registrar",
+    "cross_chain_registry",
+)
+
+
+class Contracts(StrictModel):
+    """The AVS's own contracts on one chain."""
+
+    timelock: NonZeroAddress | None = None
+    """The `TimelockController` that owns the other contracts."""
+    guard: NonZeroAddress | None = None
+    """The `Guard`, with which the guardian stops deliveries and feeds."""
+    registrar: NonZeroAddress | None = None
+    """The `WorkflowAVSRegistrar`, on the stake chain."""
+    state_machine: NonZeroAddress | None = None
+    """The proxy of the `WorkflowStateMachine`."""
+    fee_vault: NonZeroAddress | None = None
+    """The fee vault."""
+    deliveries: NonZeroAddress | None = None
+    """`Deliveries` on the source chain, and `RemoteDeliveries` on a destination chain."""
+    reports: NonZeroAddress | None = None
+    """The `Reports` contract."""
+    schedules: NonZeroAddress | None = None
+    """The `Schedules` contract."""
+    releases: NonZeroAddress | None = None
+    """The `Releases` contract."""
+    gas_deposits: NonZeroAddress | None = None
+    """The `GasDeposits` contract, which reimburses feed updates and destination-chain deliveries."""
+
+
+class AvsChain(TransactionsConfig, ConnectionConfig):
+    """A chain on which the AVS has contracts."""
+
+    owner: NonZeroAddress | None = None
+    """The owner on this chain, if it has another address here. Default: the top-level `owner`."""
+    guardian: NonZeroAddress | None = None
+    """The guardian on this chain. Default: the top-level `guardian`."""
+    eigenlayer: EigenLayerAddresses = EigenLayerAddresses()
+    """EigenLayer's addresses. They are built in for Ethereum, Base, Sepolia and Base Sepolia."""
+    contracts: Contracts = Contracts()
+    """Existing contracts to adopt instead of deploying new ones."""
+
+    @property
+    def eigenlayer_addresses(self) -> EigenLayerAddresses:
+        """EigenLayer's addresses on this chain, including the built-in ones."""
+        return with_built_in_addresses(self.chain_id, self.eigenlayer)
+
+    def format_setting_name(self, name: str) -> str:
+        """Format a setting's name for use in an error message."""
+        return f"`{name}` of chain {self.chain_id} in the AVS file"
+
+
+class SourceChain(AvsChain):
+    """The chain of the state machine."""
+
+    confirmations: int = Field(default=2, ge=0)
+    """Number of confirmations that the invitation asks agents to wait for."""
+    max_table_age_s: int = Field(default=MAX_TABLE_AGE_S, ge=0, le=MAX_TABLE_AGE_S)
+    """Maximum age of an operator table with which the state machine starts a phase. 0 disables the limit."""
+
+
+class DestinationChain(AvsChain):
+    """A chain to which results are delivered. Its trust settings cannot change after deployment."""
+
+    operator_set: int = Field(ge=0, lt=2**32)
+    """The operator set whose signatures this chain accepts."""
+    threshold: Threshold = 6_667
+    """The share of the operator set's stake that must sign, such as "66.67%"."""
+    max_table_age_s: int = Field(default=DEFAULT_TABLE_AGE_S, gt=0, le=MAX_TABLE_AGE_S)
+    """Maximum age of an operator table that this chain accepts."""
+
+
+class OperatorSetConfig(StrictModel):
+    """An operator set in EigenLayer."""
+
+    id: int = Field(ge=0, lt=2**32)
+    """The set's number, which workflows refer to."""
+    curve: Curve = "bn254"
+    """The curve of the operators' signing keys. It cannot change later."""
+    strategies: AddressList = Field(min_length=1, max_length=32)
+    """The EigenLayer strategies whose stake counts. The default table calculators add up shares without weighting
+    them, so list only strategies whose shares have a similar value.
+    """
+    min_stake: Amount = Field(gt=0, lt=2**256)
+    """The least total stake, in shares, with which destination chains accept the set's signatures. The invitation
+    passes it on to operators and consumers.
+    """
+    max_staleness_s: int = Field(default=DEFAULT_TABLE_AGE_S, ge=0, lt=2**32)
+    """Age at which EigenLayer's verifiers reject a table. It must be at least EigenLayer's update interval. With 0,
+    tables never expire.
+    """
+    table_calculator: NonZeroAddress | None = None
+    """A custom table calculator. Default: EigenLayer's calculator for the curve."""
+
+
+class FeesConfig(StrictModel):
+    """The fee schedule. Amounts are in the token's smallest unit, or written like `0.001 ether`."""
+
+    token: NonZeroAddress | None = None
+    """The ERC-20 token in which fees are paid. Default: ether."""
+    workflow_fee: Amount = Field(default=0, le=MAX_FEE)
+    """The fee for registering a workflow, which goes to `protocol_recipient`."""
+    phase_fee: Amount = Field(default=0, le=MAX_FEE)
+    """The fee for each phase of an execution."""
+    pricer: NonZeroAddress | None = None
+    """A contract that prices executions instead of `phase_fee`."""
+    protocol_bps: int = Field(default=0, ge=0, le=5_000)
+    """The AVS's share of each phase fee, in basis points."""
+    protocol_recipient: NonZeroAddress | None = None
+    """The account that receives the AVS's share. Default: the owner."""
+    submitter_bounty: Amount = Field(default=0, le=MAX_FEE)
+    """The aggregator's reward for each certificate, on top of its gas."""
+    max_gas_price: Amount = Field(default=50 * 10**9, lt=2**64)
+    """The highest gas price, in wei, at which an aggregator is reimbursed."""
+    gas_rate: Amount | None = Field(default=None, le=MAX_FEE)
+    """Token units paid per ether of gas cost. Default: full reimbursement with ether, and none with a token."""
+
+    @model_validator(mode="after")
+    def _check_gas_rate(self) -> Self:
+        if self.token is None and (self.gas_rate or 0) > 10**18:
+            raise ValueError("with fees in ether, gas_rate is at most 1 ether, which reimburses gas in full")
+        return self
+
+
+class AvsBusConfig(StrictModel):
+    """The message bus, as the invitation describes it."""
+
+    url: BusUrl
+    """The NATS server URL, or several URLs separated by commas."""
+    ca_file: FilePath | None = None
+    """PEM file of the certificate authority that signed the server's certificate. The invitation includes it."""
+
+
+class AvsConfig(StrictModel):
+    """The desired state of an AVS."""
+
+    name: Name
+    """A short name in lower case. With the owner, it determines the addresses of a new AVS."""
+    metadata_uri: str = Field(default="", max_length=512)
+    """URL of the JSON description that EigenLayer's app shows."""
+    address: NonZeroAddress | None = None
+    """The address of an existing AVS in EigenLayer. Default: that of an adopted state machine, otherwise the timelock
+    on the stake chain.
+    """
+    owner: NonZeroAddress
+    """The account that controls the timelocks, usually a Safe."""
+    guardian: NonZeroAddress
+    """The account that can stop deliveries and feeds at once."""
+    timelock_delay_s: int = Field(default=2 * DAY_S, gt=0, le=30 * DAY_S)
+    """The time between the owner's proposal of a change and its execution."""
+    key: KeyConfig | None = None
+    """The account that pays for deployments. It receives no role."""
+    chain: SourceChain
+    """The chain of the state machine."""
+    stake_chain: AvsChain | None = None
+    """The chain of EigenLayer's core contracts, if it is neither `chain` nor one of `chains`."""
+    chains: tuple[DestinationChain, ...] = Field(default=(), max_length=16)
+    """Destination chains."""
+    operator_sets: tuple[OperatorSetConfig, ...] = Field(default=(), max_length=8)
+    """The operator sets. With none, `apply` changes nothing in EigenLayer."""
+    operators: AddressList = Field(default=(), max_length=MAX_OPERATORS)
+    """The operators that may register."""
+    open_registration: bool = False
+    """Let any operator register. Many operators with little stake can then halt a BN254 operator set."""
+    aggregators: AddressList = Field(min_length=1, max_length=MAX_AGGREGATORS)
+    """The aggregators' accounts."""
+    creators: AddressList = Field(default=(), max_length=32)
+    """The accounts that may register workflows."""
+    trigger_sources: AddressList = Field(default=(), max_length=32)
+    """The accounts that may trigger the conditional phases of every workflow."""
+    pausers: AddressList = Field(default=(), max_length=32)
+    """The accounts that may pause and unpause the state machine without the timelock's delay."""
+    fees: FeesConfig | None = None
+    """The fee schedule. Default: no fees."""
+    bus: AvsBusConfig | None = None
+    """The message bus."""
+
+    @property
+    def all_chains(self) -> tuple[AvsChain, ...]:
+        """Every chain in the file, starting with the source chain."""
+        return (self.chain, *([self.stake_chain] if self.stake_chain else []), *self.chains)
+
+    @property
+    def core_chain(self) -> AvsChain:
+        """The stake chain: `stake_chain`, or else the first chain that has an `AllocationManager`, or else `chain`."""
+        found = (chain for chain in self.all_chains if chain.eigenlayer_addresses.allocation_manager)
+        return self.stake_chain or next(found, self.chain)
+
+    def operator_set(self, number: int) -> OperatorSetConfig:
+        """Return the operator set with this number. Raises KeyError if the file has none."""
+        return {entry.id: entry for entry in self.operator_sets}[number]
+
+    def table_calculator(self, operator_set: OperatorSetConfig) -> str | None:
+        """Return the address of an operator set's table calculator, or None if none is known."""
+        default: str | None = getattr(
+            self.core_chain.eigenlayer_addresses, f"{operator_set.curve}_table_calculator"
+        )
+        return operator_set.table_calculator or default
+
+    @model_validator(mode="after")
+    def _check_references(self) -> Self:
+        numbers = [entry.id for entry in self.operator_sets]
+        for what, ids in (
+            ("operator set", numbers),
+            ("chain", [chain.chain_id for chain in self.all_chains]),
+        ):
+            if repeated := [number for number in ids if ids.count(number) > 1]:
+                raise ValueError(f"{what} {repeated[0]} is listed twice")
+        for chain in self.chains:
+            if chain.operator_set not in numbers:
+                raise ValueError(
+                    f"chain {chain.chain_id} accepts operator set {chain.operator_set}, which `operator_sets` lacks"
+                )
+        return self
+
+    @model_validator(mode="after")
+    def _check_eigenlayer(self) -> Self:
+        core = self.core_chain
+        for chain in self.all_chains:
+            needed = STAKE_CHAIN_OF.get(chain.chain_id, core.chain_id)
+            if self.operator_sets and needed != core.chain_id:
+                raise ValueError(
+                    f"chain {chain.chain_id} gets its operator tables from chain {needed}: "
+                    "add that chain as `stake_chain`, and do not mix test networks with main networks"
+                )
+        _require_addresses(self.chain, "bn254_verifier")
+        for destination in self.chains:
+            _require_addresses(destination, f"{self.operator_set(destination.operator_set).curve}_verifier")
+        for entry in self.operator_sets:
+            _require_addresses(self.chain, f"{entry.curve}_verifier")
+            calculator = [] if entry.table_calculator else [f"{entry.curve}_table_calculator"]
+            _require_addresses(core, *CORE_NAMES, *calculator)
+        if self.fees and not self.chain.eigenlayer_addresses.key_registrar:
+            raise ValueError(
+                f"`fees` needs EigenLayer's KeyRegistrar to pay operators, and chain {self.chain.chain_id} has none: "
+                "put the state machine on the stake chain, or remove `fees`"
+            )
+        return self
+
+
+def _require_addresses(chain: AvsChain, *names: str) -> None:
+    if missing := [name for name in names if getattr(chain.eigenlayer_addresses, name) is None]:
+        raise ValueError(
+            f"chain {chain.chain_id} has no built-in address for {', '.join(missing)}: "
+            "add it to that chain's `eigenlayer`"
+        )

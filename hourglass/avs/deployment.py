@@ -1,0 +1,220 @@
+"""Finds the contracts of an AVS, whether or not they exist yet.
+
+An address comes from the first of: the AVS file's `contracts`, the record, the state machine, and the CREATE2 address
+of this release's contract. Every owner and initializer is a constructor argument. Whoever deploys a contract first
+therefore creates exactly the contract that `apply` would have created.
+"""
+
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+from hourglass.avs.config import AvsChain, AvsConfig, Contracts, DestinationChain
+from hourglass.avs.record import ChainRecord, Record
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.create2 import SALT, compute_create2_address
+from hourglass.chain.endpoints.opening import open_endpoints
+from hourglass.chain.view_calls import ContractCalls
+from hourglass.common.keccak import keccak
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId
+
+MACHINE, TIMELOCK = "WorkflowStateMachine", "TimelockController"
+
+
+@dataclass(frozen=True, slots=True)
+class Creation:
+    """A contract that is deployed with CREATE2 unless it exists."""
+
+    contract: str
+    code: bytes
+    salt: bytes
+    address: Address
+
+
+@dataclass(slots=True)
+class Site:
+    """The AVS's contracts on one chain."""
+
+    config: AvsChain
+    chain: EvmChain
+    """The connection. Its `state_machine` is the zero address, because the state machine may not exist."""
+    record: ChainRecord
+    owner: Address
+    guardian: Address
+    salt: bytes = SALT
+    addresses: dict[str, Address] = field(default_factory=dict)
+    """The contracts' addresses by role. The roles are the fields of `Contracts`, and the parts of those contracts."""
+    creations: dict[str, Creation] = field(default_factory=dict)
+    """The contracts whose addresses were computed instead of given, by role and in deployment order."""
+
+    @property
+    def chain_id(self) -> int:
+        """The chain's ID."""
+        return self.config.chain_id
+
+    @property
+    def timelock(self) -> Address:
+        """The address that owns the AVS's contracts on this chain."""
+        return self.addresses["timelock"]
+
+    @property
+    def contracts(self) -> Contracts:
+        """The addresses that nodes and commands use."""
+        roles = Contracts.model_fields.keys() & self.addresses.keys()
+        return Contracts(**{role: str(self.addresses[role]) for role in roles})
+
+    def eigenlayer(self, name: str) -> Address:
+        """Return the address of an EigenLayer contract, by its field in `EigenLayerAddresses`."""
+        return Address.parse(getattr(self.config.eigenlayer_addresses, name))
+
+    async def read(
+        self, contract: str, at: Address, function: str, *arguments: Any, default: Any = None
+    ) -> Any:
+        """Return a view function's first result, or `default` if the contract is not deployed. Raises ChainError."""
+        if not await self.chain.has_code(at):
+            return default
+        return (await self.chain.view(load_contract(contract), at, function, *arguments))[0]
+
+    def place(self, role: str, contract: str, *arguments: Any, salt: bytes | None = None) -> str:
+        """Return the address for a role. If none is known, plan a new contract with these constructor arguments."""
+        if role not in self.addresses:
+            code, salt = load_contract(contract).encode_creation_code(*arguments), salt or self.salt
+            self.creations[role] = Creation(contract, code, salt, compute_create2_address(code, salt))
+            self.addresses[role] = self.creations[role].address
+        return str(self.addresses[role])
+
+
+@dataclass(frozen=True, slots=True)
+class AvsDeployment:
+    """An AVS file, and the contracts that belong to it on each chain."""
+
+    config: AvsConfig
+    avs: Address
+    """The AVS's address in EigenLayer."""
+    sites: Mapping[int, Site]
+
+    @property
+    def source(self) -> Site:
+        """The chain of the state machine."""
+        return self.sites[self.config.chain.chain_id]
+
+    @property
+    def stake(self) -> Site:
+        """The chain of EigenLayer's core contracts."""
+        return self.sites[self.config.core_chain.chain_id]
+
+    @property
+    def destinations(self) -> tuple[Site, ...]:
+        """The destination chains."""
+        return tuple(self.sites[chain.chain_id] for chain in self.config.chains)
+
+
+@asynccontextmanager
+async def open_deployment(config: AvsConfig, record: Record) -> AsyncIterator[AvsDeployment]:
+    """Connect to every chain in the file, and find the AVS's contracts. Raises ChainError or ConfigError."""
+    machine, chains = load_contract(MACHINE), {}
+    async with AsyncExitStack() as stack:
+        for entry in config.all_chains:
+            rpc, chain_id = await open_endpoints(entry, stack, monotonic=True), ChainId(entry.chain_id)
+            await ContractCalls(rpc, chain_id, ZERO_ADDRESS, machine).check_chain_id()
+            chains[entry.chain_id] = EvmChain(rpc, chain_id, ZERO_ADDRESS, machine)
+        yield await find_deployment(config, record, chains)
+
+
+async def find_deployment(
+    config: AvsConfig, record: Record, chains: Mapping[int, EvmChain], salt: bytes = SALT
+) -> AvsDeployment:
+    """Find the AVS's contracts on open connections. Another `salt` gives a separate copy of every contract.
+
+    Raises ChainError, or ConfigError if the file contradicts the record or the state machine.
+    """
+    sites = {entry.chain_id: _site(config, entry, record, chains, salt) for entry in config.all_chains}
+    for site in sites.values():
+        # The delay starts at zero, so that the owner's first batch can configure the AVS and then set the delay.
+        owners = [str(site.owner)]
+        named = keccak(salt + config.name.encode())
+        site.place("timelock", TIMELOCK, 0, owners, owners, str(ZERO_ADDRESS), salt=named)
+    source, stake = sites[config.chain.chain_id], sites[config.core_chain.chain_id]
+    deployment = AvsDeployment(config, await _find_avs(config, record, source) or stake.timelock, sites)
+    await _place_on_source(deployment)
+    if config.operator_sets:
+        manager = str(stake.eigenlayer("allocation_manager"))
+        stake.place("registrar", "WorkflowAVSRegistrar", manager, str(deployment.avs))
+    for destination in config.chains:
+        _place_on_destination(deployment, destination)
+    return deployment
+
+
+def _site(
+    config: AvsConfig, entry: AvsChain, record: Record, chains: Mapping[int, EvmChain], salt: bytes
+) -> Site:
+    recorded = record.of_chain(entry.chain_id)
+    known = recorded.contracts.model_dump(exclude_none=True) | entry.contracts.model_dump(exclude_none=True)
+    owner, guardian = (
+        Address.parse(entry.owner or config.owner),
+        Address.parse(entry.guardian or config.guardian),
+    )
+    addresses = {role: Address.parse(address) for role, address in known.items()}
+    return Site(entry, chains[entry.chain_id], recorded, owner, guardian, salt, addresses)
+
+
+async def _find_avs(config: AvsConfig, record: Record, source: Site) -> Address | None:
+    machine = source.addresses.get("state_machine")
+    served = machine and await source.read(MACHINE, machine, "avs")
+    claims = {
+        "`address`": config.address,
+        "the record": record.avs,
+        "the state machine": served and str(served),
+    }
+    found = {where: address for where, address in claims.items() if address}
+    if len(set(found.values())) > 1:
+        listing = ", ".join(f"{address} in {where}" for where, address in found.items())
+        raise ConfigError(Reason.INVALID_CONFIG, f"The AVS has different addresses: {listing}.")
+    return next(map(Address.parse, found.values()), None)
+
+
+async def _place_on_source(deployment: AvsDeployment) -> None:
+    config, site = deployment.config, deployment.source
+    if "state_machine" not in site.addresses:
+        registry = site.place("registry", "WorkflowRegistry")
+        conditions = site.place("trigger_conditions", "TriggerConditions")
+        implementation = site.place("implementation", MACHINE, registry, conditions)
+        verifier = str(site.eigenlayer("bn254_verifier"))
+        initialize = load_contract(MACHINE).encode_call(
+            "initialize", str(site.timelock), verifier, str(deployment.avs), list(config.aggregators)
+        )
+        site.place("state_machine", "ERC1967Proxy", implementation, initialize)
+    machine = site.addresses["state_machine"]
+    site.place("guard", "Guard", str(site.timelock), str(site.guardian))
+    deliveries = site.place("deliveries", "Deliveries", str(machine))
+    site.place("schedules", "Schedules", str(machine))
+    site.place("releases", "Releases")
+    site.place("gas_deposits", "GasDeposits")
+    if config.chains:
+        site.place("reports", "Reports", str(machine), deliveries)
+    if config.fees:
+        vault = await site.read(MACHINE, machine, "feeVault", default=ZERO_ADDRESS)
+        if vault != ZERO_ADDRESS:
+            site.addresses.setdefault("fee_vault", vault)
+        site.place("fee_vault", "FeeVault", str(machine), str(site.eigenlayer("key_registrar")))
+
+
+def _place_on_destination(deployment: AvsDeployment, entry: DestinationChain) -> None:
+    site, operator_set = deployment.sites[entry.chain_id], deployment.config.operator_set(entry.operator_set)
+    site.place("guard", "Guard", str(site.timelock), str(site.guardian))
+    site.place(
+        "deliveries",
+        "RemoteDeliveriesWithLimits",
+        deployment.source.chain_id,
+        str(deployment.source.addresses["reports"]),
+        str(site.eigenlayer(f"{operator_set.curve}_verifier")),
+        operator_set.curve == "ecdsa",
+        (str(deployment.avs), operator_set.id),
+        entry.threshold,
+        (operator_set.min_stake, entry.max_table_age_s),
+    )
+    site.place("gas_deposits", "GasDeposits")

@@ -1,0 +1,82 @@
+"""The invitation: the public facts that an operator needs to join an AVS.
+
+It has no field for a key or an RPC URL, because RPC URLs often contain API keys.
+"""
+
+from typing import Literal
+
+from pydantic import Field, field_validator
+
+from hourglass.avs.config import Contracts, OperatorSetConfig
+from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.networks import EigenLayerAddresses
+from hourglass.avs.values import AddressList, BusUrl, Name, NonZeroAddress
+from hourglass.settings.types import StrictModel
+
+MAX_CA_BYTES = 65_536
+
+
+class InvitedChain(StrictModel):
+    """The contracts on one chain."""
+
+    chain_id: int = Field(gt=0)
+    contracts: Contracts
+    eigenlayer: EigenLayerAddresses
+
+
+class InvitedBus(StrictModel):
+    """The message bus."""
+
+    url: BusUrl
+    ca_certificate: str | None = Field(default=None, max_length=MAX_CA_BYTES)
+    """The PEM certificate of the authority that signed the server's certificate."""
+
+    @field_validator("ca_certificate")
+    @classmethod
+    def _require_only_certificates(cls, text: str | None) -> str | None:
+        if text is not None and not 0 < text.count("-----BEGIN CERTIFICATE-----") == text.count("-----BEGIN"):
+            raise ValueError("expected PEM certificates and no private key")
+        return text
+
+
+class Invitation(StrictModel):
+    """The contents of `invitation.yaml`."""
+
+    format: Literal[1] = 1
+    name: Name
+    avs: NonZeroAddress
+    """The AVS's address in EigenLayer."""
+    chain: InvitedChain
+    """The chain of the state machine."""
+    stake_chain: InvitedChain
+    """The chain on which operators register. It may be the same as `chain`."""
+    chains: tuple[InvitedChain, ...] = ()
+    """Destination chains."""
+    confirmations: int = Field(ge=0)
+    """The recommended value of `chain.confirmations`."""
+    operator_sets: tuple[OperatorSetConfig, ...]
+    creators: AddressList = ()
+    """The accounts that may register workflows and publish releases."""
+    bus: InvitedBus | None = None
+
+
+def build_invitation(deployment: AvsDeployment, ca_certificate: str | None = None) -> Invitation:
+    """Describe a deployment for operators. Raises ValueError if `ca_certificate` holds anything but certificates."""
+    config = deployment.config
+    return Invitation(
+        name=config.name,
+        avs=str(deployment.avs),
+        chain=_describe(deployment.source),
+        stake_chain=_describe(deployment.stake),
+        chains=tuple(map(_describe, deployment.destinations)),
+        confirmations=config.chain.confirmations,
+        operator_sets=config.operator_sets,
+        creators=config.creators,
+        bus=InvitedBus(url=config.bus.url, ca_certificate=ca_certificate) if config.bus else None,
+    )
+
+
+def _describe(site: Site) -> InvitedChain:
+    return InvitedChain(
+        chain_id=site.chain_id, contracts=site.contracts, eigenlayer=site.config.eigenlayer_addresses
+    )

@@ -1,0 +1,75 @@
+"""The addresses of EigenLayer's contracts on Ethereum, Base and their Sepolia test networks.
+
+The core addresses come from the README of Layr-Labs/eigenlayer-contracts at commit f84a5151. The table calculators are
+the defaults of Layr-Labs/devkit-cli.
+"""
+
+from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, MAINNET, SEPOLIA
+from hourglass.settings.types import ChecksummedAddress, StrictModel
+
+BASE, BASE_SEPOLIA = 8_453, 84_532
+CHAIN_IDS = {"ethereum": MAINNET, "base": BASE, "sepolia": SEPOLIA, "base-sepolia": BASE_SEPOLIA}
+STAKE_CHAIN_OF: dict[int, int] = {MAINNET: MAINNET, BASE: MAINNET, SEPOLIA: SEPOLIA, BASE_SEPOLIA: SEPOLIA}
+"""The chain that holds the stake behind each known chain's operator tables."""
+
+
+class EigenLayerAddresses(StrictModel):
+    """EigenLayer's contracts on one chain. The verifiers exist on every chain, and the rest only on the stake chain."""
+
+    bn254_verifier: ChecksummedAddress | None = None
+    """Address of the `BN254CertificateVerifier`."""
+    ecdsa_verifier: ChecksummedAddress | None = None
+    """Address of the `ECDSACertificateVerifier`."""
+    allocation_manager: ChecksummedAddress | None = None
+    """Address of the `AllocationManager`."""
+    delegation_manager: ChecksummedAddress | None = None
+    """Address of the `DelegationManager`."""
+    permission_controller: ChecksummedAddress | None = None
+    """Address of the `PermissionController`."""
+    key_registrar: ChecksummedAddress | None = None
+    """Address of the `KeyRegistrar`."""
+    cross_chain_registry: ChecksummedAddress | None = None
+    """Address of the `CrossChainRegistry`."""
+    bn254_table_calculator: ChecksummedAddress | None = None
+    """Address of the table calculator for operator sets with BN254 keys."""
+    ecdsa_table_calculator: ChecksummedAddress | None = None
+    """Address of the table calculator for operator sets with ECDSA keys."""
+
+
+_MAINNET_VERIFIERS = {
+    "bn254_verifier": "0x3F55654b2b2b86bB11bE2f72657f9C33bf88120A",
+    "ecdsa_verifier": "0xd0930ee96D07de4F9d493c259232222e46B6EC25",
+}
+_SEPOLIA_VERIFIERS = {
+    "bn254_verifier": "0xff58A373c18268F483C1F5cA03Cf885c0C43373a",
+    "ecdsa_verifier": "0xb3Cd1A457dEa9A9A6F6406c6419B1c326670A96F",
+}
+BUILT_IN: dict[int, dict[str, str]] = {
+    MAINNET: {
+        **_MAINNET_VERIFIERS,
+        "allocation_manager": "0x948a420b8CC1d6BFd0B6087C2E7c344a2CD0bc39",
+        "delegation_manager": "0x39053D51B77DC0d36036Fc1fCc8Cb819df8Ef37A",
+        "permission_controller": "0x25E5F8B1E7aDf44518d35D5B2271f114e081f0E5",
+        "key_registrar": str(CORE_CONTRACTS[MAINNET].key_registrar),
+        "cross_chain_registry": str(CORE_CONTRACTS[MAINNET].cross_chain_registry),
+        "bn254_table_calculator": "0x55F4b21681977F412B318eCB204cB933bD1dF57c",
+        "ecdsa_table_calculator": "0xA933CB4cbD0C4C208305917f56e0C3f51ad713Fa",
+    },
+    SEPOLIA: {
+        **_SEPOLIA_VERIFIERS,
+        "allocation_manager": "0x42583067658071247ec8CE0A516A58f682002d07",
+        "delegation_manager": "0xD4A7E1Bd8015057293f0D0A557088c286942e84b",
+        "permission_controller": "0x44632dfBdCb6D3E21EF613B0ca8A6A0c618F5a37",
+        "key_registrar": str(CORE_CONTRACTS[SEPOLIA].key_registrar),
+        "cross_chain_registry": str(CORE_CONTRACTS[SEPOLIA].cross_chain_registry),
+        "bn254_table_calculator": "0xa19E3B00cf4aC46B5e6dc0Bbb0Fb0c86D0D65603",
+        "ecdsa_table_calculator": "0xaCB5DE6aa94a1908E6FA577C2ade65065333B450",
+    },
+    BASE: _MAINNET_VERIFIERS,
+    BASE_SEPOLIA: _SEPOLIA_VERIFIERS,
+}
+
+
+def with_built_in_addresses(chain_id: int, given: EigenLayerAddresses) -> EigenLayerAddresses:
+    """Fill the addresses that `given` omits with the chain's built-in ones."""
+    return EigenLayerAddresses(**BUILT_IN.get(chain_id, {}) | given.model_dump(exclude_none=True))

@@ -1,0 +1,43 @@
+"""The deployment record, which pins the addresses that `hourglass avs apply` has deployed or adopted.
+
+A CREATE2 address depends on the bytecode and the constructor arguments. Without the record, a new release or an edited
+AVS file would lead to a second deployment.
+"""
+
+from pathlib import Path
+from typing import Literal
+
+from pydantic import Field
+
+from hourglass.avs.config import Contracts
+from hourglass.avs.values import AddressList, NonZeroAddress
+from hourglass.settings.types import StrictModel
+
+
+class ChainRecord(StrictModel):
+    """The recorded state of one chain."""
+
+    contracts: Contracts = Contracts()
+    owners: AddressList = ()
+    """The accounts that have controlled the timelock. A timelock cannot list its proposers."""
+    admitted: AddressList = ()
+    """The operators that the AVS file has listed. A registrar cannot list them."""
+    metadata_uri: str | None = None
+    """The last metadata URI that was set. EigenLayer only emits it in an event."""
+
+
+class Record(StrictModel):
+    """The contents of `avs.lock`."""
+
+    format: Literal[1] = 1
+    avs: NonZeroAddress | None = None
+    chains: dict[int, ChainRecord] = Field(default={})
+
+    def of_chain(self, chain_id: int) -> ChainRecord:
+        """Return a chain's entry, which is empty if the chain is not recorded."""
+        return self.chains.get(chain_id, ChainRecord())
+
+
+def record_path(avs_file: Path) -> Path:
+    """Return the path of the record that belongs to an AVS file."""
+    return avs_file.with_suffix(".lock")

@@ -1,0 +1,71 @@
+"""Value types of the AVS file and the invitation."""
+
+import re
+from fractions import Fraction
+from typing import Annotated, Literal
+from urllib.parse import urlsplit
+
+from pydantic import AfterValidator, BeforeValidator, Field
+
+from hourglass.errors import DefinitionError
+from hourglass.settings.types import ChecksummedAddress
+from hourglass.workflow.identifiers import ZERO_ADDRESS
+from hourglass.workflow.phase_arguments import parse_threshold
+
+UNITS = {"wei": 1, "gwei": 10**9, "ether": 10**18}
+AMOUNT = re.compile(r"(\d{1,40}(?:\.\d{1,40})?) ?(wei|gwei|ether)")
+Curve = Literal["bn254", "ecdsa"]
+CURVE_TYPES: dict[Curve, int] = {"ecdsa": 1, "bn254": 2}
+"""The values of EigenLayer's `CurveType`. Zero means that an operator set has no curve yet."""
+
+
+def _parse_amount(value: object) -> object:
+    if isinstance(value, int) and not isinstance(value, bool):
+        return value
+    matched = AMOUNT.fullmatch(value) if isinstance(value, str) else None
+    amount = Fraction(matched[1]) * UNITS[matched[2]] if matched else None
+    if amount is None or amount.denominator != 1:
+        raise ValueError(
+            "expected a whole number of the smallest unit, or an amount like 0.001 ether or 5 gwei"
+        )
+    return int(amount)
+
+
+def _parse_threshold(value: str | int) -> int:
+    try:
+        return parse_threshold(value, "threshold")
+    except DefinitionError:
+        raise ValueError('expected a percentage such as "66.67%", or basis points such as 6667') from None
+
+
+def _reject_zero(address: str) -> str:
+    if address == str(ZERO_ADDRESS):
+        raise ValueError("the zero address is a placeholder: replace it with a real address")
+    return address
+
+
+def _reject_duplicates(addresses: tuple[str, ...]) -> tuple[str, ...]:
+    seen: set[str] = set()
+    for address in addresses:
+        if address in seen:
+            raise ValueError(f"{address} is listed twice")
+        seen.add(address)
+    return addresses
+
+
+def _check_bus_url(value: str) -> str:
+    for url in value.split(","):
+        parts = urlsplit(url.strip())
+        if parts.scheme not in ("nats", "tls", "ws", "wss") or not parts.hostname:
+            raise ValueError("expected a URL like tls://nats.example.org:4222")
+        if parts.username or parts.password or parts.query:
+            raise ValueError("the URL must not contain credentials, because the invitation publishes it")
+    return value
+
+
+Amount = Annotated[int, BeforeValidator(_parse_amount), Field(ge=0)]
+Threshold = Annotated[int, BeforeValidator(_parse_threshold), Field(gt=0, le=10_000)]
+NonZeroAddress = Annotated[ChecksummedAddress, AfterValidator(_reject_zero)]
+AddressList = Annotated[tuple[NonZeroAddress, ...], AfterValidator(_reject_duplicates)]
+BusUrl = Annotated[str, AfterValidator(_check_bus_url)]
+Name = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,62}$")]

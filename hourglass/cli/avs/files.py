@@ -1,0 +1,28 @@
+"""Reads the AVS file, its record and invitations."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from hourglass.avs.config import AvsConfig
+from hourglass.avs.invitation import Invitation
+from hourglass.avs.record import Record, record_path
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.config.loading import load_settings
+
+DEFAULT_AVS_FILE = Path("avs.yaml")
+AvsFile = Annotated[Path, typer.Argument(metavar="[FILE]", help="The AVS file.")]
+
+
+def load_avs(path: Path) -> tuple[AvsConfig, Record]:
+    """Load an AVS file and its record, which is empty before the first `apply`. Raises ConfigError(INVALID_CONFIG)."""
+    if not path.exists():
+        raise invalid_config_error(f"{path} does not exist: create it with `hourglass avs init`.")
+    recorded = record_path(path)
+    return load_settings(path, AvsConfig), load_settings(recorded, Record) if recorded.exists() else Record()
+
+
+def load_invitation(path: Path) -> Invitation:
+    """Load an invitation. Raises ConfigError(INVALID_CONFIG)."""
+    return load_settings(path, Invitation)
