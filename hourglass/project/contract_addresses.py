@@ -31,7 +31,7 @@ _returned_addresses: dict[Address, tuple[Path, str, int]] = {}
 """Maps each address that `contract_address` has returned to its project folder, contract name and chain ID."""
 
 
-def contract_address(name: str) -> Address:
+def contract_address(name: str, *, chain_id: int | None = None) -> Address:
     """Return the address of one of the project's contracts on the current chain.
 
     Addresses come from `addresses.json`, next to the project's `hourglass.yaml`. `hourglass dev` and `hourglass deploy
@@ -40,6 +40,7 @@ def contract_address(name: str) -> Address:
 
     Args:
         name: The contract's name in `addresses.json`.
+        chain_id: The ID of a destination chain, for one of the project's `destination_contracts`.
 
     Raises:
         DefinitionError: The contract has no address on a non-local chain, or the file is malformed.
@@ -56,7 +57,10 @@ def contract_address(name: str) -> Address:
         source_file = code if code and code.is_file() else None
         require_trusted_owner((path for path in files if path.exists()), allow=folder, beside=source_file)
     requested_contracts.add((folder, name))
-    chain_id = int(os.environ.get(CHAIN, LOCAL_CHAIN))
+    current = int(os.environ.get(CHAIN, LOCAL_CHAIN))
+    if chain_id is not None and chain_id != current:
+        return _destination_address(folder, name, chain_id, is_local=current == LOCAL_CHAIN)
+    chain_id = current
     known = read_addresses(folder, chain_id).get(name)
     if known is not None:
         return _record_lookup(known, folder, name, chain_id)
@@ -66,6 +70,20 @@ def contract_address(name: str) -> Address:
             "`hourglass deploy contracts`, or add its address to the file."
         )
     return _record_lookup(placeholder_address(name), folder, name, chain_id)
+
+
+def _destination_address(folder: Path, name: str, chain_id: int, is_local: bool) -> Address:
+    """Look up a contract on a destination chain. Only a placeholder depends on the current chain, and is recorded."""
+    known = read_addresses(folder, chain_id).get(name)
+    if known is not None:
+        return known
+    if not is_local:
+        raise DefinitionError(
+            f"{folder / ADDRESSES} has no address of {name!r} on chain {chain_id}: deploy the contract with "
+            f"`hourglass deploy contracts --chain {chain_id}`, or add its address to the file."
+        )
+    label = f"{name} on chain {chain_id}"
+    return _record_lookup(placeholder_address(label), folder, label, LOCAL_CHAIN)
 
 
 def placeholder_address(name: str) -> Address:

@@ -37,8 +37,9 @@ from hourglass.cli.deploy.other_chains import remote_deliveries, reports, resolv
 from hourglass.cli.deploy.stream_feed import stream_feed
 from hourglass.cli.deploy.upgrade import upgrade
 from hourglass.cli.project.changes import changed_contract_message, changed_contracts
-from hourglass.cli.project.contracts import deploy_contracts
-from hourglass.cli.project.settings import require_project
+from hourglass.cli.project.contracts import deploy_contracts, deploy_destination_contracts
+from hourglass.cli.project.references import read_references
+from hourglass.cli.project.settings import load_project, require_project
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
@@ -205,20 +206,34 @@ async def _consumer_deployer(
 
 
 @app.command()
-async def contracts(context: Context, output: Output = Format.table) -> None:
+async def contracts(
+    context: Context,
+    chain: Annotated[
+        int | None,
+        typer.Option(help="Deploy `destination_contracts` on the destination chain with this ID instead."),
+    ] = None,
+    output: Output = Format.table,
+) -> None:
     """Deploy the contracts listed in the project's hourglass.yaml, and save their addresses in addresses.json.
 
     Contracts that already have an address on this chain are skipped. On a local chain, changed contracts are
     redeployed.
     """
-    folder, payer = require_project(), await context.payer()
-    deliveries_contract = await open_deliveries(payer.chain, payer.network.chain)
-    deliveries_address = None if deliveries_contract is None else deliveries_contract.address
-    deploying = deploy_contracts(folder, payer.chain, payer.sender, deliveries_address)
+    folder, source, payer = require_project(), await context.chain(), await context.payer(chain)
+    if chain is None:
+        deliveries_contract = await open_deliveries(payer.chain, payer.network.chain)
+        deliveries_address = None if deliveries_contract is None else deliveries_contract.address
+        deploying = deploy_contracts(folder, payer.chain, payer.sender, deliveries_address)
+    else:
+        deliveries_address = parse_address_argument(context.destination_chain(chain).deliveries)
+        deploying = deploy_destination_contracts(folder, source, payer.sender, deliveries_address)
     deployed = await await_with_progress("Deploying the project's contracts", deploying)
-    for name, address in changed_contracts(
-        folder, payer.chain.chain_id, payer.address, deliveries_address
-    ).items():
+    if chain is None and load_project(folder).destination_contracts:
+        print_note(
+            "→ Run this command with --chain ID for each chain that needs the `destination_contracts`."
+        )
+    references = await read_references(source, payer.address, deliveries_address, payer.chain)
+    for name, address in changed_contracts(folder, payer.chain.chain_id, references).items():
         print_note(f"! {changed_contract_message(name, address)}")
     rows = [
         {"contract": contract.name, "address": str(contract.address), "gas used": contract.gas_used}

@@ -12,7 +12,7 @@ from pathlib import Path
 from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.project.artifacts import compiled_contract
-from hourglass.cli.project.contracts import creation_code
+from hourglass.cli.project.contracts import creation_code, read_local_references
 from hourglass.cli.project.settings import load_project
 from hourglass.errors import ChainError
 from hourglass.project.contract_addresses import LOCAL_CHAIN, placeholder_address, read_addresses
@@ -45,14 +45,14 @@ def compile_if_changed(folder: Path) -> None:
 async def deploy_at_known_addresses(folder: Path, anvil: Anvil, deployment: Deployment) -> dict[str, Address]:
     """Deploy the project's contracts and mocks, and return their addresses by name. Raises ConfigError."""
     recorded, deployed = read_addresses(folder, LOCAL_CHAIN), dict[str, Address]()
-    references = {"creator": deployment.admin.address, "deliveries": deployment.deliveries}
+    references = await read_local_references(anvil, deployment)
     # Constructors see the same `msg.sender` as under `hourglass deploy contracts`.
     await anvil.request("anvil_impersonateAccount", str(FACTORY))
     await anvil.fund(FACTORY, 10**21)
     for name, (contract, *arguments) in load_project(folder).all_contracts.items():
         for library in compiled_contract(folder, str(contract)).libraries:
             await _construct(anvil, f"a library of {name}", compute_create2_address(library, SALT), library)
-        code = creation_code(folder, str(contract), arguments, references | deployed)
+        code = creation_code(folder, str(contract), arguments, {**references, **deployed})
         deployed[name] = recorded.get(name) or placeholder_address(name)
         await _construct(anvil, name, deployed[name], code)
     await anvil.request("anvil_stopImpersonatingAccount", str(FACTORY))

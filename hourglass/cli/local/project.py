@@ -62,8 +62,9 @@ class LocalProject:
     async def watch_contracts(self, network: "LocalNetwork") -> None:
         """Watch the project's files until cancelled, and report contracts that differ from their deployment."""
         from hourglass.cli.project.changes import changed_contracts
+        from hourglass.cli.project.contracts import read_local_references
 
-        chain_id, deployment = network.anvil.chain_id, network.deployment
+        references = await read_local_references(network.anvil, network.deployment)
         sources, last_modified, reported = (
             self._modification_times("*.sol"),
             self._modification_times(),
@@ -78,9 +79,7 @@ class LocalProject:
                 self.say(f"{escape(path)} has changed: run `forge build`, and restart `hourglass dev`.")
             sources = self._modification_times("*.sol")
             with suppress(HourglassError, OSError, ValueError):  # a file may be only partly written
-                changed = changed_contracts(
-                    self.folder, chain_id, deployment.admin.address, deployment.deliveries
-                )
+                changed = changed_contracts(self.folder, network.anvil.chain_id, references)
                 for name in changed.keys() - reported:
                     reported.add(name)
                     self.say(f"{escape(name)} has changed since it was deployed: restart `hourglass dev`.")

@@ -1,12 +1,12 @@
 """Finds deployed contracts that no longer match the project's code and settings."""
 
-from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.create2 import compute_create2_address
 from hourglass.cli.project.contracts import create2_salt, creation_code
+from hourglass.cli.project.references import References, read_references
 from hourglass.cli.project.settings import load_project
 from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import (
@@ -21,9 +21,7 @@ from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address
 
 
-def changed_contracts(
-    folder: Path, chain_id: int, creator: Address | None, deliveries: Address | None
-) -> dict[str, Address]:
+def changed_contracts(folder: Path, chain_id: int, references: References) -> dict[str, Address]:
     """Return the contracts whose bytecode or constructor arguments have changed since deployment, by name.
 
     Contracts that cannot be compared, for example because they were never compiled here, are skipped.
@@ -31,13 +29,14 @@ def changed_contracts(
     if not (folder / PROJECT).is_file():
         return {}
     deployed = read_addresses(folder, chain_id)
-    addresses: Mapping[str, Address | None] = {"creator": creator, "deliveries": deliveries, **deployed}
     project, changed = load_project(folder), {}
     # Mock contracts (`stand_ins`) exist only on a local chain. Other chains use the real contracts.
     contracts = project.all_contracts if chain_id == LOCAL_CHAIN else project.contracts
+    if references.get("source_chain_id", chain_id) != chain_id:
+        contracts = project.destination_contracts
     for name, (contract, *arguments) in contracts.items():
         with suppress(ConfigError):
-            code = creation_code(folder, str(contract), arguments, {k: v for k, v in addresses.items() if v})
+            code = creation_code(folder, str(contract), arguments, {**references, **deployed})
             if name in deployed and compute_create2_address(code, create2_salt(name)) != deployed[name]:
                 changed[name] = deployed[name]
     return changed
@@ -59,7 +58,7 @@ async def review_contracts(
     findings = []
     phases = {consumer.account: index for index, consumer in definition.consumers.items()}
     for folder, contracts in resolved_contract_addresses(chain.chain_id).items():
-        changed = changed_contracts(folder, chain.chain_id, creator, deliveries)
+        changed = changed_contracts(folder, chain.chain_id, await read_references(chain, creator, deliveries))
         for name, address in contracts.items():
             if name in changed:
                 rule, text = "changed_contract", changed_contract_message(name, address)

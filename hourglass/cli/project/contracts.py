@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -11,17 +11,22 @@ from yaml import SafeLoader
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.abi_values import parse_value
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.project.artifacts import compiled_contract
+from hourglass.cli.project.references import References, read_references
 from hourglass.cli.project.settings import load_project
 from hourglass.common.keccak import keccak
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.project.contract_addresses import ADDRESSES, LOCAL_CHAIN, read_addresses, write_addresses
 from hourglass.workflow.abi import AbiType, parse_type
 from hourglass.workflow.identifiers import Address
 
 if TYPE_CHECKING:
+    from hourglass.testing.anvil import Anvil
+    from hourglass.testing.deployment import Deployment
     from hourglass.testing.local_network import LocalNetwork
 
 POLL_S = 0.05
@@ -53,37 +58,84 @@ async def deploy_contracts(
             f"{missing[0]} is only deployed on local networks: write its address on chain {chain.chain_id} into "
             f"{folder / ADDRESSES}."
         )
-    deployed = []
-    for name, (contract, *arguments) in project.all_contracts.items():
-        if name in known:
-            deployed.append(DeployedProjectContract(name, known[name], 0))
-            continue
-        addresses = {"creator": sender.account.address, **known}
-        if deliveries is not None:
-            addresses["deliveries"] = deliveries
-        code = creation_code(folder, str(contract), arguments, addresses)
-        salt = create2_salt(name)
-        libraries = compiled_contract(folder, str(contract)).libraries
-        gas_used = sum([await deploy_if_missing(chain, sender, library) for library in libraries])
-        gas_used += await deploy_if_missing(chain, sender, code, salt)
-        known[name] = compute_create2_address(code, salt)
-        write_addresses(folder, chain.chain_id, known)
-        deployed.append(DeployedProjectContract(name, known[name], gas_used))
-    return deployed
+    references = await read_references(chain, sender.account.address, deliveries)
+    return await _Deployer(folder, chain, sender, references).deploy(project.all_contracts, known)
+
+
+async def deploy_destination_contracts(
+    folder: Path, source: EvmChain, sender: TransactionSender, deliveries: Address
+) -> list[DeployedProjectContract]:
+    """Deploy the project's `destination_contracts` on the sender's chain, as `deploy_contracts` does.
+
+    `deliveries` is that chain's RemoteDeliveries contract. Raises ConfigError or ChainError.
+    """
+    chain = sender.chain
+    assert isinstance(chain, EvmChain)
+    known = {} if source.chain_id == LOCAL_CHAIN else read_addresses(folder, chain.chain_id)
+    references = await read_references(source, sender.account.address, deliveries, chain)
+    contracts = load_project(folder).destination_contracts
+    return await _Deployer(folder, chain, sender, references).deploy(contracts, known)
+
+
+@dataclass(frozen=True, slots=True)
+class _Deployer:
+    """Deploys contracts of a project on one chain."""
+
+    folder: Path
+    chain: EvmChain
+    sender: TransactionSender
+    references: References
+
+    async def deploy(
+        self, contracts: Mapping[str, tuple[Any, ...]], known: dict[str, Address]
+    ) -> list[DeployedProjectContract]:
+        """Deploy the contracts that are not in `known`, and save each new address."""
+        folder, chain, sender, deployed = self.folder, self.chain, self.sender, []
+        for name, (contract, *arguments) in contracts.items():
+            gas_used = 0
+            if name not in known:
+                code = creation_code(folder, str(contract), arguments, {**self.references, **known})
+                for library in compiled_contract(folder, str(contract)).libraries:
+                    gas_used += await deploy_if_missing(chain, sender, library)
+                gas_used += await deploy_if_missing(chain, sender, code, create2_salt(name))
+                known[name] = compute_create2_address(code, create2_salt(name))
+                write_addresses(folder, chain.chain_id, known)
+            deployed.append(DeployedProjectContract(name, known[name], gas_used))
+        return deployed
 
 
 async def deploy_locally(folder: Path, network: "LocalNetwork") -> list[DeployedProjectContract]:
-    """Deploy the project's contracts on a local network. The network's nodes do not have to be running yet."""
-    deployment = network.deployment
-    config = ChainConfig(
-        rpc_url=network.anvil.rpc_url,
-        chain_id=network.anvil.chain_id,
+    """Deploy the project's contracts on a local network. The network's nodes do not have to be running yet.
+
+    If the network has a second chain, the destination contracts are deployed there.
+    """
+    deployment, config = network.deployment, local_chain_config(network.anvil, network.deployment)
+    async with EvmChain.connect(config) as chain:
+        sender = TransactionSender.from_config(chain, deployment.admin, config)
+        deployed = await deploy_contracts(folder, chain, sender, deployment.deliveries)
+        if network.second is None or not load_project(folder).destination_contracts:
+            return deployed
+        config = OtherChainConfig(**network.second.settings()).to_chain_config()
+        async with open_remote_deliveries(config) as remote:
+            sender = TransactionSender.from_config(remote.chain, deployment.admin, config)
+            others = await deploy_destination_contracts(folder, chain, sender, remote.address)
+    return deployed + [replace(other, name=f"{other.name} on chain {config.chain_id}") for other in others]
+
+
+def local_chain_config(anvil: "Anvil", deployment: "Deployment") -> ChainConfig:
+    """Return the settings with which to connect to a local network's source chain."""
+    return ChainConfig(
+        rpc_url=anvil.rpc_url,
+        chain_id=anvil.chain_id,
         state_machine=str(deployment.state_machine),
         poll_interval_s=POLL_S,
     )
-    async with EvmChain.connect(config) as chain:
-        sender = TransactionSender.from_config(chain, deployment.admin, config)
-        return await deploy_contracts(folder, chain, sender, deployment.deliveries)
+
+
+async def read_local_references(anvil: "Anvil", deployment: "Deployment") -> References:
+    """Return the values of the `$name` references on a local network's source chain. Raises ChainError."""
+    async with EvmChain.connect(local_chain_config(anvil, deployment)) as chain:
+        return await read_references(chain, deployment.admin.address, deployment.deliveries)
 
 
 def create2_salt(name: str) -> bytes:
@@ -91,9 +143,7 @@ def create2_salt(name: str) -> bytes:
     return bytes(keccak(name.encode()))
 
 
-def creation_code(
-    folder: Path, name: str, arguments: Sequence[Any], addresses: Mapping[str, Address]
-) -> bytes:
+def creation_code(folder: Path, name: str, arguments: Sequence[Any], addresses: References) -> bytes:
     """Return a contract's creation code with its encoded constructor arguments.
 
     `addresses` resolves `$name` references in the arguments. Raises ConfigError.
@@ -114,7 +164,7 @@ def creation_code(
         ) from error
 
 
-def _convert_argument(kind: AbiType, given: Any, addresses: Mapping[str, Address]) -> Any:
+def _convert_argument(kind: AbiType, given: Any, addresses: References) -> Any:
     """Convert a constructor argument from the settings, where scalars are strings, to a value for the ABI encoder."""
     if isinstance(given, list):
         kinds = kind.parts or (kind.item,) * len(given)
@@ -128,7 +178,8 @@ def _convert_argument(kind: AbiType, given: Any, addresses: Mapping[str, Address
     if given.startswith("$"):
         if given[1:] not in addresses:
             raise ValueError(f"{given} is unknown; use one of {', '.join('$' + name for name in addresses)}")
-        return str(addresses[given[1:]])
+        value = addresses[given[1:]]
+        return value if isinstance(value, int) else str(value)
     if kind.name == "bool" and given.lower() in SafeLoader.bool_values:
         return SafeLoader.bool_values[given.lower()]
     if kind.name.startswith(("uint", "int")):

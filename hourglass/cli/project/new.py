@@ -93,7 +93,9 @@ def _add_contracts(folder: Path) -> None:
     # Import lazily, so that `hourglass demo` can start its network before pydantic is loaded.
     from hourglass.cli.project.settings import load_project
 
-    for contract in {str(code[0]) for code in load_project(folder).all_contracts.values()}:
+    project = load_project(folder)
+    specs = *project.all_contracts.values(), *project.destination_contracts.values()
+    for contract in {str(spec[0]) for spec in specs}:
         (source,) = CONTRACT_SOURCES.rglob(f"{contract}.sol")
         for source_file in _iter_sources_with_imports(source, set()):
             copy = folder / "contracts" / source_file.relative_to(CONTRACT_SOURCES)

@@ -31,7 +31,12 @@ class ProjectConfig(StrictModel):
     contracts: dict[str, ContractSpec] = Field(default={})
     """The project's contracts in deployment order. Each key is the name that workflow code uses, and each value lists
     the Solidity contract and its constructor arguments. In arguments, $NAME is the address of an earlier contract,
-    $deliveries is the network's Deliveries contract, and $creator is the account that deploys and registers.
+    and $creator is the account that deploys and registers. $deliveries, $guard, $state_machine, $avs, $verifier,
+    $ecdsa_verifier and $source_chain_id come from the network.
+    """
+    destination_contracts: dict[str, ContractSpec] = Field(default={})
+    """The project's contracts on destination chains, in the same format as `contracts`. Here $deliveries, $guard and
+    $NAME are contracts on the destination chain. Deploy them with `hourglass deploy contracts --chain ID`.
     """
     stand_ins: dict[str, ContractSpec] = Field(default={})
     """Mock contracts for local networks, in the same format as `contracts` and deployed first. On other chains,
@@ -68,7 +73,8 @@ def load_project(folder: Path) -> ProjectConfig:
     """
     given = read_raw_settings(folder / PROJECT)
     if isinstance(given.values, dict) and given.text is not None:
-        blocks = [key for key in ("contracts", "stand_ins") if isinstance(given.values.get(key), dict)]
+        keys = "contracts", "destination_contracts", "stand_ins"
+        blocks = [key for key in keys if isinstance(given.values.get(key), dict)]
         texts = {key: given.text.raw_value((key,)) for key in blocks}
         given = replace(given, values=given.values | texts)
     return check_settings(given, ProjectConfig)
@@ -83,7 +89,8 @@ def unknown_contracts() -> Iterator[str]:
     for folder, name in sorted(requested_contracts):
         if not (folder / PROJECT).is_file():
             continue
-        known = {*load_project(folder).all_contracts}
+        project = load_project(folder)
+        known = {*project.all_contracts, *project.destination_contracts}
         if (folder / ADDRESSES).is_file():
             addresses = json.loads(decode_text((folder / ADDRESSES).read_bytes()))
             known |= {

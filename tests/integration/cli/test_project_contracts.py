@@ -2,23 +2,42 @@
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, cast
 
 import pytest
 
+from hourglass.bls.signatures import SecretKey
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.project.contracts import deploy_contracts
+from hourglass.cli.project.contracts import deploy_contracts, deploy_locally
 from hourglass.cli.project.new import write_project
 from hourglass.errors import ConfigError
-from hourglass.project.contract_addresses import read_addresses, write_addresses
+from hourglass.project.contract_addresses import contract_address, read_addresses, write_addresses
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import deploy_local
+from hourglass.testing.deployment import OperatorRegistration, deploy_local
+from hourglass.testing.second_chain import start_destination_chain
 from hourglass.workflow.identifiers import Address
 
 CHAIN_ID = 17_000
 VAULT = Address(b"\x7a" * 20)
+WORD = "0x" + "11" * 32
+TWO_CHAINS = f"""
+contracts:
+  Feed: [PriceFeed, $deliveries, $creator, prices, 2, ETH / USD]
+destination_contracts:
+  Feed: [PriceFeed, $deliveries, $creator, prices, 2, ETH / USD]
+  Stream:
+    - StreamFeed
+    - [$source_chain_id, $state_machine, $creator, {WORD}, 0, {WORD}, [$avs, 1], $verifier, false, 6667, 60]
+    - 1
+    - 60
+    - 2
+    - {WORD}
+    - ETH / USD
+"""
 
 
 async def test_what_has_an_address_stays_and_the_rest_is_deployed_once(tmp_path: Path) -> None:
@@ -67,3 +86,29 @@ async def test_a_contract_s_library_is_deployed_before_it(tmp_path: Path) -> Non
                 dates = await anvil.rpc.request("eth_getCode", str(one.address), "latest")
                 answer = await anvil.rpc.request("eth_call", {"to": dates}, "latest")
                 assert int(answer, 16) == 42
+
+
+async def test_destination_contracts_refer_to_the_contracts_of_their_own_chain(tmp_path: Path) -> None:
+    (tmp_path / "hourglass.yaml").write_text(TWO_CHAINS)
+    async with Anvil.start() as anvil:
+        operator = OperatorRegistration(anvil.accounts[2].address, SecretKey(7), {1: (100,)})
+        deployed = await deploy_local(anvil, [operator], [anvil.accounts[1].address])
+        async with start_destination_chain(anvil, deployed, 1, is_ecdsa=False) as second:
+            network = cast("Any", SimpleNamespace(anvil=anvil, deployment=deployed, second=second))
+            here, there, stream = await deploy_locally(tmp_path, network)
+            assert read_addresses(tmp_path, anvil.chain_id) == {"Feed": here.address}
+            assert read_addresses(tmp_path, 31_338) == {"Feed": there.address, "Stream": stream.address}
+
+            async def read(contract: Address, view: str) -> Any:
+                abi = load_contract("PriceFeed" if view == "deliveries" else "StreamFeed")
+                call = {"to": str(contract), "data": f"0x{abi.encode_call(view).hex()}"}
+                result = await second.anvil.request("eth_call", call, "latest")
+                return abi.decode_result(view, bytes.fromhex(result[2:]))[0]
+
+            assert await read(there.address, "deliveries") == second.deliveries
+            views = "homeChain", "stateMachine", "avs", "verifier"
+            expected = [anvil.chain_id, deployed.state_machine, deployed.avs, deployed.operator_table]
+            assert [await read(stream.address, view) for view in views] == expected
+
+    lookup = {"__file__": str(tmp_path / "workflow.py"), "contract_address": contract_address}
+    assert eval("contract_address('Feed', chain_id=31338)", lookup) == there.address

@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -35,18 +36,18 @@ def project(tmp_path: Path) -> Path:
 
 
 def test_a_contract_is_named_once_its_arguments_have_changed(project: Path) -> None:
-    assert changed_contracts(project, LOCAL_CHAIN, CREATOR, DELIVERIES) == {}
+    assert changed_contracts(project, LOCAL_CHAIN, NAMED) == {}
     (project / "hourglass.yaml").write_text(SETTINGS.format(decimals=8))
-    assert changed_contracts(project, LOCAL_CHAIN, CREATOR, DELIVERIES).keys() == {"Feed"}
-    assert changed_contracts(project, LOCAL_CHAIN, None, DELIVERIES) == {}, "nobody knows for whom"
-    assert changed_contracts(project, 1, CREATOR, DELIVERIES) == {}, "it is not there"
+    assert changed_contracts(project, LOCAL_CHAIN, NAMED).keys() == {"Feed"}
+    assert changed_contracts(project, LOCAL_CHAIN, {"deliveries": DELIVERIES}) == {}, "nobody knows for whom"
+    assert changed_contracts(project, 1, NAMED) == {}, "it is not there"
 
 
 def test_a_real_contract_is_not_compared_with_its_stand_in(project: Path) -> None:
     (project / "hourglass.yaml").write_text("stand_ins: {Token: [LoadPricer, $creator, 1, 2, 3, 4]}")
     for chain_id, named in ((1, set()), (LOCAL_CHAIN, {"Token"})):
         write_addresses(project, chain_id, {"Token": BY_HAND})
-        assert changed_contracts(project, chain_id, CREATOR, DELIVERIES).keys() == named
+        assert changed_contracts(project, chain_id, NAMED).keys() == named
 
 
 async def test_a_running_network_says_what_to_compile_and_to_restart(
@@ -54,8 +55,10 @@ async def test_a_running_network_says_what_to_compile_and_to_restart(
 ) -> None:
     monkeypatch.setattr(local_project, "POLL_INTERVAL_S", 0.01)
     said: list[str] = []
-    deployment = SimpleNamespace(admin=SimpleNamespace(address=CREATOR), deliveries=DELIVERIES)
-    network = cast("Any", SimpleNamespace(anvil=SimpleNamespace(chain_id=LOCAL_CHAIN), deployment=deployment))
+    monkeypatch.setattr(
+        "hourglass.cli.project.contracts.read_local_references", AsyncMock(return_value=NAMED)
+    )
+    network = cast("Any", SimpleNamespace(anvil=SimpleNamespace(chain_id=LOCAL_CHAIN), deployment=None))
     telling = asyncio.create_task(LocalProject(project, said.append).watch_contracts(network))
 
     async def told() -> str:
