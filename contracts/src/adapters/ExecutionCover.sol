@@ -10,6 +10,7 @@ import {ICertificateVerifier, OperatorSet} from "../interfaces/ICertificateVerif
 import {ITriggerConditionsTypes as Triggers} from "../interfaces/ITriggerConditions.sol";
 import {IWorkflowStateMachine, IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
 import {StakeTables} from "../libraries/StakeTables.sol";
+import {StreamPlans} from "../libraries/StreamPlans.sol";
 import {CoverAccount} from "./CoverAccount.sol";
 
 /// @title Insurance against failed executions
@@ -55,6 +56,9 @@ contract ExecutionCover is ReentrancyGuardTransient {
     /// @notice A buyer could predict or cause the failure of this conditional phase. A workflow can be insured only if
     /// its conditions just compare dependency results, are evaluated by operators, and skip their phase when unmet.
     error ConditionNotCovered(bytes32 workflowId, uint32 phaseIndex);
+    /// @notice The phase is a stream, which operators refuse when a buyer starts it, so every buyer would collect.
+    /// Insure only workflows without streams.
+    error StreamNotCovered(bytes32 workflowId, uint32 phaseIndex);
     /// @notice A running execution cannot be insured. Call `start`, which starts and insures an execution together.
     error SoldAtTheStartOnly();
     /// @notice The offer is for a different workflow. Look up the offer again, because a reorg may have changed its ID.
@@ -118,7 +122,7 @@ contract ExecutionCover is ReentrancyGuardTransient {
     /// @notice Creates an offer to insure executions of a workflow with a fixed payload. The ether sent with the call
     /// is the offer's capital.
     /// Requirements: the workflow has an execution timeout (NoDeadline); no phase can fail because of its condition
-    /// (ConditionNotCovered).
+    /// (ConditionNotCovered); no phase is a stream (StreamNotCovered).
     /// @param payloadHash The keccak256 hash of the payload. The payload is fixed so that a buyer cannot choose one
     /// that makes handlers fail.
     /// @param most The maximum total amount insured at any time, which is also the maximum loss until the offer is
@@ -130,7 +134,7 @@ contract ExecutionCover is ReentrancyGuardTransient {
         returns (uint256 offerId)
     {
         if (machine.getWorkflow(workflowId).executionTimeout == 0) revert NoDeadline(workflowId);
-        _requireInsurableConditions(workflowId);
+        _requireInsurablePhases(workflowId);
         offerId = offers.length;
         Offer storage offerData = offers.push();
         (offerData.underwriter, offerData.free, offerData.workflowId) = (msg.sender, _plusValue(0), workflowId);
@@ -290,12 +294,13 @@ contract ExecutionCover is ReentrancyGuardTransient {
         }
     }
 
-    /// @dev Reverts if a conditional phase could fail the execution. A buyer could withhold triggers and approvals, or
-    /// predict events and prices.
-    function _requireInsurableConditions(bytes32 workflowId) private view {
+    /// @dev Reverts if a stream or a conditional phase could fail the execution. A buyer could withhold triggers and
+    /// approvals, or predict events and prices.
+    function _requireInsurablePhases(bytes32 workflowId) private view {
         Types.PhaseDefinition[] memory phases = machine.getWorkflowPhases(workflowId);
         Types.PhaseOptions[] memory options = machine.getWorkflowOptions(workflowId);
         for (uint32 i = 0; i < phases.length; ++i) {
+            if (StreamPlans.intervalOf(phases[i]) != 0) revert StreamNotCovered(workflowId, i);
             if (phases[i].phaseType != Types.PhaseType.CONDITIONAL) continue;
             bool skips = options[i].skipIfUnmet && options[i].triggerMode == Types.TriggerMode.OPERATORS;
             if (!skips || !_comparesResults(phases[i].triggerCondition)) revert ConditionNotCovered(workflowId, i);

@@ -1,7 +1,7 @@
 """Checks that prevent insuring executions that agents refuse because of who started them.
 
 An insured execution is started by the buyer's `CoverAccount`, which the workflow's creator need not have authorized.
-Agents then sign no tick of a stream, so the execution fails. The `ExecutionCover` contract would still insure it.
+Agents then sign no tick of a stream, so the execution fails. Earlier versions of `ExecutionCover` still insure it.
 """
 
 from collections.abc import Sequence

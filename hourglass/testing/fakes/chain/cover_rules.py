@@ -44,6 +44,9 @@ class CoverCall:
                     raise revert_error("UnknownWorkflow", workflow_id)
                 if not workflow.definition.execution_timeout_s:
                     raise revert_error("NoDeadline", workflow_id)
+                for index, phase in enumerate(workflow.definition.phases):
+                    if phase.is_stream:
+                        raise revert_error("StreamNotCovered", workflow_id, index)
                 terms = self.progress.sender, WorkflowId(workflow_id), payload_hash, max_wei, premium_bps
                 self._update_state(offers=(*self._cover_state.offers, Offer(*terms, free_wei=call.value_wei)))
             case "renew", (number,):
