@@ -21,6 +21,8 @@ EXPORTED = (
     "WorkflowRegistry",
     "TriggerConditions",
     "FeeVault",
+    "StreamFeeVault",
+    "StreamMeter",
     "Deliveries",
     "Reports",
     "Releases",
@@ -85,6 +87,7 @@ ERRORS_THROUGH = {
         "EquivocationJudge",
         "AllocationManagerSlasher",
     ),
+    "StreamMeter": ("OperatorTable", "EcdsaOperatorTable"),
     "TaskMailbox": ("OperatorTable", "EcdsaOperatorTable"),
 }
 """The contracts whose errors can bubble up through each contract. Those errors are merged into its ABI."""

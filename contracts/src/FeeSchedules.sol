@@ -63,6 +63,7 @@ abstract contract FeeSchedules is IFeeVault {
     function quote(bytes32 workflowId, address initiator, bytes calldata payload, uint32 phaseCount)
         external
         view
+        virtual
         returns (address token, uint256 total)
     {
         FeeSchedule storage current = _current();

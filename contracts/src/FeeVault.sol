@@ -62,7 +62,7 @@ contract FeeVault is FeeCredits {
     /// @inheritdoc IFeeVault
     address public immutable keyRegistrar;
 
-    mapping(bytes32 executionId => Escrow) private _escrows;
+    mapping(bytes32 executionId => Escrow) internal _escrows;
     mapping(bytes32 executionId => mapping(uint32 phaseIndex => Pool)) private _pools;
 
     modifier onlyMachine() {
@@ -95,6 +95,7 @@ contract FeeVault is FeeCredits {
     function open(bytes32 executionId, bytes32 workflowId, address payer, uint32 phaseCount, bytes calldata payload)
         external
         payable
+        virtual
         onlyMachine
         nonReentrant
         returns (uint256 perPhase)
@@ -134,7 +135,7 @@ contract FeeVault is FeeCredits {
     }
 
     /// @inheritdoc IFeeVault
-    function close(bytes32 executionId) external onlyMachine {
+    function close(bytes32 executionId) external virtual onlyMachine {
         Escrow storage escrow = _requireEscrow(executionId);
         uint256 refund = uint256(escrow.perPhase) * escrow.remaining;
         if (refund == 0) return;
@@ -265,12 +266,12 @@ contract FeeVault is FeeCredits {
         _credit(token, settlement.submitter, toSubmitter);
     }
 
-    function _requireEscrow(bytes32 executionId) private view returns (Escrow storage escrow) {
+    function _requireEscrow(bytes32 executionId) internal view returns (Escrow storage escrow) {
         escrow = _escrows[executionId];
         if (escrow.perPhase == 0) revert UnknownEscrow(executionId);
     }
 
-    function _tokenOf(bytes32 executionId) private view returns (address) {
+    function _tokenOf(bytes32 executionId) internal view returns (address) {
         return _schedules[_escrows[executionId].scheduleId].token;
     }
 
@@ -301,7 +302,7 @@ contract FeeVault is FeeCredits {
         }
     }
 
-    function _payerOf(bytes32 executionId) private view returns (address) {
+    function _payerOf(bytes32 executionId) internal view returns (address) {
         return IWorkflowStateMachine(machine).getExecution(executionId).initiator;
     }
 

@@ -101,6 +101,11 @@ SECTIONS = (
         ("libraries/StreamProofs.sol", "consumers/StreamFeed.sol", "interfaces/IPriceById.sol"),
     ),
     Section(
+        "Stream fees",
+        "Errors of `StreamMeter` and `StreamFeeVault`, in addition to the fee vault's.",
+        ("interfaces/IStreamMeter.sol",),
+    ),
+    Section(
         "Pricing and insurance",
         "Errors of `LoadPricer`, `ExecutionCover` and the accounts of insurance buyers.",
         ("adapters/LoadPricer.sol", "adapters/ExecutionCover.sol", "adapters/CoverAccount.sol"),

@@ -52,6 +52,8 @@ SECTIONS = (
     Section("WorkflowRegistry", ("interfaces/IWorkflowStateMachine.sol",)),
     Section("TriggerConditions", ("interfaces/ITriggerConditions.sol",)),
     Section("FeeVault", ("interfaces/IFeeVault.sol", "interfaces/IFeeCredits.sol")),
+    Section("StreamFeeVault", ("interfaces/IStreamMeter.sol", "interfaces/IFeeVault.sol"), "FeeVault"),
+    Section("StreamMeter", ("interfaces/IStreamMeter.sol",)),
     Section("Deliveries", ("Deliveries.sol", *RESULTS)),
     Section("Reports", ("Reports.sol", *RESULTS)),
     Section("RemoteDeliveries", ("RemoteDeliveries.sol", *RESULTS)),

@@ -89,6 +89,12 @@ REASONS = {
     "InexactTransfer": Reason.FEE_NOT_MET,
     "PriceTooHigh": Reason.FEE_NOT_MET,
     "AllowanceExceeded": Reason.FEE_NOT_MET,
+    # The stream meter
+    "OnlyAggregators": Reason.UNAUTHORIZED,
+    "TickNotCertified": Reason.CERTIFICATE_REJECTED,
+    "NoNewTicks": Reason.ALREADY_DECIDED,
+    "AlreadyReportedBy": Reason.ALREADY_DECIDED,
+    "BillNotDue": Reason.DEADLINE_NOT_PASSED,
     # Schedules
     "NotDue": Reason.NOT_DUE,
     "NeverDue": Reason.INVALID_DEFINITION,
@@ -105,6 +111,7 @@ REASONS = {
     "NotTheUnderwriter": Reason.UNAUTHORIZED,
     "NoDeadline": Reason.INVALID_DEFINITION,
     "ConditionNotCovered": Reason.INVALID_DEFINITION,
+    "StreamNotCovered": Reason.INVALID_DEFINITION,
     "SoldAtTheStartOnly": Reason.DEADLINE_PASSED,
     "OperatorsEndEarly": Reason.TABLE_STALE,
     "OtherPremium": Reason.FEE_NOT_MET,

@@ -52,6 +52,20 @@ class FeeSchedule:
     gas_rate: int
     """The exchange rate for gas costs: the number of token units charged per ether spent on gas."""
 
+    def as_struct(self) -> tuple[object, ...]:
+        """Return the fields in the form that the contract takes."""
+        return (
+            self.token or ZERO_ADDRESS,
+            self.workflow_fee,
+            self.pricer or ZERO_ADDRESS,
+            self.phase_fee,
+            self.protocol_recipient or ZERO_ADDRESS,
+            self.protocol_bps,
+            self.max_gas_price_wei,
+            self.submitter_bounty,
+            self.gas_rate,
+        )
+
 
 @dataclass(frozen=True, slots=True)
 class Escrow:
@@ -135,18 +149,7 @@ class FeeVault(DeployedContract):
 
     def build_set_schedule_call(self, schedule: FeeSchedule) -> CallContract:
         """Build a call that sets the fee schedule for new executions. Requires the fee manager role."""
-        fields = (
-            schedule.token or ZERO_ADDRESS,
-            schedule.workflow_fee,
-            schedule.pricer or ZERO_ADDRESS,
-            schedule.phase_fee,
-            schedule.protocol_recipient or ZERO_ADDRESS,
-            schedule.protocol_bps,
-            schedule.max_gas_price_wei,
-            schedule.submitter_bounty,
-            schedule.gas_rate,
-        )
-        return self.build_call("setSchedule", fields)
+        return self.build_call("setSchedule", schedule.as_struct())
 
     async def quote(
         self, workflow: WorkflowId, initiator: Address, payload: bytes, phase_count: int

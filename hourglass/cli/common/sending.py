@@ -34,6 +34,7 @@ KNOWN_CONTRACTS = (
     "Schedules",
     "TimedSchedule",
     "FeeVault",
+    "StreamMeter",
     "ExecutionCover",
     "CoverAccount",
     "PriceFeed",

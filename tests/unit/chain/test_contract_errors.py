@@ -154,6 +154,8 @@ def test_no_reason_stands_for_an_error_that_no_contract_has() -> None:
         "GuardedRemoteDeliveries",
         "Guard",
         "TrustPolicy",
+        "StreamMeter",
+        "RemoteDeliveries",
     )
     assert REASONS.keys() <= all_errors().union(*map(all_errors, others))
 

@@ -1,0 +1,223 @@
+"""Client for the `StreamMeter` contract, which charges streams by time and pays operators by the tick."""
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import astuple, dataclass, field
+from functools import partial
+from typing import Any
+
+from hourglass.certificate.certification import AnyTable
+from hourglass.certificate.operator_table import OperatorTable
+from hourglass.chain.calls import CallContract
+from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.endpoints.block_ranges import FIRST_RANGE, WIDEST_RANGE, RangeSize, read_in_ranges
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.errors import RevertedError
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import (
+    WORD_BYTES,
+    ZERO_ADDRESS,
+    Address,
+    Attempt,
+    BlockNumber,
+    ExecutionId,
+    PhaseIndex,
+    ReferenceTimestamp,
+)
+from hourglass.workflow.series import decode_continuous_metadata
+
+DEFAULT_PERIOD_S = 6 * 3_600
+DEFAULT_WINDOW_S = 3_600
+CALLS_PER_PERIOD = 2
+"""The number of calls per period for which a deposit includes the gas allowance: a settlement and a correction."""
+
+
+@dataclass(frozen=True, slots=True)
+class StreamRate:
+    """The price of streams. Amounts are in the fee token's smallest unit."""
+
+    per_second: int
+    """The price of one second of one stream. 0 turns the charge off."""
+    gas_allowance: int
+    """The maximum gas reimbursement for one settlement, correction or refund."""
+    period_s: int = DEFAULT_PERIOD_S
+    """The seconds of a stream that one settlement covers at least, except at the stream's end."""
+    window_s: int = DEFAULT_WINDOW_S
+    """The seconds between an execution's end and its refund, in which aggregators settle the last ticks."""
+
+    def deposit_for(self, definition: WorkflowDefinition) -> int:
+        """Return the deposit for one execution of a workflow, as the contract computes it after registration."""
+        seconds = attempts = 0
+        for phase in definition.phases:
+            if phase.is_stream:
+                interval_s = decode_continuous_metadata(phase.metadata).interval_s
+                attempts += (count := max(phase.options.max_attempts, 1))
+                seconds += -(-phase.timeout_s // interval_s) * interval_s * count
+        if not seconds or not self.per_second:
+            return 0
+        calls = CALLS_PER_PERIOD * (seconds // self.period_s + attempts) + 1
+        return seconds * self.per_second + calls * self.gas_allowance
+
+
+@dataclass(frozen=True, slots=True)
+class StreamId:
+    """Identifies one attempt of a stream phase."""
+
+    execution: ExecutionId
+    phase: PhaseIndex
+    attempt: Attempt
+
+
+@dataclass(frozen=True, slots=True)
+class Bill:
+    """The account of all streams of one execution."""
+
+    vault: Address
+    schedule_id: int
+    is_closed: bool
+    """True once the unused part of the deposit has been refunded."""
+    reserved: int
+    """The amount that is settled but not yet claimed."""
+    rate: StreamRate
+
+
+@dataclass(frozen=True, slots=True)
+class Deposit:
+    """The part of an execution's stream deposit that has not been credited to anyone."""
+
+    amount: int
+    ended_at: int
+    """The time at which the execution ended, or 0 while it runs."""
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """The settled part of a stream. All fields are 0 before the first settlement."""
+
+    reference_timestamp: ReferenceTimestamp
+    interval_s: int
+    last_tick: int
+    """The tick with which the latest period ended."""
+    count: int
+    """The signed count of certified values at `last_tick`."""
+    ticks: int
+    """The number of ticks charged so far."""
+    per_tick: int
+    """The amount per tick that the operators share."""
+
+
+@dataclass(frozen=True, slots=True)
+class Period:
+    """One settled period of a stream."""
+
+    first_tick: int
+    last_tick: int
+    ticks: int
+    """The number of ticks charged."""
+    settler: Address
+    absences: tuple[tuple[int, int], ...]
+    """Pairs of an operator's table index and the number of ticks that it missed."""
+
+
+@dataclass(slots=True)
+class StreamMeter(DeployedContract):
+    """A client for one deployed `StreamMeter` contract."""
+
+    contract: Contract = field(default_factory=partial(load_contract, "StreamMeter"), init=False)
+
+    @classmethod
+    async def of_vault(cls, vault: FeeVault | None) -> "StreamMeter | None":
+        """Return a vault's meter, or None if there is no vault or it does not charge streams by time."""
+        if vault is None:
+            return None
+        try:
+            (address,) = await vault.chain.view(load_contract("StreamFeeVault"), vault.address, "meter")
+        except RevertedError:
+            return None
+        return cls(vault.chain, address)
+
+    async def rate(self, token: Address | None) -> StreamRate:
+        """Return the current rate in a token, or in ether for None."""
+        return StreamRate(*await self.read_one("rateOf", token or ZERO_ADDRESS))
+
+    async def bill(self, execution: ExecutionId) -> Bill | None:
+        """Return an execution's bill, or None if it paid for no stream here."""
+        vault, schedule_id, is_closed, _gas, reserved, rate = await self.read_one("billOf", execution)
+        return (
+            None
+            if vault == ZERO_ADDRESS
+            else Bill(vault, schedule_id, is_closed, reserved, StreamRate(*rate))
+        )
+
+    async def deposit(self, execution: ExecutionId, bill: Bill) -> Deposit:
+        """Return the remaining deposit of an execution."""
+        vault = load_contract("StreamFeeVault")
+        return Deposit(*await self.chain.view(vault, bill.vault, "depositOf", execution))
+
+    async def token(self, bill: Bill) -> Address | None:
+        """Return the token in which a bill is paid, or None for ether."""
+        token, *_ = await FeeVault(self.chain, bill.vault).read_one("scheduleAt", bill.schedule_id)
+        return None if token == ZERO_ADDRESS else Address(token)
+
+    async def progress(self, stream: StreamId) -> Progress:
+        """Return the settled part of a stream."""
+        return Progress(*await self.read_one("progressOf", astuple(stream)))
+
+    async def operator_ticks(self, stream: StreamId, operator_index: int) -> tuple[int, int]:
+        """Return how many of the charged ticks an operator missed, and how many have been claimed."""
+        missed, claimed = await self.read("ticksOf", astuple(stream), operator_index)
+        return missed, claimed
+
+    async def periods(self, stream: StreamId, first: BlockNumber, last: BlockNumber) -> tuple[Period, ...]:
+        """Return the periods that were settled or corrected in these blocks, each in its latest form."""
+        found: dict[int, Period] = {}
+        topics = stream.execution, stream.phase.to_bytes(WORD_BYTES, "big")
+        async for event in self._events("PeriodReported", topics, first, last):
+            if event["attempt"] == stream.attempt:
+                period = Period(*event["period"])
+                found[period.last_tick] = period
+        return tuple(found.values())
+
+    async def open_bills(self) -> set[ExecutionId]:
+        """Return the executions whose bills are open, by reading all of the meter's past events."""
+        first, last = await self.chain.start_block(), (await self.chain.head()).number
+        opened = {event["executionId"] async for event in self._events("BillOpened", (), first, last)}
+        return opened - {event["executionId"] async for event in self._events("BillClosed", (), first, last)}
+
+    async def _events(
+        self, name: str, topics: Sequence[bytes], first: BlockNumber, last: BlockNumber
+    ) -> AsyncIterator[dict[str, Any]]:
+        read = partial(self.chain.logs_matching, self.address, (self.contract.event_topic(name), *topics))
+        async for _, logs in read_in_ranges(read, first, last, size=RangeSize(FIRST_RANGE, WIDEST_RANGE)):
+            for log in logs:
+                if known := self.contract.event(list(log.topics), log.data):
+                    yield known[1]
+
+    # ── Calls ─────────────────────────────────────────────────────────────────────────────────────────
+
+    def build_settle_call(
+        self, stream: StreamId, signed: tuple[int, int, bytes, bytes], missed: Mapping[int, int]
+    ) -> CallContract:
+        """Build a call that settles a period. Only listed aggregators may send it.
+
+        `signed` holds a tick, its round, its signed value and its certificate. `missed` maps operators' table indices
+        to the number of ticks that they missed.
+        """
+        return self.build_call("settle", astuple(stream), signed, sorted(missed.items()))
+
+    def build_correct_call(self, stream: StreamId, period: Period, missed: Mapping[int, int]) -> CallContract:
+        """Build a call that lowers a period's missed ticks to `missed`. Only listed aggregators may send it."""
+        counts = [missed.get(index, 0) for index, _ in period.absences]
+        return self.build_call("correct", astuple(stream), astuple(period), counts)
+
+    def build_close_call(self, execution: ExecutionId) -> CallContract:
+        """Build a call that credits the payer with the unused part of an execution's deposit."""
+        return self.build_call("close", execution)
+
+    def build_claim_call(self, stream: StreamId, table: AnyTable, operator_index: int) -> CallContract:
+        """Build a call that credits an operator's signed ticks to it, and its missed ticks to the payer."""
+        if not isinstance(table, OperatorTable):
+            return self.build_call("claim", astuple(stream), operator_index, ((0, 0), ()), b"")
+        info = table.operators[operator_index].info
+        row = ((info.pubkey.x, info.pubkey.y), info.weights)
+        return self.build_call("claim", astuple(stream), operator_index, row, table.proof(operator_index))
