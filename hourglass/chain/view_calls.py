@@ -38,12 +38,9 @@ COMPANION_CONTRACTS = (
     "LocalCore",
     "StreamFeed",
     "Releases",
-<<<<<<< HEAD
     "Guard",
     "TrustPolicy",
-=======
     "StreamMeter",
->>>>>>> c3994ce3 (Add a fee vault and a meter that charge streams by time)
 )
 """Other bundled contracts whose ABIs are used to decode custom errors."""
 UNKNOWN_ID_ERRORS = frozenset({"UnknownWorkflow", "UnknownExecution", "UnknownPhase"})
