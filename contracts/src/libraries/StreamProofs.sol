@@ -147,7 +147,7 @@ library StreamProofs {
 
     /// @dev Reverts if the table precedes the latest table by more than `tableOverlap`, because its operators may have
     /// withdrawn their stake. The overlap lets a running stream continue after a new table is published.
-    function _requireCurrent(Source memory source, uint32 referenceTimestamp) private view {
+    function _requireCurrent(Source memory source, uint32 referenceTimestamp) internal view {
         uint32 newest = source.verifier.latestReferenceTimestamp(source.operatorSet);
         if (uint256(referenceTimestamp) + source.tableOverlap < newest) revert OldTable(newest, referenceTimestamp);
     }
@@ -155,7 +155,7 @@ library StreamProofs {
     /// @dev Reverts unless the weights are a quorum. A missed threshold raises TooLittleStake, which callers of this
     /// library catch.
     function _requireQuorum(Source memory source, uint256[] memory weights, uint32 referenceTimestamp, uint256 minStake)
-        private
+        internal
         view
     {
         uint256[] memory totals = source.verifier.getTotalStakeWeights(source.operatorSet, referenceTimestamp);

@@ -1,0 +1,168 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+import {ICertificateVerifier, OperatorSet} from "../interfaces/ICertificateVerifier.sol";
+import {IGuard} from "../interfaces/IGuard.sol";
+import {IPythPrices} from "../interfaces/IPythPrices.sol";
+import {ITrustPolicy} from "../interfaces/ITrustPolicy.sol";
+import {Quorum} from "../libraries/Quorum.sol";
+import {StreamProofs} from "../libraries/StreamProofs.sol";
+import {BoundedPrices} from "./BoundedPrices.sol";
+
+/// @title Base contract of the pull oracles that have a trust policy, a guard and bounds
+/// @notice Anyone can submit a value. The policy decides which definitions count, so workflow versions play no part.
+/// While the guard is stopped, updates and reads revert. After a resume, only values with a later time are valid.
+abstract contract GuardedStream is BoundedPrices, IPythPrices {
+    /// @notice The value's timestamp is too far in the future. Retry later, or have the operators check their clocks.
+    error TooEarly(uint256 time);
+    /// @notice The value precedes the guard's last resume. Submit a newer value.
+    error BeforeResume(uint64 resumedAt, uint256 time);
+    /// @notice The policy does not list the account that started this execution. Submit a value from another execution.
+    error InitiatorNotTrusted(address initiator);
+    /// @notice Without a maximum age, anyone could submit an old value of their choice. Set `maxAge`.
+    error NoMaxAge();
+    /// @notice The policy belongs to a workflow with another name. Use the stream's own policy.
+    error OtherPolicy(bytes32 expectedNameHash, bytes32 actualNameHash);
+    /// @notice Updates are free, and the caller cannot take its ether back. Send `getUpdateFee`, which is zero.
+    error RefundFailed(uint256 amount);
+
+    /// @dev The number of seconds by which a value may be ahead of the block timestamp, as in StreamFeed.
+    uint256 private constant MAX_CLOCK_LEAD = 60;
+
+    ITrustPolicy public immutable policy;
+    IGuard public immutable guard;
+    uint256 public immutable homeChain;
+    address public immutable stateMachine;
+    address public immutable workflowCreator;
+    bytes32 public immutable workflowNameHash;
+    uint32 public immutable phaseIndex;
+    bytes32 public immutable payloadHash;
+    address public immutable avs;
+    uint32 public immutable operatorSetId;
+    ICertificateVerifier public immutable verifier;
+    bool public immutable isEcdsa;
+    uint16 public immutable threshold;
+    uint32 public immutable tableOverlap;
+    uint256 public immutable minStake;
+    uint32 public immutable maxTableAge;
+
+    /// @dev Returns the ether after the function has finished, so that the caller's code runs on a settled state.
+    modifier refunding() {
+        _;
+        _refund();
+    }
+
+    /// @param source The stream. Its operator set and threshold, and the minimum stake, must meet the policy's rules.
+    constructor(
+        StreamProofs.Source memory source,
+        Quorum.Limits memory limits,
+        ITrustPolicy policy_,
+        Bounds memory bounds
+    ) BoundedPrices(bounds) {
+        if (source.threshold > Quorum.BASIS_POINTS) {
+            revert StreamProofs.NotAThreshold(source.threshold);
+        }
+        if (bounds.maxAge == 0) revert NoMaxAge();
+        Quorum.validate(limits);
+        policy_.requireQuorum(source.operatorSet, source.threshold, limits.minStake);
+        bytes32 nameHash = policy_.workflowNameHash();
+        if (nameHash != source.workflowNameHash) revert OtherPolicy(source.workflowNameHash, nameHash);
+        (policy, guard) = (policy_, policy_.guard());
+        (homeChain, stateMachine) = (source.homeChain, source.stateMachine);
+        (workflowCreator, workflowNameHash) = (source.creator, nameHash);
+        (phaseIndex, payloadHash) = (source.phaseIndex, source.payloadHash);
+        (avs, operatorSetId) = (source.operatorSet.avs, source.operatorSet.id);
+        (verifier, isEcdsa, threshold) = (source.verifier, source.isEcdsa, source.threshold);
+        (tableOverlap, minStake, maxTableAge) = (source.tableOverlap, limits.minStake, limits.maxTableAge);
+    }
+
+    /// @notice Verifies and stores the values in one encoded proof. A value that is not newer than the stored one is
+    /// ignored without reverting, so concurrent updates do not fail.
+    /// Requirements: the guard is not stopped (GuardStopped); the policy trusts the definition (DefinitionNotTrusted)
+    /// and the initiator (InitiatorNotTrusted); the time is valid (TooOld, TooEarly, BeforeResume); a quorum signed the
+    /// value for this stream (errors of StreamProofs, Quorum and the verifier).
+    function update(bytes calldata proof) external {
+        _update(proof, guard.requireRunning());
+    }
+
+    /// @inheritdoc IPythPrices
+    function updatePriceFeeds(bytes[] calldata updateData) public payable refunding {
+        uint64 resumedAt = guard.requireRunning();
+        for (uint256 i = 0; i < updateData.length; ++i) {
+            _update(updateData[i], resumedAt);
+        }
+    }
+
+    /// @inheritdoc IPythPrices
+    function updatePriceFeedsIfNecessary(
+        bytes[] calldata updateData,
+        bytes32[] calldata priceIds,
+        uint64[] calldata publishTimes
+    ) external payable {
+        if (priceIds.length != publishTimes.length) revert InvalidArgument();
+        uint64 resumedAt = guard.requireRunning();
+        for (uint256 i = 0; i < priceIds.length; ++i) {
+            uint256 time = _storedTime(priceIds[i]);
+            if (time <= resumedAt || time < publishTimes[i]) return updatePriceFeeds(updateData);
+        }
+        revert NoFreshUpdate();
+    }
+
+    /// @inheritdoc IPythPrices
+    function getUpdateFee(bytes[] calldata) external pure returns (uint256) {
+        return 0;
+    }
+
+    /// @inheritdoc IPythPrices
+    function getPriceUnsafe(bytes32 id) public view virtual returns (Price memory);
+
+    /// @inheritdoc IPythPrices
+    function getPriceNoOlderThan(bytes32 id, uint256 age) public view returns (Price memory price) {
+        price = getPriceUnsafe(id);
+        if (block.timestamp - price.publishTime > age) revert StalePrice();
+    }
+
+    function _update(bytes calldata proof, uint64 resumedAt) internal virtual;
+
+    /// @dev Returns the timestamp of the stored price with this ID, or 0.
+    function _storedTime(bytes32 id) internal view virtual returns (uint256);
+
+    /// @dev Checks everything about a proof except its certificate and its age.
+    function _requireTrusted(StreamProofs.Proof memory proof, bytes32 definitionHash, uint64 resumedAt) internal view {
+        if (proof.time > block.timestamp + MAX_CLOCK_LEAD) revert TooEarly(proof.time);
+        if (proof.time <= resumedAt) revert BeforeResume(resumedAt, proof.time);
+        policy.requireTrusted(definitionHash);
+        if (policy.listsStarters() && !policy.isStarter(proof.initiator)) revert InitiatorNotTrusted(proof.initiator);
+    }
+
+    /// @dev Caps a stored timestamp at the block's, so that readers' age calculations cannot underflow.
+    function _capped(uint256 time) internal view returns (uint256) {
+        return time < block.timestamp ? time : block.timestamp;
+    }
+
+    function _limits() internal view returns (Quorum.Limits memory) {
+        return Quorum.Limits(minStake, maxTableAge);
+    }
+
+    function _source() internal view returns (StreamProofs.Source memory) {
+        return StreamProofs.Source(
+            homeChain,
+            stateMachine,
+            workflowCreator,
+            workflowNameHash,
+            phaseIndex,
+            payloadHash,
+            OperatorSet(avs, operatorSetId),
+            verifier,
+            isEcdsa,
+            threshold,
+            tableOverlap
+        );
+    }
+
+    function _refund() private {
+        if (msg.value == 0) return;
+        (bool succeeded,) = msg.sender.call{value: msg.value}("");
+        if (!succeeded) revert RefundFailed(msg.value);
+    }
+}

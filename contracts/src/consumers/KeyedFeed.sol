@@ -1,0 +1,278 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+import {IPythFeeds} from "../interfaces/IPythFeeds.sol";
+import {IPythPrices} from "../interfaces/IPythPrices.sol";
+import {ITrustPolicy} from "../interfaces/ITrustPolicy.sol";
+import {KeyedProofs} from "../libraries/KeyedProofs.sol";
+import {Quorum} from "../libraries/Quorum.sol";
+import {StreamProofs} from "../libraries/StreamProofs.sol";
+import {GuardedStream} from "./GuardedStream.sol";
+
+/// @title Pyth-compatible pull oracle for all keys of a keyed stream, with a trust policy, a guard and bounds
+/// @notice All keys share the feed's decimals and bounds. An update skips a value beyond the bounds and stores the
+/// others, so readers must check a price's age. KeyedFeedAdapter gives one key Chainlink's interface.
+contract KeyedFeed is GuardedStream, IPythFeeds {
+    /// @notice The tick interval is zero. Pass the stream's interval in seconds.
+    error NoInterval();
+
+    /// @notice Emitted when an update skips a value because of its sign or the size of its change.
+    event PriceRejected(bytes32 indexed id, uint64 publishTime, int64 price);
+
+    /// @notice A key's last two values, in one storage slot. A time of 0 means that there is no such value.
+    struct Stored {
+        int64 price;
+        uint64 confidence;
+        uint32 time;
+        int64 previousPrice;
+        uint32 previousTime;
+    }
+
+    /// @dev The arguments of a parse call, apart from the updates and IDs.
+    struct Query {
+        uint64 minTime;
+        uint64 maxTime;
+        bool isUnique;
+        bool isMinimal;
+        bool stores;
+    }
+
+    uint8 public immutable decimals;
+    /// @notice The stream's tick interval in seconds, which tells `parsePriceFeedUpdatesUnique` which tick is first.
+    uint32 public immutable interval;
+    /// @notice The time of the newest value stored for any key. GasDeposits pays only for updates that advance it.
+    uint256 public latestRound;
+
+    mapping(bytes32 id => Stored) private _stored;
+    mapping(bytes32 id => Window) private _windows;
+
+    constructor(
+        StreamProofs.Source memory source,
+        Quorum.Limits memory limits,
+        ITrustPolicy policy_,
+        Bounds memory bounds,
+        uint8 decimals_,
+        uint32 interval_
+    ) GuardedStream(source, limits, policy_, bounds) {
+        if (interval_ == 0) revert NoInterval();
+        (decimals, interval) = (decimals_, interval_);
+    }
+
+    // ── Prices at a given time ───────────────────────────────────────────────────────────────────────
+
+    /// @inheritdoc IPythFeeds
+    function parsePriceFeedUpdates(
+        bytes[] calldata updateData,
+        bytes32[] calldata priceIds,
+        uint64 minPublishTime,
+        uint64 maxPublishTime
+    ) external payable returns (PriceFeed[] memory feeds) {
+        (feeds,) = _parse(updateData, priceIds, Query(minPublishTime, maxPublishTime, false, false, false));
+    }
+
+    /// @inheritdoc IPythFeeds
+    function parsePriceFeedUpdatesUnique(
+        bytes[] calldata updateData,
+        bytes32[] calldata priceIds,
+        uint64 minPublishTime,
+        uint64 maxPublishTime
+    ) external payable returns (PriceFeed[] memory feeds) {
+        (feeds,) = _parse(updateData, priceIds, Query(minPublishTime, maxPublishTime, true, false, false));
+    }
+
+    /// @inheritdoc IPythFeeds
+    function parsePriceFeedUpdatesWithConfig(
+        bytes[] calldata updateData,
+        bytes32[] memory priceIds,
+        uint64 minPublishTime,
+        uint64 maxPublishTime,
+        bool checkUniqueness,
+        bool checkUpdateDataIsMinimal,
+        bool storeUpdatesIfFresh
+    ) external payable returns (PriceFeed[] memory, uint64[] memory) {
+        Query memory query = Query(
+            minPublishTime, maxPublishTime, checkUniqueness, checkUpdateDataIsMinimal, storeUpdatesIfFresh
+        );
+        return _parse(updateData, priceIds, query);
+    }
+
+    // ── Stored prices ────────────────────────────────────────────────────────────────────────────────
+
+    /// @notice Returns the last two values of each key regardless of age, with zeros for those that are missing or
+    /// precede the guard's last resume. It reverts only while the guard is stopped.
+    function stored(bytes32[] calldata ids) external view returns (Stored[] memory values) {
+        uint64 resumedAt = guard.requireRunning();
+        values = new Stored[](ids.length);
+        for (uint256 i = 0; i < ids.length; ++i) {
+            values[i] = _valid(ids[i], resumedAt);
+        }
+    }
+
+    /// @inheritdoc IPythPrices
+    function getPriceUnsafe(bytes32 id) public view override(GuardedStream, IPythPrices) returns (Price memory) {
+        Stored memory value = _valid(id, guard.requireRunning());
+        if (value.time == 0) revert PriceFeedNotFound();
+        return Price(value.price, value.confidence, _exponent(), _capped(value.time));
+    }
+
+    /// @inheritdoc IPythFeeds
+    function getPrice(bytes32 id) external view returns (Price memory) {
+        return getPriceNoOlderThan(id, getValidTimePeriod());
+    }
+
+    /// @notice Returns `staleAfter`, or `maxAge` if the feed has no such limit.
+    function getValidTimePeriod() public view returns (uint256) {
+        return staleAfter == 0 ? maxAge : staleAfter;
+    }
+
+    /// @inheritdoc IPythFeeds
+    function queryPriceFeed(bytes32 id) external view returns (PriceFeed memory feed) {
+        (feed.id, feed.price) = (id, getPriceUnsafe(id));
+    }
+
+    /// @inheritdoc IPythFeeds
+    function priceFeedExists(bytes32 id) external view returns (bool) {
+        return _stored[id].time > guard.requireRunning();
+    }
+
+    // ── Averages, which operators do not sign ────────────────────────────────────────────────────────
+
+    /// @inheritdoc IPythFeeds
+    function getEmaPrice(bytes32) external pure returns (Price memory) {
+        revert EmaNotAvailable();
+    }
+
+    /// @inheritdoc IPythFeeds
+    function getEmaPriceUnsafe(bytes32) external pure returns (Price memory) {
+        revert EmaNotAvailable();
+    }
+
+    /// @inheritdoc IPythFeeds
+    function getEmaPriceNoOlderThan(bytes32, uint256) external pure returns (Price memory) {
+        revert EmaNotAvailable();
+    }
+
+    /// @inheritdoc IPythFeeds
+    function getTwapUpdateFee(bytes[] calldata) external pure returns (uint256) {
+        revert TwapNotAvailable();
+    }
+
+    /// @inheritdoc IPythFeeds
+    function parseTwapPriceFeedUpdates(bytes[] calldata, bytes32[] calldata)
+        external
+        payable
+        returns (TwapPriceFeed[] memory)
+    {
+        revert TwapNotAvailable();
+    }
+
+    // ── Internals ────────────────────────────────────────────────────────────────────────────────────
+
+    function _update(bytes calldata encoded, uint64 resumedAt) internal override {
+        KeyedProofs.Update memory tick = KeyedProofs.decode(encoded);
+        if (!_hasNewer(tick)) return;
+        uint64 time = tick.proof.time;
+        if (_isTooOld(time)) revert TooOld(time);
+        _verify(tick, resumedAt);
+        for (uint256 i = 0; i < tick.entries.length; ++i) {
+            _store(tick.entries[i], uint32(time), resumedAt);
+        }
+    }
+
+    function _hasNewer(KeyedProofs.Update memory tick) private view returns (bool) {
+        for (uint256 i = 0; i < tick.entries.length; ++i) {
+            if (tick.proof.time > _stored[tick.entries[i].id].time) return true;
+        }
+        return false;
+    }
+
+    function _verify(KeyedProofs.Update memory tick, uint64 resumedAt) private {
+        _requireTrusted(tick.proof, tick.definitionHash, resumedAt);
+        KeyedProofs.verify(_source(), tick, _limits());
+    }
+
+    /// @dev Stores a verified value if it is newer than the key's latest and within bounds.
+    function _store(KeyedProofs.Entry memory entry, uint32 time, uint64 resumedAt) private {
+        Stored storage slot = _stored[entry.id];
+        (int64 lastPrice, uint32 lastTime) = (slot.price, slot.time);
+        if (time <= lastTime) return;
+        if (!_tryMove(_windows[entry.id], lastTime > resumedAt ? lastPrice : int64(0), entry.value)) {
+            emit PriceRejected(entry.id, time, entry.value);
+            return;
+        }
+        _stored[entry.id] = Stored(entry.value, entry.confidence, time, lastPrice, lastTime);
+        if (time > latestRound) latestRound = time;
+        emit PriceFeedUpdate(entry.id, time, entry.value, entry.confidence);
+    }
+
+    function _parse(bytes[] calldata updateData, bytes32[] memory ids, Query memory query)
+        private
+        refunding
+        returns (PriceFeed[] memory feeds, uint64[] memory ticks)
+    {
+        uint64 resumedAt = guard.requireRunning();
+        (feeds, ticks) = (new PriceFeed[](ids.length), new uint64[](ids.length));
+        uint256 entries = 0;
+        for (uint256 i = 0; i < updateData.length; ++i) {
+            KeyedProofs.Update memory tick = KeyedProofs.decode(updateData[i]);
+            entries += tick.entries.length;
+            if (!_matches(query, tick.proof.time)) continue;
+            _verify(tick, resumedAt);
+            for (uint256 j = 0; j < ids.length; ++j) {
+                if (ticks[j] != 0 || !_take(feeds[j], ids[j], tick, query.stores, resumedAt)) continue;
+                ticks[j] = tick.proof.tick;
+            }
+        }
+        for (uint256 j = 0; j < ids.length; ++j) {
+            if (ticks[j] == 0) revert PriceFeedNotFoundWithinRange();
+        }
+        if (query.isMinimal && entries != ids.length) revert InvalidArgument();
+    }
+
+    /// @dev A tick is the first from `minTime` on if its predecessor was due before then. A missed tick has no
+    /// substitute, because no signature shows that it was missed rather than withheld.
+    function _matches(Query memory query, uint64 time) private view returns (bool) {
+        return time >= query.minTime && time <= query.maxTime && (!query.isUnique || time - query.minTime < interval);
+    }
+
+    /// @dev Fills in `feed` and returns true if the verified tick has a value for `id` within bounds.
+    function _take(PriceFeed memory feed, bytes32 id, KeyedProofs.Update memory tick, bool stores, uint64 resumedAt)
+        private
+        returns (bool)
+    {
+        uint32 time = uint32(tick.proof.time);
+        for (uint256 i = 0; i < tick.entries.length; ++i) {
+            KeyedProofs.Entry memory entry = tick.entries[i];
+            if (entry.id != id) continue;
+            if (!_isPlausible(entry, time, resumedAt)) return false;
+            if (stores && !_isTooOld(time)) _store(entry, time, resumedAt);
+            (feed.id, feed.price) = (id, Price(entry.value, entry.confidence, _exponent(), time));
+            return true;
+        }
+        return false;
+    }
+
+    /// @dev Applies the bounds to a value of any age, so that parsing is no way around them. The value may differ from
+    /// the stored one by `maxChange` for each period, whole or begun, between the two.
+    function _isPlausible(KeyedProofs.Entry memory entry, uint32 time, uint64 resumedAt) private view returns (bool) {
+        if (!_hasValidSign(entry.value)) return false;
+        if (maxChange == 0) return true;
+        Stored memory last = _valid(entry.id, resumedAt);
+        uint256 distance = time > last.time ? time - last.time : last.time - time;
+        return last.time == 0 || _isWithin(last.price, entry.value, 1 + distance / changePeriod);
+    }
+
+    function _valid(bytes32 id, uint64 resumedAt) private view returns (Stored memory value) {
+        if (_stored[id].time <= resumedAt) return value;
+        value = _stored[id];
+        if (value.previousTime <= resumedAt) (value.previousPrice, value.previousTime) = (0, 0);
+    }
+
+    function _exponent() private view returns (int32) {
+        return -int32(uint32(decimals));
+    }
+
+    function _storedTime(bytes32 id) internal view override returns (uint256) {
+        return _stored[id].time;
+    }
+}
