@@ -41,6 +41,7 @@ COMPANION_CONTRACTS = (
     "Guard",
     "TrustPolicy",
     "StreamMeter",
+    "TimelockController",
 )
 """Other bundled contracts whose ABIs are used to decode custom errors."""
 UNKNOWN_ID_ERRORS = frozenset({"UnknownWorkflow", "UnknownExecution", "UnknownPhase"})

@@ -24,6 +24,7 @@ class ExecutionFilter:
     """Match only executions that started at or after this time."""
     operator: Address | None = None
     """Match only executions with a phase whose operator table includes this operator."""
+    creator: Address | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +86,7 @@ async def list_executions(log: EventLog, execution_filter: ExecutionFilter) -> l
         entry
         for entry in reversed(executions)
         if execution_filter.workflow in (None, entry.workflow.workflow_id, entry.workflow.definition.name)
+        and execution_filter.creator in (None, entry.workflow.creator)
         and execution_filter.status in (None, entry.execution.status)
         and (
             execution_filter.operator is None

@@ -49,6 +49,7 @@ class Anvil(DevelopmentChain):
         chain_id: int = DEFAULT_CHAIN_ID,
         genesis_timestamp: int | None = None,
         ipc: Path | None = None,
+        extra_arguments: tuple[str, ...] = (),
     ) -> AsyncIterator["Anvil"]:
         """Start anvil on the given port, or on any free port, and stop anvil when the context exits.
 
@@ -63,7 +64,7 @@ class Anvil(DevelopmentChain):
             arguments += ["--timestamp", str(genesis_timestamp)]
         if ipc is not None:
             arguments += ["--ipc", str(ipc)]
-        process = await _Process.start(tuple(arguments), "--port", str(port or 0))
+        process = await _Process.start((*arguments, *extra_arguments), "--port", str(port or 0))
         async with AsyncExitStack() as stack:
             stack.push_async_callback(process.stop)
             rpc = await stack.enter_async_context(open_rpc(f"http://{process.address}", RPC_TIMEOUT_S))

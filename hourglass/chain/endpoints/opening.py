@@ -1,7 +1,8 @@
 """Opens the configured endpoints: HTTP with aiohttp, WebSocket and IPC with web3.py. Each is imported on first use."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
+from contextvars import ContextVar
 from functools import partial
 
 from hourglass.chain.config import ConnectionConfig, EndpointConfig
@@ -13,6 +14,11 @@ from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.secrets.files import read_headers
 from hourglass.workflow.identifiers import ChainId
+
+connection_wrapper: ContextVar[Callable[[ConnectionConfig, RpcConnection], RpcConnection] | None] = (
+    ContextVar("connection_wrapper", default=None)
+)
+"""A function that wraps every connection of `open_endpoints`. Commands use it to read simulated state."""
 
 
 @asynccontextmanager
@@ -79,7 +85,9 @@ async def open_endpoints(
         )
         if not lazy:
             await pool.check()
-    return MonotonicReads(rpc, retries_outages=True) if monotonic else rpc
+    rpc = MonotonicReads(rpc, retries_outages=True) if monotonic else rpc
+    wrap = connection_wrapper.get()
+    return rpc if wrap is None else wrap(config, rpc)
 
 
 async def chain_id_of(rpc: RpcConnection) -> ChainId:

@@ -105,7 +105,7 @@ WorkflowOption = Annotated[
     typer.Option(
         "--workflow",
         "--workflow-id",
-        help="Workflow ID, or its name if the network file's account registered it.",
+        help="Workflow ID, or its name. See also --creator.",
     ),
 ]
 ExecutionOption = Annotated[
@@ -275,7 +275,9 @@ async def resolve_workflow(chain: "Chain", text: str, creator: Callable[[], Addr
     else:
         creator_address = creator()
         found = await chain.latest_workflow(creator_address, text)
-        missing = f"{creator_address} has registered no workflow {text!r}. Use its id for another account's workflow."
+        missing = (
+            f"{creator_address} has registered no workflow {text!r}. For another account, pass --creator."
+        )
     if found is None:
         raise unknown_name_error(missing)
     return found

@@ -7,16 +7,17 @@ import typer
 
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import print_error
+from hourglass.cli.common.safe_mode import is_for_safe
 
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")]
 
 
 def require_consent(question: str, yes: bool) -> None:
-    """Prompt for confirmation on the terminal, unless `yes` is set.
+    """Prompt for confirmation on the terminal, unless `yes` is set or a Safe's owners will confirm.
 
     Exits with code 1 if the user declines, and with code 2 if stdin is not a terminal.
     """
-    if yes:
+    if yes or is_for_safe():
         return
     if not sys.stdin.isatty():
         print_error(

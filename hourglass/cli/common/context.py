@@ -8,12 +8,14 @@ import asyncio
 import inspect
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
-from functools import cached_property, wraps
+from functools import cached_property, partial, wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from hourglass.cli.common.arguments import KeyOption, KeyPassword, parse_address_argument, resolve_workflow
 from hourglass.cli.common.network import NetworkOption, find_network, load_network, load_paying_account
+from hourglass.cli.common.output import Format
+from hourglass.cli.common.safe_mode import SafeFolderOption, SafeOption
 from hourglass.cli.common.usage_errors import invalid_config_error
 
 # Import the chain client lazily, because shell completion loads this module and must stay fast.
@@ -43,10 +45,12 @@ class Context:
         network: Path | None = None,
         key: Path | None = None,
         password_file: Path | None = None,
+        safe: "Address | None" = None,
     ) -> None:
         self.explicit_file = network
         """Path of the network file if it was given explicitly, otherwise None."""
         self._stack, self._key, self._password_file = stack, key, password_file
+        self._safe = safe
         self._chain: EvmChain | None = None
 
     @cached_property
@@ -61,7 +65,11 @@ class Context:
 
     @cached_property
     def account(self) -> "SigningAccount":
-        """The account from --key, or from the network file. Raises ConfigError if neither provides a key."""
+        """The account from --safe, --key or the network file. Raises ConfigError if none provides an account."""
+        if self._safe is not None:
+            from hourglass.cli.common.sending import SafeAccount
+
+            return SafeAccount(self._safe)
         return load_paying_account(self.network, self._key, self._password_file)
 
     def address(self, named: str | None) -> "Address":
@@ -119,30 +127,48 @@ class Context:
         return create_payer(self.account, remote.chain, self.network, self.destination_chain(on_chain))
 
 
-class AccountContext(Context):
-    """A context that also offers --key and --password-file to select the account."""
+class SafeContext(Context):
+    """A context that also offers --safe. Every command that sends a transaction declares it, or `AccountContext`."""
 
     options: ClassVar[Mapping[str, Any]] = {
-        "key": KeyOption,
-        "password_file": KeyPassword,
+        "safe": SafeOption,
+        "safe_dir": SafeFolderOption,
         "network": NetworkOption,
     }
 
 
-async def find_workflow(chain: "Chain", network: "NetworkConfig", text: str) -> "RegisteredWorkflow":
+class AccountContext(SafeContext):
+    """A context that offers --key and --password-file, as well as --safe, to select the account."""
+
+    options: ClassVar[Mapping[str, Any]] = {
+        "key": KeyOption,
+        "password_file": KeyPassword,
+        **SafeContext.options,
+    }
+
+
+async def find_workflow(
+    chain: "Chain", network: "NetworkConfig", text: str, creator: str | None = None
+) -> "RegisteredWorkflow":
     """Look up a workflow by ID or by name.
 
-    A name selects the latest version registered by the account in the network file. Raises ConfigError(UNKNOWN_NAME) if
-    there is no such workflow.
+    A name selects the latest version registered by `creator`, which defaults to the account in the network file.
+    Raises ConfigError(UNKNOWN_NAME) if there is no such workflow.
     """
-    return await resolve_workflow(chain, text, lambda: load_paying_account(network).address)
+    return await resolve_workflow(
+        chain,
+        text,
+        lambda: parse_address_argument(creator) if creator else load_paying_account(network).address,
+    )
 
 
-async def find_versions(chain: "Chain", network: "NetworkConfig", text: str) -> "frozenset[WorkflowId]":
+async def find_versions(
+    chain: "Chain", network: "NetworkConfig", text: str, creator: str | None = None
+) -> "frozenset[WorkflowId]":
     """Return the given workflow ID, or the IDs of all versions of a workflow name. Raises ConfigError."""
     from hourglass.certificate.digests import workflow_id
 
-    latest = await find_workflow(chain, network, text)
+    latest = await find_workflow(chain, network, text, creator)
     if text.startswith("0x"):
         return frozenset((latest.workflow_id,))
     id_fields = (chain.chain_id, chain.state_machine, latest.creator, text)
@@ -167,9 +193,26 @@ def wrap_command(command: Any) -> Any:
     async def work(given: dict[str, Any]) -> Any:
         if kind is None:
             return await command(**given)
+        options = {name: given.pop(name) for name in kind.options}
+        safe, folder = options.pop("safe", None), options.pop("safe_dir", None)
+        if safe is None:
+            if folder is not None:
+                raise invalid_config_error(
+                    "--safe-dir needs --safe. Without it, the command would send transactions."
+                )
+            return await in_context(options, given)
+        if options.get("key") is not None:
+            raise invalid_config_error("--safe and --key both select the account: pass only one of them.")
+        from hourglass.cli.safe.running import run_for_safe
+
+        address = parse_address_argument(safe)
+        running = partial(in_context, options | {"safe": address}, given)
+        return await run_for_safe(running, address, folder or Path(), given.get("output", Format.table))
+
+    async def in_context(options: dict[str, Any], given: dict[str, Any]) -> Any:
+        assert kind is not None
         async with AsyncExitStack() as stack:
-            context = kind(stack, **{name: given.pop(name) for name in kind.options})
-            return await command(context, **given)
+            return await command(kind(stack, **options), **given)
 
     @wraps(command)
     def run(**given: Any) -> Any:

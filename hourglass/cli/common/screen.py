@@ -9,6 +9,7 @@ from rich.segment import Segment
 from rich.text import Text
 
 from hourglass.cli.common.output import UNLIMITED_WIDTH, has_terminal_width, sanitize_for_terminal
+from hourglass.cli.common.safe_mode import is_simulated
 
 
 class Screen(Console):
@@ -29,7 +30,7 @@ err = Screen(stderr=True, highlight=False, markup=False, emoji=False)
 
 def print_note(text: str) -> None:
     """Print a message on standard error. No line breaks are inserted, so that IDs and commands can be copied intact."""
-    err.print(text, soft_wrap=True)
+    err.print(f"(simulated) {text}" if is_simulated() else text, soft_wrap=True)
 
 
 def parse_markup(text: str) -> Text:

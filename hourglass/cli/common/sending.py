@@ -1,6 +1,7 @@
 """Sends a command's transactions, and prints each transaction before sending it.
 
-If the command later fails, the user is shown which transactions were already mined.
+If the command later fails, the user is shown which transactions were already mined. With `--safe`, the account is a
+`SafeAccount`, and the same functions add the calls to the Safe's batch instead (see `hourglass.cli.safe`).
 """
 
 import logging
@@ -8,24 +9,31 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from operator import attrgetter
-from typing import Any
+from typing import Any, NoReturn
 
 from hourglass.chain.calldata import call_target, call_value_wei, encode_calldata
-from hourglass.chain.calls import Call, Receipt, SigningAccount
+from hourglass.chain.calls import Call, CallContract, Receipt, SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import FACTORY, compute_create2_address, deploy_if_missing
 from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.endpoints.advice import Advise, with_error_advice
+from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.fees.tokens import ERC20, ETHER
+from hourglass.chain.roles import role_name
+from hourglass.chain.safe import SafeCall
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.chain.view_calls import ContractCalls
 from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.network import load_paying_account
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.workflow.identifiers import WORD_BYTES, Address
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import WORD_BYTES, Address, TxHash
 
 KNOWN_CONTRACTS = (
     "Deliveries",
@@ -41,6 +49,9 @@ KNOWN_CONTRACTS = (
     "StreamFeed",
     "LocalCore",
     "EquivocationJudge",
+    "Guard",
+    "TrustPolicy",
+    "TimelockController",
 )
 """Contracts that commands call besides the state machine. Their ABIs are used to describe calls."""
 RERUN_SAFE_FUNCTIONS = frozenset(
@@ -50,6 +61,7 @@ RERUN_SAFE_FUNCTIONS = frozenset(
         *("registerForOperatorSets", "deregisterFromOperatorSets"),
         *("create", "createForEvents", "createForEventsFrom", "deploy", "approve"),
         *("announce", "setMirrors", "cancelExecution"),
+        *("scheduleBatch", "executeBatch", "stop", "resume", "grantRole", "revokeRole"),
     }
 )
 """Names of the contract functions that a command does not call a second time when the user runs it again."""
@@ -60,6 +72,8 @@ In `mined_calls`, the marker is stored in place of the function name.
 """
 MAX_DISPLAYED_NUMBER = 2**128
 """Numbers at or above this limit mean "unlimited" and are omitted from call descriptions."""
+ADD_TO_BATCH = "hourglass_addToBatch"
+"""The request that adds a `SafeCall` to a batch. Only the connections of a command with `--safe` answer it."""
 
 mined_calls: list[tuple[str, str]] = []
 """The transactions mined during this command, as (function name, description)."""
@@ -80,6 +94,50 @@ class VerboseSender(TransactionSender):
         with with_error_advice(self.advise):
             receipt = await TransactionSender.send(self, call, cause)
         mined_calls.append((function, f"{text} (transaction 0x{receipt.tx_hash.hex()})"))
+        return receipt
+
+
+@dataclass(frozen=True, slots=True)
+class SafeAccount:
+    """A Safe multisig as a command's account. It has no key."""
+
+    address: Address
+
+    def sign(self, digest: bytes) -> NoReturn:
+        """Raise ConfigError, because only the Safe's owners can sign."""
+        raise invalid_config_error(
+            f"This step needs a signature, and the Safe {self.address} has no key. Use --key."
+        )
+
+    async def sign_transaction(self, transaction: object) -> NoReturn:
+        """Raise ConfigError, because only the Safe's owners can sign."""
+        self.sign(b"")
+
+
+@dataclass(slots=True, kw_only=True)
+class SafeSender(VerboseSender):
+    """A transaction sender that simulates each call and adds it to the Safe's batch."""
+
+    async def send(self, call: Call, cause: TransactionCause = TransactionCause.CREATOR) -> Receipt:
+        """Return the call's simulated receipt. Raises RevertedError, ChainError or ConfigError."""
+        chain, safe = self.chain, self.account.address
+        assert isinstance(chain, EvmChain)
+        wei, data = call_value_wei(call), encode_calldata(chain.machine, call)
+        if wei and (balance := await chain.balance(safe)) < wei:
+            raise ConfigError(
+                Reason.INSUFFICIENT_FUNDS,
+                f"The Safe {safe} has {ETHER.format_amount(balance)} left on chain {chain.chain_id}, and the call "
+                f"sends {ETHER.format_amount(wei)}.",
+            )
+        added = SafeCall(call_target(call, chain.state_machine), wei, data, *describe_call(call, chain))
+        with with_error_advice(self.advise):
+            try:
+                tx_hash = await chain.rpc.request(ADD_TO_BATCH, added)
+            except RpcRefusedError as error:
+                calls = ContractCalls(chain.rpc, chain.chain_id, chain.state_machine, chain.machine)
+                raise calls.translate_error("eth_call", error) from error
+        receipt = await chain.receipt(TxHash(bytes.fromhex(tx_hash[2:])))
+        assert receipt is not None, "the fork has mined the call"
         return receipt
 
 
@@ -131,7 +189,8 @@ def create_payer(
 def create_sender(chain: EvmChain, network: NetworkConfig, account: SigningAccount) -> VerboseSender:
     """Create a sender that applies the network's transaction limits and prints each call before sending it."""
     set_up_lazy_logs(logging.ERROR)
-    sender = VerboseSender.from_config(chain, account, network.chain)
+    kind = SafeSender if isinstance(account, SafeAccount) else VerboseSender
+    sender = kind.from_config(chain, account, network.chain)
     sender.advise = network.chain.advice_for
     return sender
 
@@ -155,6 +214,12 @@ def describe_call(call: Call, chain: EvmChain) -> tuple[str, str]:
         with suppress(ValueError):
             function, arguments = contract.decode_call(data)
             shown = ", ".join(_format_arguments(arguments))
+            if function in ("scheduleBatch", "executeBatch"):
+                # Signers must see what the timelock will do.
+                inner = zip(arguments[0], arguments[2], arguments[1], strict=True)
+                shown = "; ".join(describe_call(CallContract(*parts), chain)[1] for parts in inner)
+            elif function in ("grantRole", "revokeRole"):
+                shown = f"{role_name(arguments[0])}, {shown}"
             return function, f"{function}{f'({shown})' if shown else ''} of {to}{ether}"
     return "", f"a call of {to}{ether}"
 

@@ -8,7 +8,7 @@ import typer
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.cli.common.context import Context
+from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.usage_errors import invalid_config_error
@@ -16,7 +16,7 @@ from hourglass.extensions.insurance.contract import creation_code
 
 
 async def load_pricer(
-    context: Context,
+    context: AccountContext,
     floor: Annotated[str, typer.Option(help="The price per phase when no phases are open, such as 0.001.")],
     ceiling: Annotated[str, typer.Option(help="The maximum price per phase.")],
     busy: Annotated[
@@ -69,7 +69,7 @@ async def load_pricer(
         )
 
 
-async def execution_cover(context: Context, output: Output = Format.table) -> None:
+async def execution_cover(context: AccountContext, output: Output = Format.table) -> None:
     """Deploy the insurance contract that `hourglass cover` uses.
 
     The contract only reads from the state machine. No settings need to change.

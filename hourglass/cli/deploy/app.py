@@ -20,7 +20,7 @@ from hourglass.cli.common.arguments import (
     resolve_workflow,
 )
 from hourglass.cli.common.completion import complete_workflows
-from hourglass.cli.common.context import Context
+from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
@@ -72,7 +72,7 @@ RemoteCreatorOption = Annotated[
 
 @app.command(name="price-feed")
 async def price_feed(
-    context: Context,
+    context: AccountContext,
     workflow: ConsumedWorkflowArgument,
     decimals: Annotated[
         int,
@@ -97,7 +97,7 @@ async def price_feed(
 
 @app.command(name="fixed-call")
 async def fixed_call(
-    context: Context,
+    context: AccountContext,
     workflow: ConsumedWorkflowArgument,
     target: Annotated[str, typer.Option(help="The contract to call.")],
     call: Annotated[
@@ -130,7 +130,7 @@ async def fixed_call(
 
 @app.command(name="workflow-starter")
 async def workflow_starter(
-    context: Context,
+    context: AccountContext,
     workflow: ConsumedWorkflowArgument,
     starts: Annotated[
         str,
@@ -207,7 +207,7 @@ async def _consumer_deployer(
 
 @app.command()
 async def contracts(
-    context: Context,
+    context: AccountContext,
     chain: Annotated[
         int | None,
         typer.Option(help="Deploy `destination_contracts` on the destination chain with this ID instead."),
@@ -243,7 +243,7 @@ async def contracts(
 
 
 @app.command()
-async def deliveries(context: Context, output: Output = Format.table) -> None:
+async def deliveries(context: AccountContext, output: Output = Format.table) -> None:
     """Add result delivery to an existing state machine, without an upgrade.
 
     Deploys the Deliveries contract and prints the setting to add to your configuration.
@@ -252,7 +252,7 @@ async def deliveries(context: Context, output: Output = Format.table) -> None:
 
 
 @app.command()
-async def schedules(context: Context, output: Output = Format.table) -> None:
+async def schedules(context: AccountContext, output: Output = Format.table) -> None:
     """Add schedules to an existing state machine, without an upgrade.
 
     Deploys the Schedules contract and prints the setting to add to your configuration.
@@ -261,7 +261,7 @@ async def schedules(context: Context, output: Output = Format.table) -> None:
 
 
 @app.command()
-async def releases(context: Context, output: Output = Format.table) -> None:
+async def releases(context: AccountContext, output: Output = Format.table) -> None:
     """Add releases to an existing network, without an upgrade.
 
     Deploys the Releases contract, in which authors announce their code to operators, and prints the setting to add to

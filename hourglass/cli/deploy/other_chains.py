@@ -14,7 +14,7 @@ from hourglass.chain.endpoints.urls import is_endpoint, mask_url
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.arguments import parse_address_argument
-from hourglass.cli.common.context import Context
+from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer, create_payer
@@ -32,7 +32,7 @@ DELEGATION_PREFIX = bytes.fromhex("ef0100")
 """The code prefix of an externally owned account that delegates to a contract (EIP-7702)."""
 
 
-async def reports(context: Context, output: Output = Format.table) -> None:
+async def reports(context: AccountContext, output: Output = Format.table) -> None:
     """Enable cross-chain delivery by deploying the Reports contract, which defines the reports that operators sign.
 
     Prints the setting to add to your configuration. Afterwards, run `hourglass deploy remote-deliveries` for each
@@ -61,7 +61,7 @@ async def reports(context: Context, output: Output = Format.table) -> None:
 
 
 async def remote_deliveries(
-    context: Context,
+    context: AccountContext,
     rpc_url: Annotated[str, typer.Argument(metavar="URL", help="An RPC endpoint of the destination chain.")],
     operator_set: Annotated[
         int, typer.Option(min=0, help="The operator set whose signatures the contract accepts.")

@@ -9,6 +9,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.arguments import (
+    CreatorOption,
     DeployOnChain,
     FeedDescription,
     RegisteredWorkflowArgument,
@@ -18,7 +19,7 @@ from hourglass.cli.common.arguments import (
     resolve_phase,
     try_decode_hex,
 )
-from hourglass.cli.common.context import Context
+from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
@@ -37,9 +38,10 @@ TRANSPORT_DELAY_S = DAY_S
 
 
 async def stream_feed(
-    context: Context,
+    context: AccountContext,
     workflow: RegisteredWorkflowArgument,
     phase: StreamOption = None,
+    creator: CreatorOption = None,
     decimals: Annotated[int, typer.Option(min=0, max=255, help="The number of decimals in the value.")] = 8,
     description: FeedDescription = "",
     price_id: Annotated[
@@ -82,7 +84,7 @@ async def stream_feed(
     table age, and EigenLayer's certificate verifier.
     """
     source_chain = await context.chain()
-    registered = await context.workflow(workflow)
+    registered = await context.workflow(workflow, creator)
     index = select_stream_phase(registered.definition, phase)
     stream_phase, operator_set = registered.definition.phases[index], registered.operator_set(index)
     if not stream_phase.consensus_threshold:

@@ -10,11 +10,12 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.upgrades import Implementation, UpgradePlan, current_implementation, plan_upgrade
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.confirmation import YesOption, require_consent
-from hourglass.cli.common.context import Context
+from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.timelocked import choose_owner, send_as_owner
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -22,7 +23,7 @@ from hourglass.workflow.identifiers import Address
 
 
 async def upgrade(
-    context: Context,
+    context: AccountContext,
     to: Annotated[
         str | None,
         typer.Option(
@@ -37,8 +38,9 @@ async def upgrade(
 ) -> None:
     """Upgrade the state machine to this release, or roll back to an earlier implementation.
 
-    First shows what changes, what is preserved, and the cost. If the upgrade role belongs to another account, such as a
-    multisig, the command deploys the new implementation and prints the call for that account to send.
+    First shows what changes, what is preserved, and the cost. If a timelock has the upgrade role, the first run
+    schedules the upgrade, and a run after the delay executes it. If the role belongs to another account, the command
+    deploys the new implementation and prints the call for that account to send.
     """
     target = None if to is None else parse_address_argument(to)
     command = "hourglass deploy upgrade"
@@ -60,7 +62,8 @@ async def upgrade(
         return
     if plan.blocker:
         raise invalid_config_error(plan.blocker)
-    is_upgrader = payer.address in plan.upgraders
+    own_upgrader = await choose_owner(payer, plan.upgraders)
+    is_upgrader = own_upgrader is not None
     fields |= {
         "implementation now": _format_implementation(plan.now),
         "implementation then": _format_implementation(plan.then),
@@ -78,9 +81,13 @@ async def upgrade(
         )
     for name, code in plan.missing.items():
         await payer.deploy(name, code)
-    upgrader = payer.address if is_upgrader else plan.upgraders[0]
+    upgrader = own_upgrader or plan.upgraders[0]
     call = await plan.build_upgrade_call(chain, upgrader)
-    fields |= await _send_upgrade(payer, plan, call) if is_upgrader else _manual_call_fields(upgrader, call)
+    fields |= (
+        await _send_upgrade(payer, plan, upgrader, call)
+        if is_upgrader
+        else _manual_call_fields(upgrader, call)
+    )
     show_record(output, fields | _rollback_fields(command, plan.now))
     if plan.is_irreversible:
         print_note(
@@ -99,9 +106,13 @@ async def _estimate_cost(chain: EvmChain, plan: UpgradePlan) -> str:
     return f"about {gas * price / 10**18:.2g} ether: {gas:,} gas at {price / 10**9:.2g} gwei"
 
 
-async def _send_upgrade(payer: Payer, plan: UpgradePlan, call: CallContract) -> dict[str, Any]:
+async def _send_upgrade(
+    payer: Payer, plan: UpgradePlan, upgrader: Address, call: CallContract
+) -> dict[str, Any]:
     """Send the upgrade call, and verify the implementation as of the block that included the transaction."""
-    receipt = await payer.send(call, "Upgrading the state machine")
+    step = await send_as_owner(payer, upgrader, [call])
+    if not step.is_done or (receipt := step.receipt) is None:
+        return step.fields()
     block = await payer.chain.block(receipt.block)
     implementation = None if block is None else await current_implementation(payer.chain, block)
     if implementation != plan.then:

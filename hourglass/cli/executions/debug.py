@@ -12,6 +12,7 @@ from hourglass.chain.block_time import BlockSpan, estimate_span_start_block
 from hourglass.chain.execution_events import find_block_at_time
 from hourglass.chain.port import Chain
 from hourglass.cli.common.arguments import (
+    CreatorOption,
     ExecutionOption,
     LogFiles,
     OptionalExecutionPrefix,
@@ -52,6 +53,7 @@ async def debug(
     ] = False,
     execution_id: ExecutionOption = None,
     workflow_id: WorkflowOption = None,
+    creator: CreatorOption = None,
     limit: Annotated[
         int, typer.Option(min=1, help="Maximum number of attempts to show, latest first.")
     ] = DEFAULT_LIMIT,
@@ -81,7 +83,7 @@ async def debug(
             None if execution_text is None else await resolve_execution_id(execution_text, network.chain)
         )
         attempt_filter = AttemptFilter(
-            resolved_id, workflow_id, limit, since, limit_lookback=output is not Format.json
+            resolved_id, workflow_id, limit, since, limit_lookback=output is not Format.json, creator=creator
         )
         verdicts, searched_since = await _explain_timed_out_attempts(network, attempt_filter, files)
     if output is Format.json:
@@ -107,6 +109,7 @@ class AttemptFilter:
     since: str | None
     limit_lookback: bool
     """True to limit the search to `DEFAULT_LOOKBACK`."""
+    creator: str | None = None
 
 
 async def _explain_timed_out_attempts(
@@ -145,7 +148,9 @@ async def _find_latest_timeouts(
     """Find timed-out attempts, optionally of one workflow. Reads blocks backwards until the limit is reached."""
     workflow_id = None
     if attempt_filter.workflow is not None:
-        workflow_id = (await find_workflow(chain, network, attempt_filter.workflow)).workflow_id
+        workflow_id = (
+            await find_workflow(chain, network, attempt_filter.workflow, attempt_filter.creator)
+        ).workflow_id
     head, since, first = await chain.head(), ChainTime(0), BlockNumber(0)
     if attempt_filter.since is not None:
         since = parse_since(attempt_filter.since, head.timestamp)

@@ -5,6 +5,7 @@ from typing import Annotated
 import typer
 
 from hourglass.cli.common.arguments import (
+    CreatorOption,
     ExecutionOption,
     LogFiles,
     OptionalExecutionPrefix,
@@ -26,6 +27,7 @@ async def logs(
     context: Context,
     execution: OptionalExecutionPrefix = None,
     workflow_id: WorkflowOption = None,
+    creator: CreatorOption = None,
     execution_id: ExecutionOption = None,
     phase: Annotated[
         str | None, typer.Option(help="Show only this phase, by name or zero-based index.")
@@ -83,7 +85,7 @@ async def logs(
     max_executions = DEFAULT_LIMIT if limit is None and since is None and output is not Format.json else limit
     work = print_timeline(
         context,
-        TimelineQuery(workflow_id, resolved_id, phase, operator_name, since, max_executions),
+        TimelineQuery(workflow_id, resolved_id, phase, operator_name, since, max_executions, creator),
         log or (),
         follow,
         output,

@@ -12,6 +12,7 @@ import typer
 
 from hourglass.cli.common.arguments import (
     argument_or_option,
+    parse_address_argument,
     parse_hex_option,
     parse_since,
     resolve_execution_id,
@@ -72,6 +73,7 @@ class Filters:
     since: str | None = None
     operator: str | None = None
     limit: int = DEFAULT_LIMIT
+    creator: str | None = None
 
 
 async def status(
@@ -95,6 +97,9 @@ async def status(
         typer.Option(
             help="List only executions of this workflow: all versions by name, or one version by ID."
         ),
+    ] = None,
+    creator: Annotated[
+        str | None, typer.Option(help="List only executions of workflows that this address registered.")
     ] = None,
     state: Annotated[State | None, typer.Option(help="List only executions in this state.")] = None,
     since: Annotated[
@@ -133,7 +138,7 @@ async def status(
     get the executions that have changed since, oldest change first, up to --limit at a time and without gaps.
     """
     network = context.network
-    filters = Filters(workflow, state, since, operator, limit)
+    filters = Filters(workflow, state, since, operator, limit, creator)
     execution_text = argument_or_option(execution, execution_id)
     if execution_text is not None and filters != Filters():
         raise typer.BadParameter(
@@ -224,6 +229,7 @@ async def _list_executions(
         None if filters.state is None else ExecutionStatus[filters.state.name.upper()],
         None if since is None or position else parse_since(since, (await log.chain.head()).timestamp),
         None if filters.operator is None else resolve_operator(filters.operator, network.names),
+        None if filters.creator is None else parse_address_argument(filters.creator),
     )
 
     async def is_enough(log: "EventLog") -> bool:

@@ -10,6 +10,7 @@ import typer
 
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.cli.common.arguments import (
+    CreatorOption,
     RegisteredWorkflowArgument,
     StreamInput,
     StreamOption,
@@ -40,6 +41,7 @@ async def stream(
     context: Context,
     workflow: RegisteredWorkflowArgument,
     phase: StreamOption = None,
+    creator: CreatorOption = None,
     payload: StreamInput = "",
     once: Annotated[
         bool, typer.Option(help="Exit after one value. With --feed, submit that value if an update is due.")
@@ -80,7 +82,7 @@ async def stream(
     """
     set_up_lazy_logs(logging.WARNING)
     network, chain = context.network, await context.chain()
-    registered = await context.workflow(workflow)
+    registered = await context.workflow(workflow, creator)
     index = select_stream_phase(registered.definition, phase)
     sources = Sources(network.aggregators, read_access_token(network), network.names)
     connection = Connection(chain, None, POLL_INTERVAL_S, sources=sources)

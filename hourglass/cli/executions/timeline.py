@@ -49,6 +49,7 @@ class TimelineQuery:
     since: str | None
     limit: int | None
     """Maximum number of a workflow's executions to show, or None for all."""
+    creator: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +86,11 @@ async def print_timeline(
     async with open_records(network) as (chain, log, sources):
         with show_progress("Reading the chain, the bus and logs"):
             execution_id = query.execution
-            workflow = None if query.workflow is None else await find_workflow(chain, network, query.workflow)
+            workflow = (
+                None
+                if query.workflow is None
+                else await find_workflow(chain, network, query.workflow, query.creator)
+            )
             if execution_id is None:
                 assert workflow is not None, "an execution or a workflow is named"
                 head = await _read_workflow(log, workflow, query)

@@ -14,7 +14,7 @@ from hourglass.cli.common.arguments import (
     parse_payload,
 )
 from hourglass.cli.common.completion import complete_workflows
-from hourglass.cli.common.context import AccountContext, Context
+from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.screen import print_note
@@ -45,7 +45,7 @@ ContractOption = Annotated[
 
 @app.command(name="list")
 async def list_(
-    context: Context,
+    context: AccountContext,
     workflow: Annotated[
         str | None, typer.Argument(metavar="WORKFLOW", help="The workflow's name or id. Default: all.")
     ] = None,

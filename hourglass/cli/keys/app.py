@@ -14,7 +14,7 @@ from hourglass.bls.signatures import LocalBlsSigner, SecretKey, default_backend
 from hourglass.certificate.key_registration import KeyRegistration, bn254_registration, ecdsa_registration
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.confirmation import YesOption
-from hourglass.cli.common.context import Context
+from hourglass.cli.common.context import SafeContext
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.cli.config.loading import load_node_settings
@@ -243,7 +243,7 @@ def registration(
 
 @app.command()
 async def change(
-    context: Context,
+    context: SafeContext,
     keystore: Annotated[Path, typer.Argument(help="The new key's keystore. Created if it does not exist.")],
     operator_set: Annotated[
         str,

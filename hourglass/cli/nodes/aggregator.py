@@ -21,7 +21,7 @@ from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.arguments import ConfigFile
 from hourglass.cli.common.confirmation import YesOption
-from hourglass.cli.common.context import Context
+from hourglass.cli.common.context import SafeContext
 from hourglass.cli.common.output import Format, Output
 from hourglass.cli.common.signals import ShutdownRequest, print_ready, run_node
 from hourglass.cli.nodes.node_start import prepare_node
@@ -50,7 +50,7 @@ def run(config: ConfigFile = None) -> None:
 
 @app.command(name="change-account")
 async def change_account(
-    context: Context,
+    context: SafeContext,
     keystore: Annotated[
         Path, typer.Argument(help="Key file of the new account, as created by `hourglass keys new`.")
     ],

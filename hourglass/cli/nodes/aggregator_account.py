@@ -10,6 +10,7 @@ from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.safe_mode import is_for_safe
 from hourglass.cli.common.sending import Payer, create_sender
 from hourglass.cli.common.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.errors import ChainError
@@ -50,7 +51,11 @@ async def change_account(
         "old account will be removed from the list.",
         yes,
     )
-    moved = await _transfer_funds(admin, former, new)
+    if is_for_safe():
+        shown["funds"] = (
+            "Not moved, because that needs the old key's signature: run the command without --safe."
+        )
+    moved = 0 if is_for_safe() else await _transfer_funds(admin, former, new)
     missing = {}
     if former.address in listed:
         missing = await _set_aggregators(admin, [address for address in listed if address != former.address])

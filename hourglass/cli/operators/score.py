@@ -10,7 +10,13 @@ import typer
 from hourglass.chain.client import EvmChain
 from hourglass.chain.execution_events import find_block_at_time
 from hourglass.chain.tasks.mailbox import open_mailbox
-from hourglass.cli.common.arguments import WorkflowOption, parse_since, read_file, resolve_operator
+from hourglass.cli.common.arguments import (
+    CreatorOption,
+    WorkflowOption,
+    parse_since,
+    read_file,
+    resolve_operator,
+)
 from hourglass.cli.common.completion import complete_operators
 from hourglass.cli.common.context import Context, find_versions
 from hourglass.cli.common.log_setup import set_up_lazy_logs
@@ -59,6 +65,7 @@ async def score(
         ),
     ] = "7d",
     workflow_id: WorkflowOption = None,
+    creator: CreatorOption = None,
     record: Annotated[
         Path | None,
         typer.Option(
@@ -90,7 +97,8 @@ async def score(
     files = [*(from_ or ()), *([record] if record is not None and record.exists() else ())]
     saved = merge_records(*(read_file(path, decode_record, RECORD_DESCRIPTION) for path in files))
     with show_progress("Reading the chain and the bus"):
-        judged = await _classify_participation(network, since, workflow_id, saved, with_bus=not from_)
+        workflow = None if workflow_id is None else (workflow_id, creator)
+        judged = await _classify_participation(network, since, workflow, saved, with_bus=not from_)
     if record is not None:
         # Replace the file atomically, so that a failed write cannot destroy the existing history.
         temp_file = record.with_name(record.name + ".new")
@@ -133,7 +141,7 @@ async def score(
 
 
 async def _classify_participation(
-    network: NetworkConfig, since: str, workflow: str | None, saved: Record, with_bus: bool
+    network: NetworkConfig, since: str, workflow: tuple[str, str | None] | None, saved: Record, with_bus: bool
 ) -> list[ClassifiedAttempt]:
     """Classify each operator's participation in the period's attempts, using the chain, the bus and `saved` records."""
     async with EvmChain.connect(network.chain) as chain:
@@ -148,15 +156,15 @@ async def _classify_participation(
 
 
 async def _read_ended_attempts(
-    chain: EvmChain, network: NetworkConfig, since: ChainTime, workflow: str | None
+    chain: EvmChain, network: NetworkConfig, since: ChainTime, workflow: tuple[str, str | None] | None
 ) -> list[PhaseAttempt]:
-    """Read the ended attempts of one workflow, or of all workflows plus any TaskMailbox tasks."""
+    """Read the ended attempts of one workflow (name and creator), or of all workflows and TaskMailbox tasks."""
     log = EventLog(chain, on_progress=update_progress)
     # An attempt that ended after `since` may have started up to the maximum phase timeout earlier.
     await log.read_since(await find_block_at_time(chain, ChainTime(since - MAX_TIMEOUT_S)))
     ended = EndedAttemptReader(chain, log, since)
     if workflow is not None:
-        found = await ended.phases(await find_versions(chain, network, workflow))
+        found = await ended.phases(await find_versions(chain, network, *workflow))
     else:
         found, mailbox = await ended.phases(None), await open_mailbox(chain, network.chain)
         found += [] if mailbox is None else await ended.read_task_attempts(mailbox)

@@ -14,6 +14,8 @@ from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.abi_values import parse_value
+from hourglass.cli.common.safe_mode import is_simulated
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.project.artifacts import compiled_contract
 from hourglass.cli.project.references import References, read_references
@@ -99,8 +101,13 @@ class _Deployer:
                     gas_used += await deploy_if_missing(chain, sender, library)
                 gas_used += await deploy_if_missing(chain, sender, code, create2_salt(name))
                 known[name] = compute_create2_address(code, create2_salt(name))
-                write_addresses(folder, chain.chain_id, known)
+                if not is_simulated():
+                    write_addresses(folder, chain.chain_id, known)
             deployed.append(DeployedProjectContract(name, known[name], gas_used))
+        if is_simulated():
+            print_note(
+                f"→ After the Safe has executed the batch, run this command again to update {ADDRESSES}."
+            )
         return deployed
 
 

@@ -11,6 +11,7 @@ from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.safe_mode import is_for_safe
 from hourglass.cli.common.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
@@ -245,4 +246,6 @@ def _switch_options(
     from hourglass.cli.release.switching import SwitchOptions
 
     addresses = tuple(parse_address_argument(text) for text in trigger_sources or () if text != "none")
-    return SwitchOptions(wait, timeout_s, force, addresses if trigger_sources else None, max_fee)
+    return SwitchOptions(
+        wait and not is_for_safe(), timeout_s, force, addresses if trigger_sources else None, max_fee
+    )

@@ -16,6 +16,7 @@ from hourglass.chain.calls import CancelExecution
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.safe_mode import is_simulated
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer, mark_last_call_rerun_safe
 from hourglass.cli.insurance.executions import print_fee
@@ -107,6 +108,12 @@ class StreamMover:
             moving.append(stream.start)
         if not moving:
             return outcomes
+        if is_simulated():
+            # Operators cannot serve an execution that exists only in the batch. The next run cancels the old ones.
+            detail = "run this command again after the Safe has executed the batch, to cancel it"
+            return outcomes + [
+                Handover(old.execution_id, "kept", replacements[old.payload], detail) for old in moving
+            ]
         print_note(f"Waiting for the first certified values of version {self.latest.version}.")
         waiting = self._live_payloads({old.payload for old in moving}, timeout_s)
         live = await await_with_progress("Handing over the streams", waiting)

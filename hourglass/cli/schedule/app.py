@@ -8,7 +8,7 @@ import typer
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.arguments import CreatorOption, parse_address_argument, parse_payload
-from hourglass.cli.common.context import AccountContext, Context
+from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
@@ -134,7 +134,7 @@ async def create(
 
 @app.command(name="list")
 async def list_(
-    context: Context,
+    context: AccountContext,
     all: Annotated[
         bool, typer.Option("--all", help="Include ended schedules and other accounts' schedules.")
     ] = False,
@@ -159,7 +159,7 @@ async def list_(
 
 
 @app.command(name="show")
-async def show_(context: Context, address: ScheduleAddress, output: Output = Format.table) -> None:
+async def show_(context: AccountContext, address: ScheduleAddress, output: Output = Format.table) -> None:
     """Show a schedule's settings, next occurrence, recent executions, and missed occurrences with their reasons."""
     account = await open_schedule_account(await context.payer())
     schedules, deliveries = account.schedules, await open_deliveries(account.chain, account.network.chain)

@@ -20,12 +20,13 @@ from hourglass.cli.common.arguments import (
     parse_hex_option,
     parse_payload,
 )
-from hourglass.cli.common.context import AccountContext, Context
+from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import NetworkOrNone, load_network_if_any
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.safe_mode import is_for_safe
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.workflow.graph import graph
@@ -90,7 +91,7 @@ app.command()(graph)
 
 @app.command()
 async def register(
-    context: Context,
+    context: AccountContext,
     spec: WorkflowSpecArgument,
     trigger_source: Annotated[
         list[str] | None,
@@ -171,7 +172,7 @@ async def register(
 
 @app.command()
 async def execute(
-    context: Context,
+    context: AccountContext,
     name: Annotated[str, typer.Argument(help="The name under which the workflow was registered.")],
     input: Annotated[
         str, typer.Option("--input", "-i", help="The payload: text, 0x-prefixed hex, or @FILE.")
@@ -209,7 +210,7 @@ async def execute(
     else:
         starting = start_execution(payer, name, payload, creator_address, max_fee)
         execution_id = await await_with_progress(f"Starting {name}", starting)
-    if wait:
+    if wait and not is_for_safe():
         print_note(f"Execution 0x{execution_id.hex()} has started.")
         raise typer.Exit(await wait_for_end(payer.chain, execution_id, patience_s, output))
     show_record(output, {"execution": "0x" + execution_id.hex()})

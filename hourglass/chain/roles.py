@@ -1,0 +1,52 @@
+"""The state machine's roles, and the accounts that hold them."""
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.port import ChainLog
+from hourglass.common.keccak import keccak
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber
+
+ROLES = {
+    "admin": bytes(WORD_BYTES),
+    "upgrader": keccak(b"UPGRADER_ROLE"),
+    "pauser": keccak(b"PAUSER_ROLE"),
+    "fee-manager": keccak(b"FEE_MANAGER_ROLE"),
+    "workflow-creator": keccak(b"WORKFLOW_CREATOR_ROLE"),
+    "trigger-source": keccak(b"TRIGGER_SOURCE_ROLE"),
+}
+"""The role IDs, by the names that commands use."""
+
+
+def role_name(role: bytes) -> str:
+    """Return a role's name, or its ID if the state machine has no such role."""
+    return next((name for name, known in ROLES.items() if known == role), "0x" + role.hex())
+
+
+async def has_role(chain: EvmChain, role: bytes, account: Address) -> bool:
+    """Return True if the account has this role in the state machine."""
+    return bool((await chain.view(chain.machine, chain.state_machine, "hasRole", role, str(account)))[0])
+
+
+async def role_holders(chain: EvmChain, role: bytes | None = None) -> list[tuple[bytes, Address]]:
+    """Return the current (role, account) pairs, of one role or of all. Raises ChainError."""
+    logs = await logs_since_start(
+        chain, chain.state_machine, (chain.machine.event_topic("RoleGranted"), role)
+    )
+    granted = dict.fromkeys((log.topics[1], Address(log.topics[2][-ADDRESS_BYTES:])) for log in logs)
+    return [pair for pair in granted if await has_role(chain, *pair)]
+
+
+async def logs_since_start(
+    chain: EvmChain, emitter: Address, topics: tuple[bytes | None, ...]
+) -> list[ChainLog]:
+    """Return a contract's matching logs since the state machine's deployment. Raises ChainError."""
+
+    async def read(first: BlockNumber, last: BlockNumber) -> tuple[ChainLog, ...]:
+        return await chain.logs_matching(emitter, topics, first, last)
+
+    blocks = await chain.start_block(), (await chain.head()).number
+    return [
+        log
+        async for _, logs in read_in_ranges(read, *blocks, size=sparse_search_range_size())
+        for log in logs
+    ]

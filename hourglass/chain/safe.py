@@ -1,0 +1,137 @@
+"""Encodes batches of calls for a Safe multisig: as a MultiSend call, and as a Transaction Builder file. No I/O."""
+
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from hourglass.chain.codec import Contract
+from hourglass.common.keccak import keccak
+from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address
+
+MULTI_SEND_ADDRESSES = tuple(
+    map(
+        Address.parse,
+        (
+            "0x9641d764fc13c8B624c04430C7356C1C7C8102e2",
+            "0x40A2aCCbd92BCA938b02010E17A5b8929b49130D",
+            "0xA1dabEF33b3B82c7814B6D82A79e50F4AC44102B",
+        ),
+    )
+)
+"""The addresses of `MultiSendCallOnly` 1.4.1 and 1.3.0, from github.com/safe-global/safe-deployments."""
+CALL, DELEGATE_CALL = 0, 1
+MAX_BATCH_GAS = 15_000_000
+"""The gas of one batch's calls. It leaves room for the Safe's own work below the limit of EIP-7825."""
+MAX_BATCH_BYTES = 120_000
+"""The calldata of one batch's calls. Mempools reject transactions above 128 KiB."""
+_TRANSACTION = "address,uint256,bytes,uint8,uint256,uint256,uint256,address,address"
+
+
+def _function(name: str, inputs: str = "", outputs: str = "") -> dict[str, Any]:
+    def parameters(types: str) -> list[dict[str, str]]:
+        return [{"name": "", "type": abi_type} for abi_type in types.split(",") if abi_type]
+
+    return {"type": "function", "name": name, "inputs": parameters(inputs), "outputs": parameters(outputs)}
+
+
+SAFE = Contract(
+    [
+        _function("getOwners", outputs="address[]"),
+        _function("getThreshold", outputs="uint256"),
+        _function("nonce", outputs="uint256"),
+        _function("approveHash", "bytes32"),
+        _function("getTransactionHash", f"{_TRANSACTION},uint256", "bytes32"),
+        _function("execTransaction", f"{_TRANSACTION},bytes", "bool"),
+        _function("multiSend", "bytes"),
+    ],
+    b"",
+)
+"""The subset of the Safe and MultiSend ABIs that this package uses."""
+
+
+@dataclass(frozen=True, slots=True)
+class SafeCall:
+    """One call of a batch."""
+
+    to: Address
+    value_wei: int
+    data: bytes
+    function: str = ""
+    description: str = ""
+    gas: int = 0
+    """The gas that the call used in the simulation."""
+
+
+def split_into_batches(calls: Sequence[SafeCall]) -> list[list[SafeCall]]:
+    """Split calls, in order, into the fewest batches that each fit into one transaction."""
+    batches: list[list[SafeCall]] = []
+    for call in calls:
+        joined = [*batches[-1], call] if batches else []
+        gas, size = sum(each.gas for each in joined), sum(len(_pack(each)) for each in joined)
+        if joined and gas <= MAX_BATCH_GAS and size <= MAX_BATCH_BYTES:
+            batches[-1] = joined
+        else:
+            batches.append([call])
+    return batches
+
+
+def transaction_fields(calls: Sequence[SafeCall], multi_send: Address) -> tuple[Any, ...]:
+    """Return the arguments that `getTransactionHash` and `execTransaction` share, for one atomic transaction.
+
+    As in the Transaction Builder, a single call does not use MultiSend. Without `safeTxGas` and a gas refund, the
+    Safe reverts if a call fails.
+    """
+    no_refund = 0, 0, 0, str(ZERO_ADDRESS), str(ZERO_ADDRESS)
+    if len(calls) == 1:
+        return str(calls[0].to), calls[0].value_wei, calls[0].data, CALL, *no_refund
+    data = SAFE.encode_call("multiSend", b"".join(map(_pack, calls)))
+    return str(multi_send), 0, data, DELEGATE_CALL, *no_refund
+
+
+def approved_signatures(owners: Sequence[Address]) -> bytes:
+    """Return the signatures of owners that have called `approveHash`."""
+    return b"".join(
+        owner.rjust(WORD_BYTES, b"\0") + bytes(WORD_BYTES) + b"\1" for owner in sorted(map(bytes, owners))
+    )
+
+
+def builder_file(
+    chain_id: int, safe: Address, calls: Sequence[SafeCall], description: str, created_at_s: int
+) -> dict[str, Any]:
+    """Return the contents of a file that the Safe's Transaction Builder imports."""
+    meta = {"name": None, "description": description, "createdFromSafeAddress": str(safe)}
+    transactions = [
+        {
+            "to": str(call.to),
+            "value": str(call.value_wei),
+            "data": "0x" + call.data.hex(),
+            "contractMethod": None,
+            "contractInputsValues": None,
+        }
+        for call in calls
+    ]
+    file = {
+        "version": "1.0",
+        "chainId": str(chain_id),
+        "createdAt": 1000 * created_at_s,
+        "meta": meta,
+        "transactions": transactions,
+    }
+    # The Transaction Builder warns about a file without this checksum, which does not cover the name.
+    checksum = "0x" + keccak(_checksum_text(file).encode()).hex()
+    return file | {"meta": meta | {"name": "Hourglass", "checksum": checksum}}
+
+
+def _pack(call: SafeCall) -> bytes:
+    numbers = call.value_wei.to_bytes(WORD_BYTES, "big") + len(call.data).to_bytes(WORD_BYTES, "big")
+    return bytes([CALL]) + bytes(call.to) + numbers + call.data
+
+
+def _checksum_text(value: Any) -> str:
+    if isinstance(value, list):
+        return f"[{','.join(map(_checksum_text, value))}]"
+    if isinstance(value, dict):
+        keys = sorted(value)
+        return "{" + _checksum_text(keys) + "".join(f"{_checksum_text(value[key])}," for key in keys) + "}"
+    return json.dumps(value, ensure_ascii=False)

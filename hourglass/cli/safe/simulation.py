@@ -1,0 +1,189 @@
+"""Collects the calls that a command makes for a Safe, and shows the command the state after those calls.
+
+Every RPC connection that the command opens reads the real chain until the first call on that chain. From then on, it
+reads a fork on which the calls have been executed. The command itself runs unchanged.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from hourglass.chain.config import ConnectionConfig
+from hourglass.chain.endpoints.opening import chain_id_of, open_endpoints
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
+from hourglass.chain.safe import (
+    MULTI_SEND_ADDRESSES,
+    SAFE,
+    SafeCall,
+    approved_signatures,
+    split_into_batches,
+    transaction_fields,
+)
+from hourglass.cli.common.sending import ADD_TO_BATCH
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.safe.fork import Fork
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+
+SIGNING_TIME_S = 1
+"""The time by which the verification runs later than the simulation, to detect IDs that depend on the block."""
+
+
+@dataclass(frozen=True, slots=True)
+class Batch:
+    """Calls that a Safe has executed on the fork as one transaction."""
+
+    chain_id: int
+    calls: Sequence[SafeCall]
+    gas: int
+    block: int
+    """The real block whose state the simulation used."""
+    part: int
+    parts: int
+    """The number of batches on this chain. It is 1 unless the calls exceed the limits of one transaction."""
+
+
+@dataclass(slots=True)
+class SimulatedChain:
+    """A fork, and the Safe's calls on it."""
+
+    chain_id: int
+    safe: Address
+    fork: Fork
+    calls: list[SafeCall] = field(default_factory=list)
+    _events: list[tuple[str, ...]] = field(default_factory=list)
+
+    async def add(self, call: SafeCall) -> str:
+        """Execute a call from the Safe, and return its hash on the fork. Raises RpcRefusedError if it reverts."""
+        receipt = await self.fork.execute(self.safe, call.to, call.data, call.value_wei)
+        self.calls.append(replace(call, gas=int(receipt["gasUsed"], 16)))
+        self._events += self._events_of(receipt)
+        return str(receipt["transactionHash"])
+
+    async def verify(self) -> list[Batch]:
+        """Execute the calls again, as the Safe's owners would: through `execTransaction` and MultiSend.
+
+        Raises ConfigError if a batch reverts, or if it emits other events than the calls did one by one.
+        """
+        await self.fork.rewind()
+        await self.fork.anvil.increase_time(SIGNING_TIME_S)
+        parts, batches, events = split_into_batches(self.calls), [], []
+        for number, calls in enumerate(parts, 1):
+            try:
+                receipt = await self._execute_as_owners(calls)
+            except RpcRefusedError as error:
+                raise ConfigError(
+                    Reason.CALL_REFUSED,
+                    f"On chain {self.chain_id}, the calls succeed one by one, but {self.safe} cannot execute them "
+                    f"as one transaction: {error}. Check the Safe's transaction guard. No file was written.",
+                ) from error
+            events += self._events_of(receipt)
+            gas = int(receipt["gasUsed"], 16)
+            batches.append(Batch(self.chain_id, calls, gas, self.fork.block, number, len(parts)))
+        if events != self._events:
+            raise invalid_config_error(
+                f"On chain {self.chain_id}, the calls have other effects as one transaction of {self.safe} than "
+                "one by one, so no file was written. Run the command with a key instead."
+            )
+        return batches
+
+    async def _execute_as_owners(self, calls: Sequence[SafeCall]) -> dict[str, Any]:
+        rpc, safe = self.fork.anvil.rpc, self.safe
+        fields = transaction_fields(calls, await self._multi_send() if len(calls) > 1 else ZERO_ADDRESS)
+        owners = (await _view(rpc, safe, "getOwners"))[: await _view(rpc, safe, "getThreshold")]
+        nonce = await _view(rpc, safe, "nonce")
+        digest = await _view(rpc, safe, "getTransactionHash", *fields, nonce)
+        for owner in owners[1:]:  # the Safe counts the sender's approval without this call
+            await self.fork.execute(owner, safe, SAFE.encode_call("approveHash", digest))
+        data = SAFE.encode_call("execTransaction", *fields, approved_signatures(owners))
+        return await self.fork.execute(owners[0], safe, data)
+
+    async def _multi_send(self) -> Address:
+        for address in MULTI_SEND_ADDRESSES:
+            if await self.fork.anvil.request("eth_getCode", str(address), "latest") != "0x":
+                return address
+        raise invalid_config_error(
+            f"Chain {self.chain_id} has no MultiSendCallOnly contract at {MULTI_SEND_ADDRESSES[0]}, so a Safe "
+            "cannot execute a batch there. Deploy Safe's contracts on that chain."
+        )
+
+    def _events_of(self, receipt: dict[str, Any]) -> list[tuple[str, ...]]:
+        """Return the emitters and topics of a receipt's logs, without those of the Safe itself."""
+        logs = [log for log in receipt["logs"] if Address.parse(log["address"]) != self.safe]
+        return [(log["address"], *log["topics"]) for log in logs]
+
+
+@dataclass(slots=True)
+class Simulation:
+    """The simulated chains of one command."""
+
+    safe: Address
+    stack: AsyncExitStack
+    chains: dict[int, SimulatedChain] = field(default_factory=dict)
+    _locks: defaultdict[int, asyncio.Lock] = field(default_factory=lambda: defaultdict(asyncio.Lock))
+
+    def wrap(self, config: ConnectionConfig, real: RpcConnection) -> RpcConnection:
+        """Return a connection that reads `real` until the command adds a call on that chain."""
+        return _Connection(self, config, real)
+
+    async def add(self, config: ConnectionConfig, call: SafeCall) -> str:
+        """Add a call to a chain's batch. Raises RpcRefusedError if it reverts, ConfigError or ChainError."""
+        async with self._locks[config.chain_id]:
+            if config.chain_id not in self.chains:
+                # The fork has its own connection, because the command may close its connection early.
+                real = await open_endpoints(config, self.stack, monotonic=True, lazy=True)
+                assert isinstance(real, _Connection)
+                await self._require_safe(real.real, config.chain_id)
+                fork = await self.stack.enter_async_context(Fork.start(real.real, config.chain_id))
+                self.chains[config.chain_id] = SimulatedChain(config.chain_id, self.safe, fork)
+            return await self.chains[config.chain_id].add(call)
+
+    async def _require_safe(self, rpc: RpcConnection, chain_id: int) -> None:
+        try:
+            is_safe = await _view(rpc, self.safe, "getThreshold") > 0
+        except (RpcRefusedError, ValueError) as error:
+            if isinstance(error, RpcRefusedError) and not error.is_revert:
+                raise
+            is_safe = False
+        if not is_safe:
+            raise invalid_config_error(
+                f"--safe {self.safe} is not a Safe on chain {chain_id}. Check the address, or deploy the Safe there."
+            )
+
+
+@dataclass(slots=True)
+class _Connection:
+    simulation: Simulation
+    config: ConnectionConfig
+    real: RpcConnection
+    _chain_id: int | None = None
+
+    @property
+    def url(self) -> str:
+        return self.real.url
+
+    async def request(self, method: str, *parameters: Any) -> Any:
+        if method.startswith("eth_send"):
+            raise invalid_config_error(
+                "This step sends a transaction with a key, and --safe sends nothing. Run it without --safe."
+            )
+        if method != ADD_TO_BATCH and not self.simulation.chains:
+            return await self.real.request(method, *parameters)
+        # Some settings, such as `chain.eigenlayer`, do not state their chain's ID.
+        chain_id = self._chain_id = self._chain_id or await chain_id_of(self.real)
+        if method == ADD_TO_BATCH:
+            return await self.simulation.add(
+                self.config.model_copy(update={"chain_id": chain_id}), *parameters
+            )
+        if (chain := self.simulation.chains.get(chain_id)) is None:
+            return await self.real.request(method, *parameters)
+        return await chain.fork.request(self.real, method, parameters)
+
+
+async def _view(rpc: RpcConnection, to: Address, function: str, *arguments: Any) -> Any:
+    call = {"to": str(to), "data": "0x" + SAFE.encode_call(function, *arguments).hex()}
+    return SAFE.decode_result(function, bytes.fromhex((await rpc.request("eth_call", call, "latest"))[2:]))[0]

@@ -1,0 +1,99 @@
+"""`--safe`: commands write batches that a real Safe executes."""
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+from real_safe import RealSafe
+from safe_commands import SafeUser, functions
+from shared_chain import SharedChain
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.safe import MULTI_SEND_ADDRESSES
+from hourglass.errors import ConfigError, RevertedError
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.testing.deployment import DeploymentScript
+from hourglass.workflow.identifiers import PhaseIndex
+
+SOURCE = """
+from hourglass import Context, Workflow
+
+shop = Workflow("shop")
+shop.every("@daily")
+
+@shop.immediate(operator_set=1, threshold="66.67%", timeout=60, deliver_to="{consumer}")
+async def quote(ctx: Context) -> int:
+    return 1
+"""
+
+
+@pytest.fixture
+async def user(
+    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[SafeUser]:
+    """A Safe that may register workflows, in a folder with the workflow `w.py:shop`."""
+    async with shared_chain.as_deployed() as (anvil, deployed):
+        safe = await RealSafe.deploy(anvil)
+        script = await DeploymentScript.for_account(anvil, deployed.admin)
+        machine = "WorkflowStateMachine", deployed.state_machine, 200_000
+        script.call(*machine, "authorizeWorkflowCreator", str(safe.address), True)
+        await script.run()
+        (tmp_path / "w.py").write_text(SOURCE.format(consumer=deployed.releases))
+        monkeypatch.chdir(tmp_path)
+        yield SafeUser(safe, tmp_path, {"chain": deployed.settings(anvil.rpc_url, anvil.chain_id)})
+
+
+async def test_a_safe_registers_schedules_and_executes_a_workflow(user: SafeUser) -> None:
+    config = ChainConfig(**user.settings["chain"])
+    assert user.safe.multi_send == MULTI_SEND_ADDRESSES[0]
+    async with EvmChain.connect(config) as chain:
+        before = await chain.head()
+        answer = await user.propose("workflow", "register", "w.py:shop")
+        (batch,) = answer["batches"]
+        assert functions(batch) == ["registerWorkflow", "storeHashesOnly", "setConsumer"]
+        assert "another version" in batch["caveats"][0]
+        assert batch["calls"][1]["data"] in (user.folder / batch["calldata file"]).read_text()
+        assert await chain.head() == before
+
+        await user.safe.execute_file(batch["file"])
+        workflow = await chain.latest_workflow(user.safe.address, "shop")
+        assert workflow is not None
+        assert answer["expected"]["workflow id"] == "0x" + workflow.workflow_id.hex()
+        deliveries = await open_deliveries(chain, config)
+        assert deliveries is not None
+        consumer = await deliveries.get_consumer(workflow.workflow_id, PhaseIndex(0))
+        assert consumer is not None
+        assert str(consumer.account) == config.releases
+        assert (await user.propose("workflow", "register", "w.py:shop"))["batches"] == []
+
+        created = await user.do("schedule", "create", "w.py:shop", "--deposit", "1")
+        assert functions(created["batches"][0]) == ["create", "setStarter"]
+        assert await chain.balance(user.safe.address) == 9 * 10**18
+
+    # No operator runs, so the command would time out if it waited.
+    ran = await user.run("workflow", "execute", "shop", *user.options)
+    assert ran.exit_code == 0
+    assert ran.stdout.startswith("Expected once the Safe has executed")
+    assert "Nothing was sent" in ran.stdout
+    assert "has started" not in ran.output
+
+
+async def test_nothing_is_written_for_calls_that_would_fail(user: SafeUser) -> None:
+    register = "workflow", "register", "w.py:shop"
+    stranger = SafeUser(await RealSafe.deploy(user.safe.chain), user.folder, user.settings)
+    with pytest.raises(RevertedError, match="AccessControlUnauthorizedAccount"):
+        await stranger.propose(*register)
+    with pytest.raises(ConfigError, match="is not a Safe on chain"):
+        await user.run(*register, "--safe", str(user.safe.owners[0].address))
+    with pytest.raises(ConfigError, match="--safe-dir needs --safe"):
+        await user.run(*register, "--safe-dir", "batches")
+    with pytest.raises(ConfigError, match="only one of them"):
+        await user.propose(*register, "--key", "key")
+
+    # The Releases contract is no MultiSend, so the calls succeed only one by one.
+    code = await user.safe.chain.request("eth_getCode", user.settings["chain"]["releases"], "latest")
+    await user.safe.chain.request("anvil_setCode", str(user.safe.multi_send), code)
+    with pytest.raises(ConfigError, match=r"cannot execute them as one transaction: .*GS013"):
+        await user.propose(*register)
+    assert not list(user.folder.rglob("safe-*"))
