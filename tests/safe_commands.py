@@ -10,7 +10,19 @@ import yaml
 from real_safe import RealSafe
 from typer.testing import CliRunner, Result
 
+from hourglass.chain.calls import Account
 from hourglass.cli.app import app
+from hourglass.testing.deployment import DeploymentScript
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+
+DELAY_S = 3_600
+
+
+def deploy_timelock(script: DeploymentScript, safe: RealSafe) -> Address:
+    """Queue a timelock in which only the Safe proposes and executes."""
+    return script.deploy(
+        "TimelockController", DELAY_S, [str(safe.address)], [str(safe.address)], str(ZERO_ADDRESS)
+    )
 
 
 @dataclass
@@ -32,6 +44,13 @@ class SafeUser:
         ran = await self.run(*words, "-o", "json")
         assert ran.exit_code == code, ran.output
         return json.loads(ran.stdout)
+
+    def key_file(self, account: Account) -> str:
+        """Write the key of an account that is not an owner of the Safe, and return the path."""
+        file = self.folder / f"{account.address}.key"
+        file.write_text(account.secret.hex())
+        file.chmod(0o600)
+        return str(file)
 
     @property
     def options(self) -> tuple[str, ...]:

@@ -217,6 +217,8 @@ class ChainConfig(TransactionsConfig, ConnectionConfig):
     """Address of the `Releases` contract. Authors announce their releases in it, and agents poll it for the creators
     that they accept.
     """
+    guard: ChecksummedAddress | None = None
+    """Address of the AVS's `Guard`, for `hourglass guardian`. Default: the guard of `deliveries`."""
     eigenlayer: EigenLayerConfig | None = None
     """Access to EigenLayer's core contracts. EigenLayer's verifier stores only the roots of operator tables, so nodes
     rebuild the tables from the core contracts. On Ethereum and Sepolia, nodes detect that verifier automatically. On

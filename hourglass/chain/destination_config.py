@@ -57,6 +57,8 @@ class WatchedChainConfig(ConnectionConfig):
 class OtherChainConfig(TransactionsConfig, WatchedChainConfig):
     """A destination chain on which a node or a command also sends transactions."""
 
+    guard: ChecksummedAddress | None = None
+    """Address of the AVS's `Guard` on the destination chain. Default: the guard of `deliveries`."""
     key: KeyConfig | None = None
     """Key of the account that pays for gas on the destination chain. Default: the key used on the source chain."""
     budget_ether_per_day: float = Field(default=0.1, gt=0)

@@ -76,6 +76,16 @@ SECTIONS = {
             "Trust a discovered file or folder that belongs to another user or references external secrets.",
         ),
     },
+    "Owners and guardians": {
+        "admin": CommandEntry(
+            "hourglass.cli.admin.app:app",
+            "Pause the state machine, and manage roles, trusted starters and timelock operations.",
+        ),
+        "guardian": CommandEntry(
+            "hourglass.cli.admin.guardian:app",
+            "Stop and resume deliveries and feeds on every chain, and veto new versions.",
+        ),
+    },
     "Node operators": {
         "agent": CommandEntry(
             "hourglass.cli.nodes.agent:app", "Run an operator's agent, and review the releases it runs."

@@ -1,0 +1,1 @@
+"""The commands of an AVS's owner and guardian."""

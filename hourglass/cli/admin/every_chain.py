@@ -1,0 +1,104 @@
+"""Runs one step on all of a network's chains at once."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Annotated, Any
+
+import typer
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.output import Format, print_error, print_rows
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import Payer, create_payer
+from hourglass.errors import HourglassError
+from hourglass.extensions.delivery.contracts.guards import read_guard_address
+from hourglass.secrets.redaction import redact
+from hourglass.workflow.identifiers import Address
+
+Row = dict[str, Any]
+ChainsOption = Annotated[
+    list[int] | None,
+    typer.Option("--chain", metavar="ID", help="Act only on this chain. Repeatable. Default: every chain."),
+]
+
+
+@dataclass(frozen=True, slots=True)
+class Site:
+    """One of a network's chains. Connecting to it needs no other chain."""
+
+    context: Context
+    chain: EvmChain
+
+    @classmethod
+    async def connect(cls, context: Context, chain_id: int | None) -> "Site":
+        """Connect to a chain, by default the state machine's. Raises ConfigError or ChainError."""
+        if chain_id is None or chain_id == context.network.chain.chain_id:
+            return cls(context, await context.chain())
+        chain = (await context.connect_remote_deliveries(chain_id)).chain
+        await chain.check_chain_id()
+        return cls(context, chain)
+
+    @property
+    def is_source(self) -> bool:
+        """True for the state machine's chain."""
+        return self.chain.chain_id == self.context.network.chain.chain_id
+
+    async def guard(self) -> DeployedContract | None:
+        """Return the guard that the network file names, or else the guard of the chain's deliveries contract."""
+        context = self.context
+        config = context.network.chain if self.is_source else context.destination_chain(self.chain.chain_id)
+        address = None if config.guard is None else Address.parse(config.guard)
+        if address is None and config.deliveries is not None:
+            address = await read_guard_address(self.chain, Address.parse(config.deliveries))
+        return None if address is None else DeployedContract(self.chain, address, load_contract("Guard"))
+
+
+def payer_on(site: Site) -> Payer:
+    """Return a payer for the command's account on a chain."""
+    context = site.context
+    other = None if site.is_source else context.destination_chain(site.chain.chain_id)
+    return create_payer(context.account, site.chain, context.network, other)
+
+
+async def on_every_chain(
+    context: Context, only: list[int] | None, step: Callable[[Site], Awaitable[Row]]
+) -> list[Row]:
+    """Run a step on each chain concurrently, and return a row per chain. A failed step has the state `failed`.
+
+    Each outcome is printed as soon as it is known, so a slow or failing chain delays no other.
+    """
+    network = context.network
+    every = [network.chain.chain_id, *(chain.chain_id for chain in network.chains)]
+    for chain_id in set(only or ()) - {network.chain.chain_id}:
+        context.destination_chain(chain_id)
+
+    async def run(chain_id: int) -> Row:
+        try:
+            row = await step(await Site.connect(context, chain_id))
+        except HourglassError as error:
+            print_error(str(error), f"Chain {chain_id}:")
+            return {"chain": chain_id, "state": "failed", "error": redact(error.detail)}
+        print_note(f"Chain {chain_id}: {row['state']}.")
+        return {"chain": chain_id, **row}
+
+    # Even an unexpected error must not cancel the steps on the other chains.
+    outcomes = await asyncio.gather(*map(run, dict.fromkeys(only or every)), return_exceptions=True)
+    rows = []
+    for outcome in outcomes:
+        if isinstance(outcome, BaseException):
+            raise outcome
+        rows.append(outcome)
+    return rows
+
+
+def finish(rows: list[Row], output: Format) -> None:
+    """Print the chains' rows, and exit with 1 if a chain failed."""
+    columns = dict.fromkeys((name for row in rows for name in row), "")
+    print_rows(output, "", [columns | row for row in rows])
+    if any(row["state"] == "failed" for row in rows):
+        raise typer.Exit(Exit.FAILED)

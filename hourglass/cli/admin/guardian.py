@@ -1,0 +1,157 @@
+"""`hourglass guardian`: stops and resumes deliveries and feeds, and vetoes new versions."""
+
+from typing import Annotated
+
+import typer
+
+from hourglass.chain.codec import load_contract
+from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.timelock import Timelock
+from hourglass.cli.admin.every_chain import ChainsOption, Row, Site, finish, on_every_chain, payer_on
+from hourglass.cli.common.arguments import parse_address_argument, parse_hex_option
+from hourglass.cli.common.context import AccountContext, Context
+from hourglass.cli.common.output import Format, Output, format_timestamp
+from hourglass.cli.common.timelocked import send_as_owner
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.extensions.delivery.contracts.guards import read_optional
+from hourglass.workflow.identifiers import WORD_BYTES
+
+app = typer.Typer()
+NO_POLICY = "no such policy"
+
+
+@app.command()
+async def stop(context: AccountContext, chain: ChainsOption = None, output: Output = Format.table) -> None:
+    """Stop all guarded deliveries and feeds, on every chain at once. Only the owner can resume them.
+
+    The command does not ask for confirmation. A chain that fails does not delay the others. Exits with 1 if a chain
+    could not be stopped or has no guard.
+    """
+    _ = context.account  # ask for a keystore's password once, before the chains start
+
+    async def step(site: Site) -> Row:
+        guard = await _require_guard(site)
+        if await guard.read_one("stopped"):
+            return {"state": "already stopped", "guard": str(guard.address)}
+        await payer_on(site).send(guard.build_call("stop"), "Stopping")
+        return {"state": "stopped", "guard": str(guard.address)}
+
+    finish(await on_every_chain(context, chain, step), output)
+
+
+@app.command()
+async def resume(context: AccountContext, chain: ChainsOption = None, output: Output = Format.table) -> None:
+    """Resume deliveries and feeds, as the guard's owner.
+
+    If the owner is a timelock, the first run schedules the call, and a run after the delay executes it. Values and
+    executions from before the resumption stay unusable. Exits with 1 if a chain fails.
+    """
+    _ = context.account
+
+    async def step(site: Site) -> Row:
+        guard = await _require_guard(site)
+        if not await guard.read_one("stopped"):
+            return {"state": "already running"}
+        taken = await send_as_owner(
+            payer_on(site), await guard.read_one("owner"), [guard.build_call("resume")]
+        )
+        return taken.fields() | ({"state": "running"} if taken.is_done else {})
+
+    finish(await on_every_chain(context, chain, step), output)
+
+
+@app.command()
+async def replace(
+    context: AccountContext,
+    guardian: Annotated[str, typer.Argument(metavar="ADDRESS", help="The new guardian.")],
+    chain: ChainsOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Replace the guardian, as the guard's owner. With a timelock, run the command again after the delay."""
+    address, _ = parse_address_argument(guardian), context.account
+
+    async def step(site: Site) -> Row:
+        guard = await _require_guard(site)
+        if await guard.read_one("guardian") == address:
+            return {"state": "unchanged"}
+        call = guard.build_call("setGuardian", str(address))
+        return (await send_as_owner(payer_on(site), await guard.read_one("owner"), [call])).fields()
+
+    finish(await on_every_chain(context, chain, step), output)
+
+
+@app.command()
+async def veto(
+    context: AccountContext,
+    policy: Annotated[
+        str, typer.Argument(metavar="ADDRESS", help="A trust policy, or a consumer or feed that has one.")
+    ],
+    revoke: Annotated[
+        str | None,
+        typer.Option(metavar="HASH", help="Also stop trusting this definition hash, even if it is in use."),
+    ] = None,
+    chain: ChainsOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Drop a trust policy's pending version, and block proposals until the policy's owner allows them again.
+
+    Acts on every chain that has a policy or a consumer at this address. Exits with 1 if a chain fails.
+    """
+    address, _ = parse_address_argument(policy), context.account
+    revoked = None if revoke is None else parse_hex_option(revoke, "--revoke")
+    if revoked is not None and len(revoked) != WORD_BYTES:
+        raise invalid_config_error(f"--revoke {revoke}: expected 0x and 64 hexadecimal digits.")
+
+    async def step(site: Site) -> Row:
+        found = await read_optional(site.chain, "GuardedPriceFeed", address, "policy") or address
+        if await read_optional(site.chain, "TrustPolicy", found, "guard") is None:
+            return {"state": NO_POLICY}
+        contract = DeployedContract(site.chain, found, load_contract("TrustPolicy"))
+        pending, _ = await contract.read("pending")
+        is_trusted = revoked is not None and await contract.read_one("isTrusted", revoked)
+        # `revoke` reverts for a hash that is not trusted on this chain, and the veto must happen anyway.
+        call = contract.build_call("revoke", revoked) if is_trusted else contract.build_call("veto")
+        await payer_on(site).send(call, "Vetoing")
+        dropped = "0x" + pending.hex() if any(pending) else ""
+        return {"state": "revoked" if is_trusted else "vetoed", "policy": str(found), "dropped": dropped}
+
+    rows = await on_every_chain(context, chain, step)
+    if all(row["state"] == NO_POLICY for row in rows):
+        raise invalid_config_error(
+            f"{address} is neither a trust policy nor a consumer with one, on any chain."
+        )
+    finish(rows, output)
+
+
+@app.command()
+async def status(context: Context, chain: ChainsOption = None, output: Output = Format.table) -> None:
+    """Show each chain's guard: its state, guardian and owner. Exits with 1 if a chain fails or has no guard."""
+
+    async def step(site: Site) -> Row:
+        guard = await _require_guard(site)
+        stopped, guardian, owner, resumed_at = [
+            await guard.read_one(view) for view in ("stopped", "guardian", "owner", "resumedAt")
+        ]
+        timelock = await Timelock.find(site.chain, owner)
+        resumes_at = timelock and (await timelock.operation([guard.build_call("resume")])).ready_at
+        return {
+            "state": "stopped" if stopped else "running",
+            "guard": str(guard.address),
+            "guardian": str(guardian),
+            "guardian's ether": f"{await site.chain.balance(guardian) / 10**18:.4g}",
+            "owner": str(owner),
+            "owner's delay": "none" if timelock is None else f"{await timelock.delay_s()} s",
+            "last resumed": format_timestamp(resumed_at) if resumed_at else "",
+            "can resume at": format_timestamp(resumes_at) if resumes_at else "",
+        }
+
+    finish(await on_every_chain(context, chain, step), output)
+
+
+async def _require_guard(site: Site) -> DeployedContract:
+    if (guard := await site.guard()) is None:
+        raise invalid_config_error(
+            f"Chain {site.chain.chain_id} has no guard: its deliveries contract has none, and the network file "
+            "sets no `guard` for it."
+        )
+    return guard

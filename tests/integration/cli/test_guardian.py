@@ -1,0 +1,146 @@
+"""`hourglass guardian` on two chains, whose guards a real Safe owns through timelocks."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import TestServer
+from effort import PATIENCE
+from real_safe import RealSafe
+from safe_commands import DELAY_S, SafeUser, deploy_timelock
+from shared_chain import SharedChain
+
+from hourglass.certificate.digests import definition_hash, phase_definition_tuple
+from hourglass.chain.calls import Account
+from hourglass.chain.codec import load_contract
+from hourglass.errors import ConfigError
+from hourglass.testing.anvil import Anvil
+from hourglass.testing.chain_under_test import TWO_PHASES
+from hourglass.testing.deployment import DeploymentScript
+from hourglass.workflow.identifiers import Address
+
+NEWCOMER = str(Address(b"\x61" * 20))
+
+
+@dataclass
+class Guarded:
+    user: SafeUser
+    safes: tuple[RealSafe, ...]
+    guards: list[Address]
+    guardian: Account
+
+    async def as_guardian(self, *words: str, code: int = 0) -> Any:
+        return await self.user.ask("guardian", *words, "--key", self.user.key_file(self.guardian), code=code)
+
+    async def as_owner(self, *words: str) -> list[str]:
+        answer = await self.user.propose("guardian", *words)
+        for batch in answer["batches"]:
+            safe = next(safe for safe in self.safes if safe.chain.chain_id == batch["chain id"])
+            await safe.execute_file(batch["file"])
+        return states(answer["expected"])
+
+    async def pass_the_delay(self) -> None:
+        for safe in self.safes:
+            await safe.chain.increase_time(DELAY_S)
+
+    async def is_stopped(self, index: int) -> bool:
+        call = {
+            "to": str(self.guards[index]),
+            "data": "0x" + load_contract("Guard").encode_call("stopped").hex(),
+        }
+        return bool(int(await self.safes[index].chain.request("eth_call", call, "latest"), 16))
+
+
+def states(rows: list[dict[str, Any]]) -> list[str]:
+    return [row["state"] for row in rows]
+
+
+@pytest.fixture
+async def guarded(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Guarded]:
+    """The source chain's guard is found through its deliveries contract, and the other is named in the settings."""
+    async with shared_chain.as_deployed() as (home, deployed), Anvil.start(chain_id=8_453) as there:
+        first = await RealSafe.deploy(home)
+        safes, guards, guardian = (first, await RealSafe.deploy(there, first.owners)), [], home.accounts[5]
+        chain = deployed.settings(home.rpc_url, home.chain_id) | {"reports": str(deployed.releases)}
+        for safe in safes:
+            script = await DeploymentScript.for_account(safe.chain, deployed.admin)
+            guards.append(script.deploy("Guard", str(deploy_timelock(script, safe)), str(guardian.address)))
+            if safe is first:
+                chain["deliveries"] = str(
+                    script.deploy("GuardedDeliveries", chain["state_machine"], str(guards[0]))
+                )
+            await script.run()
+        other = {"chain_id": 8_453, "rpc_url": there.rpc_url, "deliveries": NEWCOMER, "guard": str(guards[1])}
+        yield Guarded(SafeUser(first, tmp_path, {"chain": chain, "chains": [other]}), safes, guards, guardian)
+
+
+async def test_the_guardian_stops_both_chains_and_only_the_owner_resumes(guarded: Guarded) -> None:
+    user = guarded.user
+    assert states(await guarded.as_guardian("stop")) == ["stopped"] * 2
+    assert states(await guarded.as_guardian("stop")) == ["already stopped"] * 2
+    refused = await guarded.as_guardian("resume", code=1)
+    assert all("may not propose" in row["error"] for row in refused)
+
+    assert await guarded.as_owner("resume") == ["scheduled"] * 2
+    assert await guarded.as_owner("replace", NEWCOMER) == ["scheduled"] * 2
+    assert await guarded.as_owner("resume") == ["waiting"] * 2
+    shown = await user.ask("guardian", "status")
+    assert all(row["state"] == "stopped" and row["can resume at"] for row in shown)
+    assert len(await user.ask("admin", "operations", "--chain", "8453")) == 2
+
+    await guarded.pass_the_delay()
+    assert await guarded.as_owner("resume") == ["running"] * 2
+    assert await guarded.as_owner("replace", NEWCOMER) == ["done"] * 2
+    assert states(await guarded.as_guardian("stop", code=1)) == ["failed"] * 2
+    shown = await user.ask("guardian", "status")
+    assert [(row["state"], row["guardian"]) for row in shown] == [("running", NEWCOMER)] * 2
+
+
+@pytest.mark.parametrize("silent", [0, 1])
+async def test_a_silent_chain_does_not_delay_the_stop_of_the_other(guarded: Guarded, silent: int) -> None:
+    released = asyncio.Event()
+
+    async def hang(_: web.Request) -> web.Response:
+        await released.wait()
+        return web.Response(status=503)
+
+    application, settings = web.Application(), guarded.user.settings
+    application.router.add_post("/", hang)
+    async with TestServer(application) as server:
+        entry = (settings["chain"], *settings["chains"])[silent]
+        entry |= {"rpc_url": str(server.make_url("/")), "request_timeout_s": 600}
+        stopping = asyncio.create_task(guarded.as_guardian("stop", code=1))
+        try:
+            async with asyncio.timeout(30 * PATIENCE):
+                while not await guarded.is_stopped(1 - silent):
+                    await asyncio.sleep(0.05)
+            assert not stopping.done()
+        finally:
+            released.set()
+        rows = await stopping
+    assert (rows[silent]["state"], rows[1 - silent]["state"]) == ("failed", "stopped")
+
+
+async def test_the_guardian_vetoes_a_pending_version_and_revokes_the_current_one(guarded: Guarded) -> None:
+    chain, first = guarded.safes[0].chain, TWO_PHASES
+    owner = chain.accounts[0]
+    phases = [phase_definition_tuple(phase) for phase in first.phases]
+    rules = NEWCOMER, [(NEWCOMER, phase.operator_set_id) for phase in first.phases], 1, 0, 3_600, 60, True
+    script = await DeploymentScript.for_account(chain, owner)
+    accounts = str(guarded.guards[0]), str(owner.address), str(owner.address)
+    policy = script.deploy("TrustPolicy", *accounts, rules, [], (first.name, phases, [], 0))
+    script.call("TrustPolicy", policy, 500_000, "propose", first.name, phases[:1], [], 0)
+    await script.run()
+
+    here, there = await guarded.as_guardian("veto", str(policy))
+    assert (here["state"], len(here["dropped"]), there["state"]) == ("vetoed", 66, "no such policy")
+    revoke = "veto", str(policy), "--revoke", "0x" + definition_hash(first).hex()
+    here, _ = await guarded.as_guardian(*revoke)
+    assert (here["state"], here["dropped"]) == ("revoked", "")
+    assert (await guarded.as_guardian(*revoke))[0]["state"] == "vetoed"
+    with pytest.raises(ConfigError, match="neither a trust policy nor a consumer"):
+        await guarded.as_guardian("veto", NEWCOMER)
