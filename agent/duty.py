@@ -144,6 +144,10 @@ class OperatorIO(PipelineIO, Protocol):
         """Record how many values a stream has certified. The stream's next observation includes this count."""
         ...
 
+    def attach_values(self, attestation: Attestation) -> Attestation:
+        """Return the attestation with the values behind its root, if it is for a recent tick of a keyed stream."""
+        ...
+
     async def publish(self, response: Response) -> None:
         """Publish a response to the aggregators."""
         ...
@@ -192,7 +196,8 @@ class Duty:
     _speculative_observation: Observation | None = None
     """The observation signed speculatively, before the phase started on-chain."""
     _attestations: dict[Round, Attestation] = field(default_factory=dict)
-    _accepted: dict[Round, Proposal | SeriesProposal] = field(default_factory=dict)
+    _accepted: dict[Round, tuple[object, ...]] = field(default_factory=dict)
+    """The `_proposal_content` of each round's first valid proposal."""
     _ticks: dict[Tick, CertifiedTick] = field(default_factory=dict)
     """The series' verified tick certificates. For a stream, only the latest is kept."""
     _scope: TickScope | None = None
@@ -378,9 +383,12 @@ class Duty:
 
         The attestations go first so that a restarted aggregator learns which rounds are already used. Otherwise it
         could collect enough observations to propose again in one of those rounds.
+
+        An aggregator that lacks the values of a keyed tick requests them by naming the signers.
         """
         for round in self._find_signed_rounds(request)[-MAX_RESENT_ROUNDS:]:
-            await self.io.publish(self._attestations[round])
+            signed = self._attestations[round]
+            await self.io.publish(self.io.attach_values(signed) if request.wanted else signed)
         return self._find_observation(request)
 
     def _refusal_if_still_working(self, request: PhaseRequest) -> Refusal | None:
@@ -446,15 +454,14 @@ class Duty:
 
     def _check_first_proposal(self, proposal: Proposal | SeriesProposal) -> Rejection | None:
         """Reject the proposal if a different proposal was already accepted in the same round."""
-        accepted = self._accepted.get(proposal.slot.round, proposal)
-        if _proposal_content(accepted) == _proposal_content(proposal):
+        if self._accepted.get(proposal.slot.round) in (None, _proposal_content(proposal)):
             return None
         detail = f"Aggregator {proposal.aggregator} proposed twice in {format_round(proposal.slot.round)}."
         return Rejection(Reason.SECOND_PROPOSAL, detail)
 
     def _accept_proposal(self, proposal: Proposal | SeriesProposal) -> Rejection | None:
         rejection = self._check_first_proposal(proposal)
-        self._accepted.setdefault(proposal.slot.round, proposal)
+        self._accepted.setdefault(proposal.slot.round, _proposal_content(proposal))
         while len(self._accepted) > MAX_RESENT_ROUNDS:
             # Eviction is safe: the signer still rejects a second digest for the evicted round.
             del self._accepted[min(self._accepted)]
@@ -564,6 +571,9 @@ def _proposal_content(proposal: Proposal | SeriesProposal) -> tuple[object, ...]
     """Return the fields that determine whether two proposals for the same round are identical."""
     match proposal:
         case Proposal():
-            return proposal.observations
+            # A verified signature determines its value, and the values of a keyed stream are too large to keep.
+            return tuple(
+                (observation.operator, observation.signature) for observation in proposal.observations
+            )
         case SeriesProposal():
             return (proposal.ticks, *proposal.certified)

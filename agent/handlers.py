@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from agent.chain_reads import ChainReads
 from agent.checks import ChainSnapshot
+from agent.keyed_ticks import KeyedTicks, check_vector
 from agent.performers.code_files import CodeFiles
 from agent.performers.port import Performer, PerformerCall, Reduction
 from agent.read_point import ReadPoint
@@ -27,7 +28,8 @@ from hourglass.workflow.definition import MAX_RESULT_BYTES
 from hourglass.workflow.identifiers import Address, ChainTime
 from hourglass.workflow.observation_limits import allows_large_observations
 from hourglass.workflow.phases import PLANS, PhaseType
-from hourglass.workflow.series import TickValue
+from hourglass.workflow.series import TickValue, keyed_plan_of
+from hourglass.workflow.streams import HEADER_BYTES, StreamFormat
 from hourglass.workflow.trigger_conditions import Condition, FilteredEvent
 from messages.types import PhaseRequest, Proposal
 
@@ -95,6 +97,7 @@ class Handlers:
     files: CodeFiles = field(default_factory=CodeFiles)
     """Tracks the source files from which the handlers were loaded."""
     releases: Releases = field(default_factory=NoReleases)
+    keyed_ticks: KeyedTicks = field(default_factory=KeyedTicks)
 
     def bus_metadata(self) -> dict[str, str]:
         """Return the metadata that the agent publishes on the bus: its local workflow definitions and the state of each
@@ -136,14 +139,7 @@ class Handlers:
         require_no_secret(value, work.public_inputs, self._secrets_for(snapshot))
         if not slot.tick or not snapshot.schedule.keeps_latest:
             return value
-        tick_value, schedule = TickValue.decode(value), snapshot.schedule
-        return encode_stream_observation(
-            tick_value.value,
-            tick_value.stop,
-            schedule.due_time(slot.tick),
-            code.stream_count,
-            schedule.max_value_bytes,
-        )
+        return _encode_stream_observation(TickValue.decode(value), code)
 
     async def watch(self, code: Invocation) -> list[bytes] | None:
         """Run the phase's `watch` function and return its value or MULTI_SIG approvals, or None without one."""
@@ -188,6 +184,8 @@ class Handlers:
         weight.
         """
         view, table, tick = snapshot.view, snapshot.table, proposal.slot.tick
+        if tick and snapshot.schedule.format is StreamFormat.KEYED:
+            return self.keyed_ticks.reduce(proposal, snapshot)
         observations = [
             (observation.value, table.operator(observation.operator).weights[0])
             for observation in proposal.observations
@@ -209,6 +207,16 @@ class Handlers:
             count = value_count_after_tick(streamed, tick)
             return encode_signed_value(snapshot.schedule, tick, count, value, view.definition_hash)
         return TickValue(_has_stop_quorum(proposal, snapshot), value).encode()
+
+
+def _encode_stream_observation(observed: TickValue, code: Invocation) -> bytes:
+    snapshot = code.snapshot
+    max_bytes, format = snapshot.schedule.max_value_bytes, StreamFormat.PLAIN
+    if (plan := keyed_plan_of(snapshot.phase)) is not None:
+        check_vector(observed.value, plan.max_keys)
+        max_bytes, format = snapshot.observation_limit - HEADER_BYTES, StreamFormat.KEYED
+    due = snapshot.schedule.due_time(code.request.slot.tick)
+    return encode_stream_observation(observed.value, observed.stop, due, code.stream_count, max_bytes, format)
 
 
 def _has_stop_quorum(proposal: Proposal, snapshot: ChainSnapshot) -> bool:

@@ -41,7 +41,7 @@ from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
 from messages.subjects import subject_of
-from messages.types import PhaseRequest, Proposal, ReportRequest, TickCertificate
+from messages.types import Attestation, PhaseRequest, Proposal, ReportRequest, TickCertificate
 from messages.wire import encode
 
 ScheduleRequest = Callable[[PhaseRequest, float], None]
@@ -269,6 +269,10 @@ class NodeIO:
         agent receives the next tick certificate.
         """
         self._stream_counts.put_most_recent(series, count)
+
+    def attach_values(self, attestation: Attestation) -> Attestation:
+        """Return the attestation with the values behind its root, if it is for a recent tick of a keyed stream."""
+        return self.connections.handlers.keyed_ticks.attach_values(attestation)
 
     @timed_step("publish")
     async def publish(self, response: Response) -> None:

@@ -20,7 +20,12 @@ WeightedObservation = tuple[bytes, StakeWeight]
 
 
 def encode_stream_observation(
-    value: bytes, stop: bool, due: ChainTime, count: int, max_bytes: int = MAX_STREAM_VALUE_BYTES
+    value: bytes,
+    stop: bool,
+    due: ChainTime,
+    count: int,
+    max_bytes: int = MAX_STREAM_VALUE_BYTES,
+    format: StreamFormat = StreamFormat.PLAIN,
 ) -> bytes:
     """Encode a stream observation. `count` is the number of certified values seen so far. Raises HandlerError."""
     if stop:
@@ -31,7 +36,7 @@ def encode_stream_observation(
     if len(value) > max_bytes:
         detail = f"The value has {len(value)} bytes; the limit is {max_bytes}."
         raise HandlerError(Reason.RESULT_TOO_LARGE, detail)
-    return StreamValue(due, count, value).encode()
+    return StreamValue(due, count, value, format=format).encode()
 
 
 def decode_stream_observations(
@@ -62,7 +67,11 @@ def as_tick_observations(
 
 def value_count_after_tick(observations: Sequence[tuple[StreamValue, StakeWeight]], tick: Tick) -> int:
     """Return the stream's value count including this tick."""
-    counts = [Weighed(value.count, weight) for value, weight in observations]
+    return median_count_after_tick([Weighed(value.count, weight) for value, weight in observations], tick)
+
+
+def median_count_after_tick(counts: Sequence[Weighed[int]], tick: Tick) -> int:
+    """Return the stream's value count including this tick, given the counts that the operators reported."""
     return min(stake_weighted_median.reduce(counts) + 1, tick)
 
 

@@ -314,8 +314,8 @@ class SessionDriver:
                 self._log_problem(operator, reason, detail)
             case PublishRequest(message):
                 return self._publish(message)
-            case PublishStreamValue(decision) if self.edges.streams is not None:
-                return self.edges.streams.publish(self.session.terms, decision)
+            case PublishStreamValue(decision, tree) if self.edges.streams is not None:
+                return self.edges.streams.publish(self.session.terms, decision, tree)
             case SignProposal() | SignSeries():
                 return self._propose(effect)
             case Certify():
@@ -463,7 +463,7 @@ class SessionDriver:
 def _response_size(response: ResponseEvent) -> int:
     match response:
         case AttestationReceived(message):
-            return RESPONSE_OVERHEAD_BYTES + len(message.result)
+            return RESPONSE_OVERHEAD_BYTES + len(message.result) + len(message.values or b"")
         case ObservationReceived(message):
             return RESPONSE_OVERHEAD_BYTES + len(message.observation.value)
         case RefusalReceived(message):

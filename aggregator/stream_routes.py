@@ -4,7 +4,7 @@
     GET /streams/{workflow}/events  new values as server-sent events; a slow client skips to the latest
 
 `workflow` is a workflow ID. `?phase=` selects a phase by name, and `?payload=0x…` selects the executions' payload,
-which defaults to empty.
+which defaults to empty. `?keys=BTC/USD,ETH/USD` selects the keys of a keyed stream that the proof covers.
 """
 
 import asyncio
@@ -36,12 +36,13 @@ def stream_routes(streams: Streams) -> list[tuple[str, RequestHandler]]:
         key = _requested_stream(request, streams)
         if key is None:
             return _not_found(streams)
-        return web.json_response(streams.latest[key].to_json())
+        return web.json_response(streams.latest[key].to_json(_requested_keys(request, streams.latest[key])))
 
     async def events(request: web.Request) -> web.StreamResponse:
         key = _requested_stream(request, streams)
         if key is None:
             return _not_found(streams)
+        keys = _requested_keys(request, streams.latest[key])
         if streams.watcher_count >= MAX_WATCHERS:
             return web.json_response(
                 {"error": f"Too many subscribers: the limit is {MAX_WATCHERS} connections."}, status=503
@@ -59,7 +60,7 @@ def stream_routes(streams: Streams) -> list[tuple[str, RequestHandler]]:
                     continue
                 is_open = value is not None
                 if value is not None:
-                    await response.write(_encode_event(value))
+                    await response.write(_encode_event(value, keys))
                     time = value.time
         except ConnectionError:
             pass  # The client disconnected.
@@ -68,8 +69,19 @@ def stream_routes(streams: Streams) -> list[tuple[str, RequestHandler]]:
     return [(f"/streams/{WORKFLOW}/latest", latest), (f"/streams/{WORKFLOW}/events", events)]
 
 
-def _encode_event(value: ProvenStreamValue) -> bytes:
-    return f"id: {value.time}\ndata: {json.dumps(value.to_json())}\n\n".encode()
+def _encode_event(value: ProvenStreamValue, keys: list[str] | None) -> bytes:
+    return f"id: {value.time}\ndata: {json.dumps(value.to_json(keys))}\n\n".encode()
+
+
+def _requested_keys(request: web.Request, value: ProvenStreamValue) -> list[str] | None:
+    if "keys" not in request.query:
+        return None
+    keys = request.query["keys"].split(",")
+    try:
+        value.proof_for(keys)
+    except ValueError as error:
+        raise web.HTTPBadRequest(text=f"Invalid `keys`: {error}.") from error
+    return keys
 
 
 def _not_found(streams: Streams) -> web.Response:

@@ -4,7 +4,7 @@ A stream is identified by its workflow, phase and payload, so it continues from 
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -22,6 +22,8 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.keyed.keys import parse_chosen_keys
+from hourglass.workflow.keyed.tree import KeyedTree, values_to_json
 from hourglass.workflow.series import decode_continuous_metadata
 from hourglass.workflow.streams import StreamValue
 
@@ -59,9 +61,27 @@ class ProvenStreamValue:
         """The Unix timestamp of the value."""
         return self.proof.signed.time
 
-    def to_json(self) -> dict[str, Any]:
-        """Return the value and its proof in the API's JSON format."""
-        signed = self.proof.signed
+    @property
+    def is_keyed(self) -> bool:
+        """True if the value is the root of a keyed stream's tick. `proof.tree` then holds every key's value."""
+        return self.proof.tree is not None
+
+    def proof_for(self, keys: Sequence[str]) -> StreamProof:
+        """Return the proof of the chosen keys, given as names or IDs. Keys that this tick lacks are left out.
+
+        Raises ValueError if the stream is not keyed, a key is invalid, or the number of keys is not 1 to 100.
+        """
+        return self.proof.with_keys(parse_chosen_keys(keys))
+
+    def to_json(self, keys: Sequence[str] | None = None) -> dict[str, Any]:
+        """Return the value and its proof in the API's JSON format. Raises ValueError like `proof_for`.
+
+        Without `keys`, a keyed stream lists all its values, and the proof covers only their root.
+        """
+        chosen = None if keys is None else parse_chosen_keys(keys)
+        proof = self.proof if chosen is None else self.proof.with_keys(chosen)
+        signed = proof.signed
+        values = {"values": values_to_json(proof.values_by_key(chosen))} if self.is_keyed else {}
         definition = (
             {"definition_hash": "0x" + signed.definition_hash.hex()} if signed.definition_hash else {}
         )
@@ -73,7 +93,8 @@ class ProvenStreamValue:
             "count": signed.count,
             "value": "0x" + signed.value.hex(),
             **definition,
-            "proof": "0x" + self.proof.encode().hex(),
+            **values,
+            "proof": "0x" + proof.encode().hex(),
         }
 
 
@@ -110,7 +131,7 @@ class Streams:
     )
     _waiting: dict[StreamKey, set[asyncio.Future[None]]] = field(default_factory=dict)
 
-    async def publish(self, terms: AttemptContext, decision: Decision) -> None:
+    async def publish(self, terms: AttemptContext, decision: Decision, tree: KeyedTree | None = None) -> None:
         """Build the proof for a certified value and publish it. The value is skipped if a required chain read fails."""
         if self.get_execution_number is None or terms.phase.dependencies:
             return
@@ -129,6 +150,7 @@ class Streams:
             slot.round,
             StreamValue.decode(decision.result),
             decision.certificate.encode(),
+            tree=tree,
         )
         key = start.workflow_id, slot.phase_index, keccak(terms.payload)
         before = self.latest.get(key)

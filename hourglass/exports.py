@@ -11,6 +11,7 @@ from hourglass.workflow.feed_updates import moved_by
 from hourglass.workflow.field_reducers import by_element, by_field, by_majority, common_items
 from hourglass.workflow.http import HttpRefusedError
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.keyed.keys import key_id
 from hourglass.workflow.merkle import merkle_proof, merkle_root, merkle_root_of
 from hourglass.workflow.reducers import (
     Reducer,
@@ -109,6 +110,7 @@ __all__ = [
     "encode_struct",
     "identical",
     "intersection",
+    "key_id",
     "majority",
     "maximum",
     "mean",

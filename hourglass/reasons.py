@@ -296,6 +296,12 @@ class Reason(Enum):
             "or lengthen the interval."
 ),
     )
+    TICK_VALUES_MISSING = (
+        "tick_values_missing", Fault.WORLD,
+        "The aggregator cannot serve a keyed tick, because it has the certified root but not the values.",
+        "The aggregator did not receive the proposed observations, and no signer still had the values in memory.",
+        "Ignore isolated cases after a restart: the next tick replaces this one. Otherwise check the bus connection.",
+    )
     TICK_SIGNED = (
         "tick_signed", Fault.WORLD,
         "The signer refused to sign a second value for one tick.",

@@ -13,7 +13,6 @@ from hourglass.certificate.ticks import CertifiedTick
 from hourglass.errors import DecodeError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import (
-    MAX_LARGE_OBSERVATION_BYTES,
     MAX_OBSERVATION_BYTES,
     MAX_PHASES,
     MAX_RESULT_BYTES,
@@ -31,6 +30,7 @@ from hourglass.workflow.identifiers import (
     Round,
     Tick,
 )
+from hourglass.workflow.keyed.observations import MAX_KEYED_OBSERVATION_BYTES, MAX_TREE_BYTES
 from hourglass.workflow.series import MAX_STREAM_TICKS
 
 MAX_OPERATORS = 1_024
@@ -240,7 +240,8 @@ because agents verify it against the on-chain hash.
 """
 RESULT = bounded_bytes(MAX_RESULT_BYTES)
 ATTESTED = bounded_bytes(ContractKind.TASK.max_result_bytes)
-OBSERVED = bounded_bytes(MAX_LARGE_OBSERVATION_BYTES)
+KEYED_VALUES = optional_codec(bounded_bytes(MAX_TREE_BYTES))
+OBSERVED = bounded_bytes(MAX_KEYED_OBSERVATION_BYTES)
 """The codec for an observed value. It allows the largest size that any phase can have.
 
 Agents and aggregators separately enforce each attempt's own `observation_limit`.

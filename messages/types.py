@@ -163,6 +163,10 @@ class Attestation:
     """
     signature: bytes
     """The unverified signature: a 64-byte G1 point for BN254, or 65 bytes for ECDSA."""
+    values: bytes | None = None
+    """The keys, values and confidences behind the root of a keyed stream's tick. They are unsigned, and are attached
+    only for a request that names the operator.
+    """
 
 
 @dataclass(frozen=True, slots=True)

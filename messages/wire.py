@@ -22,6 +22,7 @@ from messages.fields import (
     CERTIFIED_TICK,
     DEPENDENCY_RESULTS,
     ECDSA_SIGNATURE,
+    KEYED_VALUES,
     MAX_CODE_CHARACTERS,
     MAX_DETAIL_CHARACTERS,
     MAX_OPERATORS,
@@ -165,6 +166,7 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]] = {
             "reference_timestamp": UINT32_FIELD,
             "result": ATTESTED,
             "signature": SIGNATURE,
+            "values": KEYED_VALUES,
         },
     ),
     "refusal": (

@@ -135,6 +135,9 @@ class Operator:
         assert series == self.duty.slot
         self.counted = count
 
+    def attach_values(self, attestation: Attestation) -> Attestation:
+        return attestation
+
     def log_rejection(self, slot: ObservationSlot, objection: Rejection) -> None:
         assert slot == self.duty.slot
         self.reported.append(objection)

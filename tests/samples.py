@@ -43,9 +43,10 @@ from hourglass.workflow.identifiers import (
     Tick,
     WorkflowId,
 )
+from hourglass.workflow.keyed.observations import KEYED
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import TickValue, encode_continuous_metadata
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams import StreamFormat, StreamValue
 from messages.types import (
     Attestation,
     Observation,
@@ -119,6 +120,14 @@ def streaming(**changes: Any) -> PhaseDefinition:
     return phase(PhaseType.CONTINUOUS, **{"metadata": metadata, **changes})
 
 
+def keyed_streaming(max_keys: int = 0) -> PhaseDefinition:
+    """A stream whose handler returns a dict."""
+    options = STREAM_INTERVAL_S, 0, "stake_weighted_median", True
+    return streaming(
+        metadata=encode_continuous_metadata(*options, format=StreamFormat.KEYED, max_keys=max_keys)
+    )
+
+
 STARTED = PhaseStarted(EXECUTION, PhaseIndex(0), Attempt(1), SET, TIMESTAMP, DEADLINE, INPUTS)
 
 
@@ -180,6 +189,14 @@ def observation(number: int, value: int, **changes: Any) -> SignedObservation:
 def observation_message(number: int, value: int, **changes: Any) -> Observation:
     """The same as a message."""
     return replace(Observation(OBSERVATION_SLOT, SET, INPUTS, observation(number, value)), **changes)
+
+
+def keyed_observation(number: int, values: dict[str, int]) -> Observation:
+    """Operator `number`'s observation for the first tick of a keyed stream."""
+    slot = OBSERVATION_SLOT.at_tick(Tick(1))
+    data = StreamValue(STARTED_AT, 0, KEYED.encode(values), format=StreamFormat.KEYED).encode()
+    signature = sign_digest(SECRETS[number], observation_digest(slot, SET, INPUTS, data))
+    return Observation(slot, SET, INPUTS, SignedObservation(OPERATORS[number], data, signature))
 
 
 def proposal_of(by: Account, observations: tuple[SignedObservation, ...], round: int = 0) -> Proposal:

@@ -54,6 +54,7 @@ from hourglass.workflow.field_reducers import reduce_remaining, require_lengths
 from hourglass.workflow.http import HttpRefusedError
 from hourglass.workflow.http_access import HttpSession
 from hourglass.workflow.identifiers import Address, StakeWeight
+from hourglass.workflow.keyed.observations import KEYED, drop_invalid_items
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.release import with_release
 from hourglass.workflow.series import TickValue, decode_observations
@@ -75,6 +76,8 @@ MAX_ERROR_LENGTH = 20_000
 would not recognize the remaining part. This limit therefore exceeds the agent's own limit by more than
 `redaction.LOOKAHEAD`, so the agent always discards that part.
 """
+MAX_REPORTED_KEYS = 3
+"""The number of dropped keys that one tick's line in the log explains."""
 MAX_MESSAGE_BYTES, MAX_LIST_ITEMS = 4 * 2**20, 1_024
 """Maximum bytes and list items in a message to the agent. They match the limits in `python_messages`. The agent kills a
 worker that exceeds them.
@@ -177,7 +180,9 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
             stop, value = True, early_stop.value
     if not PLANS[phase.phase_type].observes:
         _reraise_failed_chain_read(context)
-    encoded: bytes = phase.value_type.encode(value)
+    encoded = (
+        _encode_keyed(phase.name, value) if phase.value_type is KEYED else phase.value_type.encode(value)
+    )
     if PLANS[phase.phase_type].observes:
         _require_reducible(phase, encoded)
     if PLANS[phase.phase_type].ticks:
@@ -187,6 +192,25 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
             Reason.HANDLER_FAILED, "The handler raised EarlyStop, which is only for CONTINUOUS phases."
         )
     return encoded
+
+
+def _encode_keyed(phase_name: str, values: object) -> bytes:
+    """Encode a keyed stream's values. An invalid item is left out and reported, unless no valid item remains."""
+    try:
+        return KEYED.encode(values)
+    except HandlerError as error:
+        if error.reason is not Reason.HANDLER_WRONG_TYPE or not isinstance(values, dict):
+            raise
+        kept, problems = drop_invalid_items(values)
+        if not kept:
+            raise
+    if problems:
+        with suppress(OSError, ValueError):
+            sys.stderr.write(
+                f"Phase {phase_name!r} left out {len(problems)} of {len(values)} keys "
+                f"({Reason.HANDLER_WRONG_TYPE.code}): {' '.join(problems[:MAX_REPORTED_KEYS])}\n"
+            )
+    return KEYED.encode(kept)
 
 
 def _require_reducible(phase: Phase[Any], encoded: bytes) -> None:

@@ -26,6 +26,7 @@ from aggregator.attempt.events import (
     Effects,
     ProposedSeries,
     PublishRequest,
+    PublishStreamValue,
     ReadProofCost,
     RecordProblem,
     ReportEquivocation,
@@ -35,6 +36,7 @@ from aggregator.attempt.events import (
 from aggregator.attempt.pacing import GracePeriod, SlotTimers
 from aggregator.attempt.rounds import LeaderRounds, RoundSchedule
 from aggregator.attempt.terms import AttemptContext
+from aggregator.attempt.tree_recovery import TreeRecovery
 from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certification import Signature, read_signature
 from hourglass.certificate.digests import SignedObservation, message_hash
@@ -63,7 +65,7 @@ from hourglass.workflow.identifiers import (
     StakeWeight,
 )
 from hourglass.workflow.observation_limits import observation_limit
-from hourglass.workflow.series import TickSchedule, tick_schedule_of
+from hourglass.workflow.series import TickSchedule, keyed_plan_of, tick_schedule_of
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from messages.types import Attestation, Observation, Proposal, Refusal, SeriesProposal
 
@@ -139,6 +141,8 @@ class ResponseCollector:
     _failed_aggregate: tuple[Digest, int] | None = None
     _invalid_signers: set[Address] = field(default_factory=set)
     """Operators that have already sent an invalid signature for this slot."""
+    _recovery: TreeRecovery | None = None
+    """The search for the certified values, if the slot is a tick of a keyed stream."""
 
     def __post_init__(self) -> None:
         self.tally = Tally(self.terms.table, self.terms.phase.consensus_threshold)
@@ -149,6 +153,8 @@ class ResponseCollector:
         self._leader_rounds = LeaderRounds(
             self.terms, self.slot, FIRST_SPECULATIVE_ROUND if self.terms.is_speculative else None
         )
+        if self.slot.tick and keyed_plan_of(self.terms.phase) is not None:
+            self._recovery = TreeRecovery(self.terms)
 
     def on_proposal_signed(self, proposal: Proposal | SeriesProposal) -> Effects:
         """Record this node's newly signed proposal and return the effect that publishes it."""
@@ -229,6 +235,8 @@ class ResponseCollector:
         effects = self._handle_tally_outcome(operator, result, outcome)
         if outcome in (TallyOutcome.CONFLICTING, TallyOutcome.LATE):
             effects += self._detect_equivocation(message, digest)
+        if self._recovery and self.decision and self._recovery.try_attestation(message, self.decision):
+            effects += (PublishStreamValue(self.decision, self._recovery.tree),)
         return effects
 
     def _is_own_round(self, slot: Slot) -> bool:
@@ -399,6 +407,22 @@ class ResponseCollector:
         ]
         return tuple(note for operator in outvoted for note in self._reject(operator, Reason.OUTVOTED))
 
+    def publish_stream_value(self, decision: Decision, now: float) -> Effects:
+        """Return the effect that publishes a stream's decided tick. A keyed tick waits until its values are known."""
+        recovery, own = self._recovery, self._proposal
+        if recovery is None:
+            return (PublishStreamValue(decision),)
+        proposed = own.observations if isinstance(own, Proposal) and own.slot == decision.slot else ()
+        if recovery.try_observations(proposed or recovery.expected or self.observations.values(), decision):
+            return (PublishStreamValue(decision, recovery.tree),)
+        self.timers.request_now(now)
+        return ()
+
+    @property
+    def lacks_values(self) -> bool:
+        """True if the slot is a certified tick of a keyed stream whose values this node has not found yet."""
+        return self.decision is not None and self._recovery is not None and self._recovery.tree is None
+
     def drop_bad_signers(self, event: BadSigners) -> Effects:
         """Drop the invalid signatures that made the aggregate signature fail verification."""
         self._certifying = None
@@ -468,6 +492,8 @@ class ResponseCollector:
         """
         self.timers.wake_at = float("inf")
         if self.decision is not None:
+            if self.lacks_values and self.timers.should_request(now):
+                return (PublishRequest(self.terms.build_request(self.slot, self.decision.signers)),)
             return ()
         effects = self._certify(now, clock)
         if self.timers.should_request(now):
@@ -560,6 +586,8 @@ class ResponseCollector:
             case AgreementMode.OBSERVATIONS:
                 if not self._is_observation_collection_done(now):
                     return ()
+                if self._recovery is not None and not self._recovery.expected:
+                    self._recovery.expected = tuple(self.observations.values())
             case AgreementMode.SERIES:
                 if series is None:
                     return ()

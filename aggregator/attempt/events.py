@@ -14,6 +14,7 @@ from hourglass.certificate.slots import Slot
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainTime, Digest, MessageHash, Round, Tick
+from hourglass.workflow.keyed.tree import KeyedTree
 from messages.types import (
     Attestation,
     Observation,
@@ -174,6 +175,8 @@ class PublishStreamValue:
     """Publish a newly certified stream value to the stream's subscribers."""
 
     decision: "Decision"
+    tree: KeyedTree | None = None
+    """The values behind the certified root, if the stream is keyed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,7 +41,6 @@ from aggregator.attempt.events import (
     ProposalSigned,
     ProposedSeries,
     PublishRequest,
-    PublishStreamValue,
     RecordProblem,
     RefusalReceived,
     ResultDelivered,
@@ -291,7 +290,8 @@ class PhaseSession:
             self.terms.inputs_hash,
             self.tick_tracker.add_certified_tick(decision),
         )
-        stream_effects = (PublishStreamValue(decision),) if self.tick_tracker.schedule.keeps_latest else ()
+        is_stream = self.tick_tracker.schedule.keeps_latest
+        stream_effects = collection.publish_stream_value(decision, now) if is_stream else ()
         return (*effects, PublishRequest(certificate), *stream_effects)
 
     def _on_submission_failed(self, reason: Reason, detail: str, now: float) -> Effects:
@@ -396,7 +396,11 @@ class PhaseSession:
         for tick, collection in list(self.collections.items()):
             if tick == WHOLE_PHASE or not self.tick_tracker.is_window_closed(tick, self._tick_time):
                 continue
-            if collection.decision is not None:
+            if collection.lacks_values:
+                if now >= collection.opened_at + self.pace.recall_s:
+                    self._release_tick(tick)
+                    effects += (RecordProblem(None, Reason.TICK_VALUES_MISSING, f"Tick {tick}."),)
+            elif collection.decision is not None:
                 self._release_tick(tick)
             elif (
                 self.tick_tracker.is_missed(tick, self._tick_time, self._chain_time)

@@ -90,6 +90,7 @@ SECTIONS = (
             hourglass.VoteTally,
             hourglass.merkle_root_of,
             hourglass.merkle_proof,
+            hourglass.key_id,
         ),
     ),
     Section(

@@ -21,9 +21,10 @@ from hourglass.workflow.identifiers import (
     ReferenceTimestamp,
     StakeWeight,
 )
-from hourglass.workflow.observation_limits import allows_large_observations, observation_limit
+from hourglass.workflow.keyed.keys import MAX_KEY_BYTES, MAX_KEYS
+from hourglass.workflow.observation_limits import allows_large_observations, keys_that_fit, observation_limit
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import tick_schedule_of
+from hourglass.workflow.series import keyed_plan_of, tick_schedule_of
 from hourglass.workflow.trigger_conditions import TimeThreshold
 from hourglass.workflow.trigger_encoding import decode
 
@@ -334,7 +335,20 @@ def _check_series_size(phase: PhaseDefinition, state: OperatorSetState) -> Itera
         )
 
 
+def _check_key_count(max_keys: int, operators: int) -> Finding:
+    room = keys_that_fit(operators)
+    text = f"With {operators} operators, a tick has room for {room:,} keys of {MAX_KEY_BYTES} bytes"
+    if max_keys > room:
+        text += f", but `max_keys` is {max_keys:,}. Lower it, or split the keys between several streams."
+        return Finding(Severity.ERROR, "too_many_keys", text)
+    if not max_keys and room < MAX_KEYS:
+        return Finding(Severity.WARNING, "key_limit", f"{text}. Declare `max_keys` to check that yours fit.")
+    return Finding(Severity.FINE, "key_limit", f"{text}.")
+
+
 def _check_observation_size(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
+    if state.table is not None and (plan := keyed_plan_of(phase)) is not None:
+        yield _check_key_count(plan.max_keys, len(state.table.operators))
     if not allows_large_observations(phase) or state.table is None:
         return
     operators = len(state.table.operators)

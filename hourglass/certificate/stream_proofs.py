@@ -4,8 +4,8 @@ A verifier does not have to trust the sender of a proof. The verifier computes t
 and takes the stake from the operator table.
 """
 
-from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
 
 from hourglass.bls.curve import Backend
 from hourglass.certificate.certification import AnyTable, decode_certificate, verify_certificate_for_curve
@@ -74,10 +74,25 @@ class StreamProof:
     """The ABI-encoded certificate. It includes a proof for every non-signer, so that it is valid on any chain."""
     keyed: tuple[KeyedValue, ...] = ()
     """The chosen values of a keyed stream, each with its path to the signed root."""
+    tree: KeyedTree | None = field(default=None, compare=False, repr=False)
+    """All values of a keyed stream's tick, if they are known. The encoded proof does not include them."""
 
-    def with_keys(self, tree: KeyedTree, ids: Iterable[bytes]) -> "StreamProof":
-        """Return the proof of these keys, in the given order. Keys that the tree lacks are left out."""
-        return replace(self, keyed=tuple(filter(None, map(tree.prove, ids))))
+    def with_keys(self, ids: Iterable[bytes]) -> "StreamProof":
+        """Return the proof of these keys, in the given order. Keys that the tick lacks are left out.
+
+        Raises ValueError if the proof has no tree.
+        """
+        if self.tree is None:
+            raise ValueError("the stream is not keyed, so its values cannot be chosen by key")
+        return replace(self, keyed=tuple(filter(None, map(self.tree.prove, ids))))
+
+    def values_by_key(self, chosen: Mapping[bytes, str] | None) -> dict[str, tuple[int, int]]:
+        """Return the value and confidence of each proven key in `chosen`, or with None of every key in the tree."""
+        if chosen is not None:
+            return {chosen[one.id]: (one.value, one.confidence) for one in self.keyed if one.id in chosen}
+        if (tree := self.tree) is None:
+            return {}
+        return dict(zip(tree.keys.names, zip(tree.values, tree.confidences, strict=True), strict=True))
 
     def encode(self) -> bytes:
         """Return the ABI encoding that `StreamFeed.update` accepts."""
@@ -143,6 +158,8 @@ class StreamProof:
             )
         if not quorum_reached(weights, table.total_weights, threshold):
             raise RefusedError(Reason.CERTIFICATE_REJECTED, "Too little stake has signed the stream value.")
+        if self.tree is not None and self.tree.root != self.signed.value:
+            raise RefusedError(Reason.CERTIFICATE_REJECTED, "The listed values do not have the signed root.")
         for value in self.keyed:
             if value.root != self.signed.value:
                 detail = f"The value of key 0x{value.id.hex()} is not under the signed root."

@@ -4,9 +4,8 @@ import asyncio
 import sys
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing
-from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 import structlog
 
@@ -28,7 +27,7 @@ from hourglass.client.payments import resolve_account
 from hourglass.client.registration import Registration
 from hourglass.client.reports import SignedReport, fetch_signed_report
 from hourglass.client.results import Result, cursor_at_head, follow_results
-from hourglass.client.streaming import Streamed, verified_proofs
+from hourglass.client.streaming import Streamed, chosen_keys, decode_streamed, verified_proofs
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
@@ -40,6 +39,7 @@ from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainId, ExecutionId
+from hourglass.workflow.keyed.tree import MerkleRoot
 from hourglass.workflow.release import release_of, with_release
 from hourglass.workflow.streams import Latest
 from hourglass.workflow.value_codecs import Struct, payload_bytes
@@ -323,14 +323,36 @@ class Client:
             async for result in results:
                 yield result
 
-    async def stream(
+    @overload
+    def stream(
+        self,
+        workflow: Workflow,
+        phase: Phase[Latest[MerkleRoot]],
+        *,
+        payload: bytes | Struct = b"",
+        creator: str | None = None,
+        keys: Sequence[str] | None = None,
+    ) -> AsyncGenerator[Streamed[dict[str, int]], None]: ...
+
+    @overload
+    def stream(
         self,
         workflow: Workflow,
         phase: Phase[Latest[T]],
         *,
         payload: bytes | Struct = b"",
         creator: str | None = None,
-    ) -> AsyncGenerator[Streamed[T], None]:
+    ) -> AsyncGenerator[Streamed[T], None]: ...
+
+    async def stream(
+        self,
+        workflow: Workflow,
+        phase: Phase[Latest[Any]],
+        *,
+        payload: bytes | Struct = b"",
+        creator: str | None = None,
+        keys: Sequence[str] | None = None,
+    ) -> AsyncGenerator[Streamed[Any], None]:
         """Yield the values of a stream (a phase with `keep="latest"`) as aggregators publish them.
 
         Aggregators are not trusted: the client verifies that a stake quorum signed each value. One honest, reachable
@@ -342,13 +364,15 @@ class Client:
             phase: The stream's phase.
             payload: The payload with which the stream's executions are started.
             creator: The address that registered the workflow. Defaults to the client's account.
+            keys: Up to 100 keys of a keyed stream, which each proof then covers. By default, the client reads and
+                verifies all keys, but its proofs cover none.
 
         Yields:
             Each verified value with its timestamp and proof.
 
         Raises:
-            ConfigError: The client has no `aggregators`, the phase is not a stream, the payload exceeds 4,000 bytes, or
-                the workflow does not match the latest registered version.
+            ConfigError: The client has no `aggregators`, the phase is not a stream, the payload exceeds 4,000 bytes,
+                `keys` is invalid, or the workflow does not match the latest registered version.
             ValueError: A value does not have the phase's type, for example because a later version changed the type.
 
         Example:
@@ -358,20 +382,14 @@ class Client:
             ```
         """
         registered = await self._require_registered(workflow, creator)
-        value_type: Any = phase.value_type
-        async with aclosing(
-            verified_proofs(
-                self._connection,
-                registered,
-                resolve_phase_index(workflow, phase),
-                payload_bytes(payload),
-                follow=True,
-            )
-        ) as proven:
+        index = resolve_phase_index(workflow, phase)
+        chosen = chosen_keys(registered.definition.phases[index], keys)
+        proofs = verified_proofs(
+            self._connection, registered, index, payload_bytes(payload), True, keys=chosen
+        )
+        async with aclosing(proofs) as proven:
             async for proof in proven:
-                signed = proof.signed
-                signed_at = datetime.fromtimestamp(signed.time, UTC)
-                yield Streamed(value_type.decode(signed.value), signed_at, signed.count, proof.encode())
+                yield decode_streamed(proof, phase.value_type, chosen)
 
     async def report(self, execution: Execution, phase: Phase[Any], chain_id: int) -> SignedReport:
         """Request a signed cross-chain report of a phase's result, in order to relay it yourself.

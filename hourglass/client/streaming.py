@@ -7,13 +7,13 @@ the execution.
 import asyncio
 import json
 import time
-from collections.abc import AsyncGenerator, Coroutine
+from collections.abc import AsyncGenerator, Coroutine, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
-from datetime import datetime
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
@@ -24,10 +24,14 @@ from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
 from hourglass.errors import ConfigError, HourglassError, RefusedError
 from hourglass.reasons import Reason
-from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.identifiers import Attempt, ChainTime, ExecutionId, PhaseIndex
-from hourglass.workflow.series import decode_continuous_metadata, stream_format_of
-from hourglass.workflow.streams import MAX_STREAM_PAYLOAD_BYTES
+from hourglass.workflow.keyed.keys import parse_chosen_keys
+from hourglass.workflow.keyed.observations import KEYED
+from hourglass.workflow.keyed.tree import KeyedTree
+from hourglass.workflow.series import decode_continuous_metadata, keyed_plan_of, stream_format_of
+from hourglass.workflow.streams import MAX_STREAM_PAYLOAD_BYTES, StreamFormat
+from hourglass.workflow.value_codecs import ValueType
 
 if TYPE_CHECKING:
     from aiohttp import ClientSession
@@ -37,7 +41,7 @@ RECONNECT_DELAY_S = 1.0
 """Seconds to wait before reconnecting to an aggregator that disconnected or has no value yet."""
 READ_TIMEOUT_S = 45.0
 """The read timeout. Aggregators send keep-alive comments, so a longer silence means that the connection is dead."""
-MAX_LINE_BYTES = 256 * 1024
+MAX_LINE_BYTES = 512 * 1024
 """The maximum length of a line in an aggregator's event stream."""
 SSE_DATA_PREFIX = b"data:"
 """The prefix of a data line in a server-sent event."""
@@ -54,6 +58,8 @@ SWITCH_GRACE_S, SWITCH_POLL_S = 2.0, 0.05
 
 The new version's first value is held back until the old version's earlier values arrive, or until the timeout.
 """
+MISSING_KEY_GRACE_S = 0.25
+"""The time for which a tick that lacks a chosen key is held back, in case another aggregator proves the key."""
 
 log = Logger()
 
@@ -65,7 +71,7 @@ class Streamed(Generic[T]):
     A stake quorum signed the value together with its timestamp.
 
     Attributes:
-        value: The decoded value.
+        value: The decoded value. For a keyed stream, the value of each chosen key that had a quorum.
     """
 
     value: T
@@ -74,7 +80,11 @@ class Streamed(Generic[T]):
     count: int
     """A lower bound on the number of values that the execution has produced, including this value."""
     proof: bytes
-    """The proof to pass to `StreamFeed.update` to publish the value on-chain."""
+    """The proof to pass to a feed contract to publish the value on-chain. For a keyed stream, it covers only keys
+    that were chosen with `keys`.
+    """
+    confidence: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """For each key of a keyed stream, the stake-weighted median distance of the operators' values from the value."""
 
     def __str__(self) -> str:
         """Format the time and value as one line."""
@@ -195,18 +205,53 @@ class _LatestValue:
             self.updated.set()
 
 
+def decode_streamed(
+    proof: StreamProof, value_type: ValueType[Any], keys: Mapping[bytes, str] | None
+) -> Streamed[Any]:
+    """Decode a verified proof's value. Raises ValueError if the value does not have this type."""
+    signed = proof.signed
+    signed_at, is_keyed = datetime.fromtimestamp(signed.time, UTC), signed.format is StreamFormat.KEYED
+    if is_keyed != (value_type is KEYED):
+        raise ValueError(f"version {proof.version} of the stream does not produce {value_type.name}")
+    if not is_keyed:
+        return Streamed(value_type.decode(signed.value), signed_at, signed.count, proof.encode())
+    by_key = proof.values_by_key(keys)
+    values = {key: value for key, (value, _) in by_key.items()}
+    confidence = {key: spread for key, (_, spread) in by_key.items()}
+    return Streamed(values, signed_at, signed.count, proof.encode(), confidence)
+
+
+def chosen_keys(phase: PhaseDefinition, keys: Sequence[str] | None) -> dict[bytes, str] | None:
+    """Return the keys that a reader chose by ID, or None if it chose none. Raises ConfigError(INVALID_CONFIG)."""
+    if keys is None:
+        return None
+    if keyed_plan_of(phase) is None:
+        detail = f"Phase {phase.name!r} has no keys: its handler does not return dict[str, int]."
+        raise ConfigError(Reason.INVALID_CONFIG, detail)
+    if isinstance(keys, str):
+        raise ConfigError(Reason.INVALID_CONFIG, f"`keys` must be a list, such as [{keys!r}].")
+    try:
+        return parse_chosen_keys(keys)
+    except ValueError as error:
+        raise ConfigError(Reason.INVALID_CONFIG, f"The keys cannot be read: {error}.") from error
+
+
 async def verified_proofs(
     connection: Connection,
     registered: RegisteredWorkflow,
     phase_index: PhaseIndex,
     payload: bytes,
     follow: bool = False,
+    *,
+    keys: Mapping[bytes, str] | None = None,
 ) -> AsyncGenerator[StreamProof, None]:
     """Yield the verified proof of each new value, indefinitely. A slow consumer skips to the latest value.
 
     All aggregators are read concurrently, so one that withholds values has no effect. With `follow`, the stream of the
     same name in a later version takes over once it has a current value. Raises ConfigError(INVALID_CONFIG) if there is
     no aggregator, the phase is not a stream, or the payload is too long.
+
+    A keyed stream's proof covers `keys`, which come from `chosen_keys`. Without them, it has the whole tree instead.
     """
     # Imported lazily: aiohttp takes about 0.1 s to import, and most programs use no streams.
     import aiohttp
@@ -226,7 +271,7 @@ async def verified_proofs(
     async with aiohttp.ClientSession(
         headers=headers, timeout=timeout, read_bufsize=MAX_LINE_BYTES
     ) as session:
-        readers = _Readers(connection, session, definition.name, payload, latest)
+        readers = _Readers(connection, session, definition.name, payload, latest, keys)
         readers.read(registered)
         if follow:
             readers.start(readers.follow_versions(registered))
@@ -251,6 +296,7 @@ class _Readers:
     phase_name: str
     payload: bytes
     latest: _LatestValue
+    keys: Mapping[bytes, str] | None = None
     _tasks: set["asyncio.Task[None]"] = field(default_factory=set)
     _by_version: dict[int, list["asyncio.Task[None]"]] = field(default_factory=dict)
 
@@ -300,6 +346,8 @@ class _Readers:
         registered, latest, last_error = checks.registered, self.latest, ""
         url = f"{base_url}/streams/0x{registered.workflow_id.hex()}/events"
         query = {"phase": self.phase_name, "payload": "0x" + self.payload.hex()}
+        if self.keys is not None:
+            query["keys"] = ",".join(self.keys.values())
         interval_s = decode_continuous_metadata(
             registered.definition.phases[checks.phase_index].metadata
         ).interval_s
@@ -310,9 +358,10 @@ class _Readers:
                         raise ValueError((await response.text())[:200])
                     async for line in response.content:
                         if line.startswith(SSE_DATA_PREFIX):
-                            proof = _parse_proof(line[len(SSE_DATA_PREFIX) :])
+                            proof = _parse_proof(line[len(SSE_DATA_PREFIX) :], self.keys)
                             if latest.wants(registered.version, proof.signed.time):
                                 await checks.check(proof)
+                                await self._wait_for_missing_keys(proof)
                                 await latest.add(registered.version, proof, interval_s)
             except (ClientError, HourglassError, OSError, ValueError, RecursionError) as error:
                 error_text = f"{type(error).__name__}: {error}"
@@ -322,11 +371,31 @@ class _Readers:
                     last_error = error_text
             await asyncio.sleep(RECONNECT_DELAY_S)
 
+    async def _wait_for_missing_keys(self, proof: StreamProof) -> None:
+        """Delay a proof that lacks a chosen key. Absence is not proven, so the aggregator may be hiding the key."""
+        if len(proof.keyed) < len(self.keys or ()) and len(self.connection.sources.aggregators) > 1:
+            await asyncio.sleep(MISSING_KEY_GRACE_S)
 
-def _parse_proof(event: bytes) -> StreamProof:
+
+def _parse_proof(event: bytes, keys: Mapping[bytes, str] | None) -> StreamProof:
     """Parse the proof from an event's JSON data. Raises ValueError or RecursionError if the data is malformed."""
     match json.loads(event):
-        case {"proof": str(proof)}:
-            return StreamProof.decode(bytes.fromhex(proof.removeprefix("0x")))
+        case {"proof": str(encoded), **others}:
+            proof = StreamProof.decode(bytes.fromhex(encoded.removeprefix("0x")))
         case _:
             raise ValueError("the event contains no proof")
+    if keys is not None:
+        # Drop values that nobody asked for: the reader would pay gas for them.
+        proven = {value.id: value for value in proof.keyed}
+        return replace(proof, keyed=tuple(proven[id] for id in keys if id in proven))
+    if proof.signed.format is StreamFormat.KEYED:
+        return replace(proof, keyed=(), tree=_parse_tree(others.get("values")))
+    return proof
+
+
+def _parse_tree(values: Any) -> KeyedTree:
+    try:
+        numbers = {key: (int(item["value"]), int(item["confidence"])) for key, item in values.items()}
+    except (AttributeError, KeyError, TypeError, OverflowError) as error:
+        raise ValueError("the event does not list the keys' values") from error
+    return KeyedTree.from_mapping(numbers)

@@ -4,7 +4,7 @@ The contract stores results as untyped bytes, so this module tries the codecs in
 first.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import AnyStr
@@ -42,6 +42,8 @@ class DecodedResult:
     """The value, if it is a number."""
     stops: bool = False
     """True if this tick's value ends the series."""
+    items: tuple[str, ...] | None = None
+    """The items as text, if the value is a list."""
 
     @property
     def full_text(self) -> str:
@@ -100,7 +102,7 @@ def _decode_single_value(data: bytes) -> DecodedResult:
         if abs(number) < MAX_NUMBER:
             return DecodedResult(data, "number", f"{number:,}", number)
     with suppress(ValueError):
-        return _decode_list_result(data, "list of text", map(repr, TEXTS.decode(data)))
+        return _decode_list_result(data, "list of text", TEXTS.decode(data), repr)
     with suppress(ValueError):
         return _decode_list_result(data, "list of numbers", map(str, INTS.decode(data)))
     with suppress(ValueError):
@@ -116,8 +118,11 @@ def _format_item(data: bytes) -> str:
     return reading.text if reading.number is None else str(reading.number)
 
 
-def _decode_list_result(data: bytes, form: str, items: Iterable[str]) -> DecodedResult:
-    return DecodedResult(data, form, f"[{', '.join(items)}]")
+def _decode_list_result(
+    data: bytes, form: str, items: Iterable[str], quote: Callable[[str], str] = str
+) -> DecodedResult:
+    listed = tuple(items)
+    return DecodedResult(data, form, f"[{', '.join(map(quote, listed))}]", items=listed)
 
 
 def format_hex(data: bytes) -> str:

@@ -233,6 +233,10 @@ class ReplayIO:
     def record_stream_count(self, series: ObservationSlot, count: int) -> None:
         """Do nothing, because a replay takes observations from the recording."""
 
+    def attach_values(self, attestation: Attestation) -> Attestation:
+        """Return the attestation unchanged, because a replay has no aggregator to serve."""
+        return attestation
+
     async def publish(self, answer: Response) -> None:
         """Discard the response, because a replay has no bus."""
 

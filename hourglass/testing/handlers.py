@@ -5,6 +5,7 @@ from functools import partial
 from math import inf
 from typing import Any
 
+from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.testing.contract_answers import ContractSpec, StubChain, build_mock_contracts
 from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
 from hourglass.workflow import abi_signatures
@@ -23,6 +24,7 @@ from hourglass.workflow.identifiers import (
     Tick,
     to_address,
 )
+from hourglass.workflow.keyed.observations import KEYED
 from hourglass.workflow.reducers import Weighed
 from hourglass.workflow.value_codecs import Struct, payload_bytes
 
@@ -146,4 +148,13 @@ def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:
         Weighed(value_type.decode(value_type.encode(value)), StakeWeight(stake))
         for value, stake in observations
     ]
-    return value_type.decode(value_type.encode(phase.reducer.reduce(weighted)))
+    if value_type is not KEYED:
+        return value_type.decode(value_type.encode(phase.reducer.reduce(weighted)))
+    total, agreed = StakeWeight(sum(one.weight for one in weighted)), {}
+    for key in dict.fromkeys(key for one in weighted for key in one.value):
+        reported = [Weighed(one.value[key], one.weight) for one in weighted if key in one.value]
+        if quorum_reached(
+            [StakeWeight(sum(one.weight for one in reported))], [total], phase.settings.threshold
+        ):
+            agreed[key] = phase.reducer.reduce(reported)
+    return agreed

@@ -11,14 +11,14 @@ driven by a random seed.
 import asyncio
 import tempfile
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
 from itertools import chain as chained
 from pathlib import Path
 from random import Random
-from typing import Any, TypeVar
+from typing import Any, TypeVar, overload
 
 import aiohttp
 
@@ -28,6 +28,7 @@ from agent.signer.signer import Signer
 from aggregator import node as aggregator_node
 from hourglass.certificate.digests import approval_digest
 from hourglass.certificate.ecdsa import address_of
+from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
 from hourglass.certificate.slots import phase_slot
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.chain.calls import Account, CancelExecution, ExecuteWorkflow, Trigger
@@ -72,6 +73,8 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
     to_address,
 )
+from hourglass.workflow.keyed.observations import KEYED
+from hourglass.workflow.keyed.tree import MerkleRoot
 from hourglass.workflow.schedules import Overlap, Schedule
 from hourglass.workflow.starting_event import (
     AwaitedResult,
@@ -84,7 +87,7 @@ from hourglass.workflow.trigger_encoding import decode as decode_condition
 from hourglass.workflow.trigger_rules import build_trigger_data
 from hourglass.workflow.value_codecs import INT, Struct, encode_by_runtime_type, payload_bytes
 from messages.subjects import PHASES, RESPONSES, VERB_OF
-from messages.types import Refusal, TickCertificate
+from messages.types import Proposal, Refusal, TickCertificate
 from messages.wire import Message, decode
 
 T = TypeVar("T")
@@ -550,9 +553,23 @@ class MemoryNetwork:
                             return message.certified
                     await asyncio.sleep(POLL_S)
 
+    @overload
+    async def streamed(
+        self,
+        execution: ExecutionId,
+        phase: Phase[Latest[MerkleRoot]],
+        tick: int = 1,
+        timeout_s: float = TIMEOUT_S,
+    ) -> dict[str, int]: ...
+
+    @overload
     async def streamed(
         self, execution: ExecutionId, phase: Phase[Latest[T]], tick: int = 1, timeout_s: float = TIMEOUT_S
-    ) -> T:
+    ) -> T: ...
+
+    async def streamed(
+        self, execution: ExecutionId, phase: Phase[Latest[Any]], tick: int = 1, timeout_s: float = TIMEOUT_S
+    ) -> Any:
         """Wait until a tick of a stream is certified, then return the tick's value.
 
         Args:
@@ -562,14 +579,30 @@ class MemoryNetwork:
             timeout_s: The maximum wait, in seconds.
 
         Returns:
-            The value, decoded to the phase's value type.
+            The value, decoded to the phase's value type. A keyed stream gives each key that had a quorum.
 
         Raises:
             TimeoutError: The tick was not certified in time. The message describes each phase's status.
         """
         signed = await self.certified(execution, phase.index, Tick(tick), timeout_s)
-        value: T = phase.value_type.decode(StreamValue.decode(signed.value).value)
-        return value
+        value = StreamValue.decode(signed.value).value
+        if phase.value_type is not KEYED:
+            return phase.value_type.decode(value)
+        view = await self.chain.phase(execution, phase.index)
+        assert view is not None, "a certified tick belongs to an execution"
+        table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
+        for message in self._published_messages(PHASES.name, f"{VERB_OF[Proposal]}."):
+            if isinstance(message, Proposal) and (message.slot.execution_id, message.slot.tick) == (
+                execution,
+                tick,
+            ):
+                with suppress(ValueError):
+                    tree = reduce_keyed(
+                        decode_reports(message.observations, table), table, view.consensus_threshold
+                    )
+                    if tree.root == value:
+                        return dict(zip(tree.keys.names, tree.values, strict=True))
+        raise LookupError(f"the bus no longer has the proposal of tick {tick}")
 
     @contextmanager
     def _explain_timeout(self, execution: ExecutionId, timeout_s: float) -> Iterator[None]:

@@ -3,7 +3,7 @@
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Literal, TypedDict, TypeVar, Unpack, overload
+from typing import Any, Literal, Protocol, TypedDict, TypeVar, Unpack, get_args, get_origin, overload
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow import abi
@@ -23,6 +23,9 @@ from hourglass.workflow.definition import Consumer, TriggerMode, WorkflowDefinit
 from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.field_reducers import require_fit
 from hourglass.workflow.identifiers import Address, PhaseIndex, StakeWeight
+from hourglass.workflow.keyed.keys import MAX_KEYS
+from hourglass.workflow.keyed.observations import KEYED
+from hourglass.workflow.keyed.tree import MerkleRoot
 from hourglass.workflow.observation_limits import encode_coordination
 from hourglass.workflow.permissions import Permissions
 from hourglass.workflow.phase_arguments import (
@@ -48,7 +51,7 @@ from hourglass.workflow.streams import Latest, StreamFormat, stream_result_codec
 from hourglass.workflow.trigger_conditions import Condition, DynamicCondition
 from hourglass.workflow.trigger_encoding import encode, has_event_filters, needs_code
 from hourglass.workflow.triggers import to_condition
-from hourglass.workflow.value_codecs import INT, ValueType, value_type_of
+from hourglass.workflow.value_codecs import BYTES, INT, ValueType, value_type_of
 
 T = TypeVar("T")
 KEEP_MODES = ("all", "latest")
@@ -71,6 +74,16 @@ class DecoratorKeywords(PhaseKeywords, total=False):
 
     after: Sequence[Phase[Any] | str]
     name: str | None
+
+
+class StreamDecorator(Protocol):
+    """The decorator for a stream with the default reducer. The handler returns one integer, or one for each key."""
+
+    @overload
+    def __call__(self, handler: Handler[int], /) -> Phase[Latest[int]]: ...
+
+    @overload
+    def __call__(self, handler: Handler[dict[str, int]], /) -> Phase[Latest[MerkleRoot]]: ...
 
 
 @dataclass(slots=True)
@@ -295,8 +308,9 @@ class Workflow(AutomaticStarts):
         keep: Literal["latest"],
         deliver_when: UpdateRule | None = None,
         sign_definition: bool = False,
+        max_keys: int | None = None,
         **common: Unpack[DecoratorKeywords],
-    ) -> Callable[[Handler[int]], Phase[Latest[int]]]: ...
+    ) -> StreamDecorator: ...
 
     @overload
     def continuous(
@@ -325,12 +339,16 @@ class Workflow(AutomaticStarts):
         keep: str = "all",
         deliver_when: UpdateRule | None = None,
         sign_definition: bool = False,
+        max_keys: int | None = None,
         **common: Unpack[DecoratorKeywords],
     ) -> Callable[[Handler[Any]], Phase[Any]]:
         """Add a CONTINUOUS phase, in which operators observe and agree on a value at a fixed interval.
 
         Each repetition is a tick, and is decided like a COORDINATION phase. The first tick is due when the phase
         starts. The handler can raise `EarlyStop` to end a series early.
+
+        A stream whose handler returns `dict[str, int]` is a keyed stream: one certificate per tick covers up to 2,000
+        values. Its result holds the last tick's Merkle root.
 
         Args:
             operator_set: The number of the operator set that executes the phase.
@@ -345,7 +363,9 @@ class Workflow(AutomaticStarts):
             deliver_when: When to update the `StreamFeed` contracts in a stream's `deliver_to`. See `moved_by`.
             sign_definition: Sign the workflow's definition hash with each value of a stream, so that a feed can check
                 which release produced the value. Feeds with a trust policy need this; a plain `StreamFeed` rejects
-                such values.
+                such values. A keyed stream always signs the hash.
+            max_keys: The most keys that a keyed stream's handler returns. `hourglass workflow validate` checks that
+                this many keys fit the operator set, and operators refuse a tick with more.
             **common: The other phase options listed under `Workflow`.
 
         Returns:
@@ -364,8 +384,17 @@ class Workflow(AutomaticStarts):
         _check_reducer(reduce)
 
         def decorate(handler: Handler[Any]) -> Phase[Any]:
-            base_phase = _build_phase(PhaseType.CONTINUOUS, handler, operator_set, threshold, timeout, common)
-            where, keeps_latest = f"phase {base_phase.name!r}", keep == "latest"
+            keeps_latest = keep == "latest"
+            base_phase = _build_phase(
+                PhaseType.CONTINUOUS,
+                handler,
+                operator_set,
+                threshold,
+                timeout,
+                common,
+                allows_keys=keeps_latest,
+            )
+            where, is_keyed = f"phase {base_phase.name!r}", base_phase.value_type is KEYED
             if keep not in KEEP_MODES:
                 raise DefinitionError(f'{where}: `keep` is "all" or "latest".')
             if keeps_latest:
@@ -373,17 +402,24 @@ class Workflow(AutomaticStarts):
             elif deliver_when is not None or sign_definition:
                 option = "sign_definition" if sign_definition else "deliver_when"
                 raise DefinitionError(f'{where}: `{option}` is for phases with keep="latest".')
+            _check_keyed_options(is_keyed, reduce, max_keys, where)
             format = StreamFormat.WITH_DEFINITION if sign_definition else StreamFormat.PLAIN
             interval_s = parse_seconds(interval, where, "its interval")
             try:
                 metadata = encode_continuous_metadata(
-                    interval_s, updates, reduce.name, keeps_latest, deliver_when, format=format
+                    interval_s,
+                    updates,
+                    reduce.name,
+                    keeps_latest,
+                    deliver_when,
+                    format=StreamFormat.KEYED if is_keyed else format,
+                    max_keys=max_keys or 0,
                 )
             except ValueError as error:
                 detail = f"{where}: its interval or updates are out of range: {error}."
                 raise DefinitionError(detail, "ContinuousMetadataMalformed") from error
             result_type: ValueType[Any] = (stream_result_codec if keeps_latest else series_codec)(
-                base_phase.value_type
+                BYTES if is_keyed else base_phase.value_type
             )
             return self._add_phase(
                 replace(base_phase, reducer=reduce, result_type=result_type, metadata=metadata)
@@ -683,6 +719,8 @@ def _build_phase(
     timeout: Duration,
     common: DecoratorKeywords,
     value_type: ValueType[T] | None = None,
+    *,
+    allows_keys: bool = False,
 ) -> Phase[T]:
     given_name = common.get("name")
     name = given_name if given_name is not None else getattr(handler, "__name__", "")
@@ -691,7 +729,7 @@ def _build_phase(
     if not inspect.iscoroutinefunction(handler):
         raise DefinitionError(f"{where}: write its handler as `async def`.")
     check_handler_signature(handler, where)
-    codec = value_type or value_type_of(return_annotation(handler, where), f"the handler of {where}")
+    codec = value_type or _handler_codec(handler, where, allows_keys)
     local_consumer, remote_consumers = parse_consumers(common.get("deliver_to"), where)
     settings = PhaseSettings(
         operator_set=parse_operator_set_number(operator_set, where),
@@ -718,6 +756,13 @@ def _build_phase(
         result_type=codec,
         settings=settings,
     )
+
+
+def _handler_codec(handler: Handler[Any], where: str, allows_keys: bool) -> ValueType[Any]:
+    returned = return_annotation(handler, where)
+    if allows_keys and (get_origin(returned), get_args(returned)) == (dict, (str, int)):
+        return KEYED
+    return value_type_of(returned, f"the handler of {where}")
 
 
 def _split_condition(when: Condition | Phase[bool] | When) -> tuple[Condition, When | None]:
@@ -769,6 +814,18 @@ def _check_stream(phase: Phase[Any], deliver_when: object) -> None:
         )
     if phase.value_type != INT:
         raise DefinitionError(f"{where}: a feed takes prices, so the handler must return an int.")
+
+
+def _check_keyed_options(is_keyed: bool, reduce: Reducer[Any], max_keys: object, where: str) -> None:
+    if is_keyed and reduce is not stake_weighted_median:
+        raise DefinitionError(
+            f"{where}: a keyed stream takes each key's stake-weighted median, and can't use {reduce.name!r}: "
+            "remove `reduce`."
+        )
+    if max_keys is not None and not is_keyed:
+        raise DefinitionError(f"{where}: `max_keys` is for streams whose handler returns dict[str, int].")
+    if max_keys is not None and not (type(max_keys) is int and 1 <= max_keys <= MAX_KEYS):
+        raise DefinitionError(f"{where}: `max_keys` is {max_keys!r}; it must be 1 to {MAX_KEYS}.")
 
 
 def _check_reducer(rule: object) -> None:

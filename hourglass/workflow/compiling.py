@@ -16,8 +16,10 @@ from hourglass.workflow.definition import (
     WorkflowDefinition,
 )
 from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.keyed.keys import MAX_KEYS
+from hourglass.workflow.keyed.observations import MAX_KEYED_VALUES_PER_S
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import decode_continuous_metadata, tick_schedule_of
+from hourglass.workflow.series import decode_continuous_metadata, keyed_plan_of, tick_schedule_of
 from hourglass.workflow.streams import MAX_VALUES_PER_S
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import decode, decode_filtered_condition, encode_filtered_condition
@@ -180,7 +182,14 @@ def _check_values_per_second(definition: WorkflowDefinition) -> None:
     if per_s > MAX_VALUES_PER_S:
         raise DefinitionError(
             f"the workflow's streams produce {float(per_s):g} values a second, but at most {MAX_VALUES_PER_S} are "
-            "allowed: give them a longer `interval`, or have one stream return a list."
+            "allowed: give them a longer `interval`, or have one stream return a dict[str, int]."
+        )
+    keyed = filter(None, map(keyed_plan_of, definition.phases))
+    per_s = sum(Fraction(stream.max_keys or MAX_KEYS, stream.interval_s) for stream in keyed)
+    if per_s > MAX_KEYED_VALUES_PER_S:
+        raise DefinitionError(
+            f"the workflow's keyed streams may produce {float(per_s):g} values a second, but at most "
+            f"{MAX_KEYED_VALUES_PER_S} are allowed: give them a longer `interval`, or a `max_keys` below {MAX_KEYS}."
         )
 
 

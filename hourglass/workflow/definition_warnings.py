@@ -20,6 +20,7 @@ from hourglass.workflow.code_review.rules import INDEXED
 from hourglass.workflow.critical_path import max_duration_s, min_duration_s
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import PhaseIndex, StakeWeight, Tick
+from hourglass.workflow.keyed.observations import KEYED
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers import Weighed
 from hourglass.workflow.series import Series, TickSchedule, tick_schedule_of
@@ -344,6 +345,7 @@ SAMPLES: dict[str, tuple[Any, Any]] = {
     "list[int]": ([1], [2]),
     "list[bytes]": ([b"\x01"], [b"\x02"]),
     "list[str]": (["a"], ["b"]),
+    "dict[str, int]": ({"a": 1}, {"a": 2}),
 }
 """Two sample values of each result type, used to test reducers."""
 
@@ -353,7 +355,7 @@ def reducer_type_error(phase: Phase[Any]) -> str | None:
 
     A failure to agree on a value is not a type error. The result is also None if the phase has no reducer.
     """
-    if phase.reducer is None:
+    if phase.reducer is None or phase.value_type is KEYED:
         return None
     first, second = _sample_values(phase)
     for values in ((first, first, first), (first, second, second)):

@@ -10,7 +10,10 @@ from collections.abc import Iterable
 from hourglass.errors import DefinitionError
 from hourglass.workflow import abi
 from hourglass.workflow.definition import MAX_LARGE_OBSERVATION_BYTES, MAX_OBSERVATION_BYTES, PhaseDefinition
+from hourglass.workflow.keyed import observations as keyed
+from hourglass.workflow.keyed.keys import MAX_KEYS
 from hourglass.workflow.phases import PLANS, PhaseType
+from hourglass.workflow.series import keyed_plan_of
 
 LARGE_PREFIX = "observations=large "
 """The marker of a COORDINATION phase that allows large observations. It precedes the reducer's name in the phase's
@@ -41,10 +44,24 @@ def allows_large_observations(phase: PhaseDefinition) -> bool:
 
 def observation_limit(phase: PhaseDefinition, operators: int) -> int:
     """Return the maximum size in bytes of an observation, given the size of the attempt's operator table."""
+    if (plan := keyed_plan_of(phase)) is not None:
+        keys = min(plan.max_keys or MAX_KEYS, MAX_KEYS)
+        return min(_share_of_proposal(operators), keyed.FIXED_BYTES + keys * keyed.MAX_BYTES_PER_KEY)
     if not allows_large_observations(phase):
         return MAX_OBSERVATION_BYTES
-    share = PROPOSAL_BYTES // max(operators, 1) - ENTRY_OVERHEAD_BYTES
-    return max(MAX_OBSERVATION_BYTES, min(share, MAX_LARGE_OBSERVATION_BYTES))
+    return min(_share_of_proposal(operators), MAX_LARGE_OBSERVATION_BYTES)
+
+
+def keys_that_fit(operators: int) -> int:
+    """Return the number of keys of the greatest length that a keyed stream can have with this many operators."""
+    return min(MAX_KEYS, (_share_of_proposal(operators) - keyed.FIXED_BYTES) // keyed.MAX_BYTES_PER_KEY)
+
+
+def _share_of_proposal(operators: int) -> int:
+    entries = max(operators, 1)
+    # With few operators, their shares of the overhead do not add up to the proposal's other fields.
+    overhead = max(ENTRY_OVERHEAD_BYTES, ENTRY_BYTES + 2 + -(-FIXED_BYTES // entries))
+    return max(MAX_OBSERVATION_BYTES, PROPOSAL_BYTES // entries - overhead)
 
 
 def has_room_for_certificates(phase: PhaseDefinition, operators: int, sizes: Iterable[int]) -> bool:

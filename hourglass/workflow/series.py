@@ -17,6 +17,7 @@ from hourglass.workflow.definition import (
     MAX_OBSERVATION_BYTES,
     MAX_RESULT_BYTES,
     STREAM_PREFIX,
+    PhaseDefinition,
     is_stream_metadata,
 )
 from hourglass.workflow.feed_updates import UpdateRule
@@ -53,6 +54,8 @@ DELIVERY_RULE_PATTERN = re.compile(r"deliver=([0-9]{1,5}),([0-9]{1,6}) ")
 """
 FORMAT_MARKERS = {StreamFormat.WITH_DEFINITION: "sign=definition ", StreamFormat.KEYED: "values=keyed "}
 """The text that precedes the reducer's name in a stream's metadata, for each format other than PLAIN."""
+MAX_KEYS_PATTERN = re.compile(r"max_keys=([0-9]{1,4}) ")
+"""Matches a keyed stream's `max_keys`, which follows the format's marker."""
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Series[int](…)
@@ -200,6 +203,8 @@ class ContinuousPlan:
     """The rule for updating a stream's feeds, or None."""
     format: StreamFormat = StreamFormat.PLAIN
     """The format of a stream's signed values."""
+    max_keys: int = 0
+    """The number of keys that a keyed stream declares, or 0 if it declares none."""
 
 
 def encode_continuous_metadata(
@@ -210,6 +215,7 @@ def encode_continuous_metadata(
     deliver_when: UpdateRule | None = None,
     *,
     format: StreamFormat = StreamFormat.PLAIN,
+    max_keys: int = 0,
 ) -> bytes:
     """Encode a CONTINUOUS phase's metadata: the interval, the number of updates and the reducer's name.
 
@@ -226,7 +232,8 @@ def encode_continuous_metadata(
         if reducer.startswith(tuple(FORMAT_MARKERS.values())):
             raise ValueError(f"a reducer's name can't begin with {reducer.split()[0]!r}")
         rule = "" if deliver_when is None else f"deliver={deliver_when.deviation},{deliver_when.heartbeat_s} "
-        name = STREAM_PREFIX + rule + FORMAT_MARKERS.get(format, "") + reducer
+        keys = f"max_keys={max_keys} " if max_keys else ""
+        name = STREAM_PREFIX + rule + FORMAT_MARKERS.get(format, "") + keys + reducer
         return abi.encode(["uint256", "uint256", "string"], [interval_s, 1, name])
     if reducer.startswith(STREAM_PREFIX):
         raise ValueError(f"a reducer's name can't begin with {STREAM_PREFIX!r}")
@@ -235,6 +242,7 @@ def encode_continuous_metadata(
     return abi.encode(["uint256", "uint256", "string"], [interval_s, updates, reducer])
 
 
+@lru_cache(1_024)
 def decode_continuous_metadata(metadata: bytes) -> ContinuousPlan:
     """Decode a CONTINUOUS phase's metadata. Raises ValueError if the encoding is invalid."""
     if len(metadata) == 2 * abi.WORD:
@@ -249,19 +257,26 @@ def decode_continuous_metadata(metadata: bytes) -> ContinuousPlan:
         marked = (format for format, marker in FORMAT_MARKERS.items() if reducer.startswith(marker))
         format = next(marked, StreamFormat.PLAIN)
         reducer = reducer.removeprefix(FORMAT_MARKERS.get(format, ""))
+        if format is StreamFormat.KEYED and (keys_match := MAX_KEYS_PATTERN.match(reducer)):
+            plan, reducer = replace(plan, max_keys=int(keys_match[1])), reducer[keys_match.end() :]
         return replace(plan, reducer=reducer, keeps_latest=True, deliver_when=rule, format=format)
     if plan.reducer == DEFAULT_REDUCER:
         raise ValueError("the metadata names the default reducer, which must be omitted")
     return plan
 
 
-@lru_cache(1_024)
 def stream_format_of(metadata: bytes) -> StreamFormat:
     """Return the format of a stream's values. Metadata that cannot be decoded gives PLAIN, as in earlier releases."""
     try:
         return decode_continuous_metadata(metadata).format
     except ValueError:
         return StreamFormat.PLAIN
+
+
+def keyed_plan_of(phase: PhaseDefinition) -> ContinuousPlan | None:
+    """Return the decoded metadata of a keyed stream, or None for any other phase."""
+    is_keyed = phase.is_stream and stream_format_of(phase.metadata) is StreamFormat.KEYED
+    return decode_continuous_metadata(phase.metadata) if is_keyed else None
 
 
 @dataclass(frozen=True, slots=True)

@@ -114,7 +114,7 @@ def _format_type_name(python_type: object) -> str:
     origin, arguments = get_origin(python_type), get_args(python_type)
     if origin is Annotated:
         return _format_type_name(arguments[0])
-    if origin in (list, tuple) and arguments:
+    if origin in (list, tuple, dict) and arguments:
         return f"{origin.__name__}[{', '.join(map(_format_type_name, arguments))}]"
     if python_type is ...:
         return "..."
@@ -350,7 +350,10 @@ def value_type_of(python_type: object, where: str) -> ValueType[Any]:
             "return fixed-point integers."
         )
     names = ", ".join(value_type.name for value_type in VALUE_TYPES.values())
-    raise DefinitionError(f"{where} must declare what it returns, a frozen dataclass or one of: {names}.")
+    hint = ' dict[str, int] is only for phases with keep="latest".' if get_origin(python_type) is dict else ""
+    raise DefinitionError(
+        f"{where} must declare what it returns, a frozen dataclass or one of: {names}.{hint}"
+    )
 
 
 def _without_notes(annotation: object) -> object:

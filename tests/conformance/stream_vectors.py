@@ -96,7 +96,7 @@ def proof_case(curve: str, format: StreamFormat, signers: range) -> dict[str, An
     definition = DEFINITION_HASH[: format.definition_bytes]
     signed = StreamValue(ChainTime(samples.STARTED_AT + 299), 298, value, definition, format)
     unsigned = StreamProof(2, 7, Address(b"\x11" * 20), Attempt(1), Tick(300), Round(0), signed, b"")
-    proof = certified(unsigned, TABLES[curve], signers).with_keys(tree, map(key_id, keys))
+    proof = replace(certified(unsigned, TABLES[curve], signers), tree=tree).with_keys(map(key_id, keys))
     stake = sum(samples.WEIGHTS[one] for one in signers)
     return {
         "name": f"{curve}, format {format}, {len(signers)} of 5 signers",

@@ -219,7 +219,7 @@ MUTANTS = (
         "a second proposal in one round is accepted",
         "an aggregator can propose two different results",
         DUTY,
-        "        if _proposal_content(accepted) == _proposal_content(proposal):",
+        "        if self._accepted.get(proposal.slot.round) in (None, _proposal_content(proposal)):",
         "        if True:",
     ),
     Mutant(

@@ -2,9 +2,10 @@
 
 import json
 import logging
+from collections.abc import Mapping
 from contextlib import aclosing
 from datetime import UTC, datetime
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -27,12 +28,15 @@ from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.deploy.stream_feed import select_stream_phase
 from hourglass.cli.executions.feed_updates import FeedUpdater
 from hourglass.client.connection import Connection
-from hourglass.client.streaming import verified_proofs
+from hourglass.client.streaming import chosen_keys, verified_proofs
 from hourglass.errors import DefinitionError
 from hourglass.records.result_text import decode_for_display
 from hourglass.records.sources import Sources
 from hourglass.workflow.feed_updates import UpdateRule
+from hourglass.workflow.keyed.tree import values_to_json
 from hourglass.workflow.phase_arguments import parse_threshold
+from hourglass.workflow.series import keyed_plan_of
+from hourglass.workflow.streams import StreamFormat
 
 POLL_INTERVAL_S = 0.1
 
@@ -43,6 +47,14 @@ async def stream(
     phase: StreamOption = None,
     creator: CreatorOption = None,
     payload: StreamInput = "",
+    key: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--key",
+            metavar="KEY",
+            help="Read and prove only this key of a keyed stream. Repeat for up to 100 keys.",
+        ),
+    ] = None,
     once: Annotated[
         bool, typer.Option(help="Exit after one value. With --feed, submit that value if an update is due.")
     ] = False,
@@ -73,7 +85,8 @@ async def stream(
     """Print each new value of a `keep="latest"` phase until Ctrl-C.
 
     Values come from the aggregators, which are not trusted: the command verifies that a stake quorum signed each value.
-    JSON output has one object per line, including the proof that a `StreamFeed` accepts.
+    JSON output has one object per line, including the proof that a `StreamFeed` accepts. The proof of a keyed stream
+    covers only the keys chosen with --key.
 
     Given a workflow's name, the command switches to each new version without missing a value. Given an ID, it reads
     only that version.
@@ -86,8 +99,11 @@ async def stream(
     index = select_stream_phase(registered.definition, phase)
     sources = Sources(network.aggregators, read_access_token(network), network.names)
     connection = Connection(chain, None, POLL_INTERVAL_S, sources=sources)
+    keys = chosen_keys(registered.definition.phases[index], key or None)
     updates = None
     if feed is not None:
+        if keyed_plan_of(registered.definition.phases[index]) is not None:
+            raise invalid_config_error("--feed updates a feed of one value, but this stream is keyed.")
         try:
             moved = parse_threshold(deviation, "--deviation")
         except DefinitionError as error:
@@ -98,25 +114,25 @@ async def stream(
 
     async def follow() -> None:
         is_name = workflow == registered.definition.name
-        proofs = verified_proofs(connection, registered, index, parse_payload(payload), follow=is_name)
+        proofs = verified_proofs(
+            connection, registered, index, parse_payload(payload), follow=is_name, keys=keys
+        )
         async with aclosing(proofs) as proven:
             async for proof in proven:
                 if updates is None or await updates.update_if_due(proof):
-                    _print_value(proof, output)
+                    _print_value(proof, keys, output)
                 if once:
                     return
 
     await run_until_signal(follow())
 
 
-def _print_value(proof: StreamProof, output: Format) -> None:
+def _print_value(proof: StreamProof, keys: Mapping[bytes, str] | None, output: Format) -> None:
     signed = proof.signed
-    value = decode_for_display(signed.value)
     if output is Format.json:
         row = {
             "time": signed.time,
-            # Numbers are encoded as strings, because they can exceed the precision of JSON numbers.
-            "value": value.full_text if value.number is None else str(value.number),
+            **_json_value(proof, keys),
             "count": signed.count,
             "raw": "0x" + signed.value.hex(),
             "proof": "0x" + proof.encode().hex(),
@@ -124,5 +140,28 @@ def _print_value(proof: StreamProof, output: Format) -> None:
         if signed.definition_hash:
             row["definition_hash"] = "0x" + signed.definition_hash.hex()
         typer.echo(json.dumps(row))
-    else:
-        print_wrapped(f"{datetime.fromtimestamp(signed.time, UTC):%Y-%m-%d %H:%M:%S} UTC  {value.text}")
+        return
+    for text in _text_lines(proof, keys):
+        print_wrapped(f"{datetime.fromtimestamp(signed.time, UTC):%Y-%m-%d %H:%M:%S} UTC  {text}")
+
+
+def _json_value(proof: StreamProof, keys: Mapping[bytes, str] | None) -> dict[str, Any]:
+    if proof.signed.format is StreamFormat.KEYED:
+        return {"values": values_to_json(proof.values_by_key(keys))}
+    value = decode_for_display(proof.signed.value)
+    if value.items is not None:
+        return {"value": value.items}
+    # Numbers are encoded as strings, because they can exceed the precision of JSON numbers.
+    return {"value": value.full_text if value.number is None else str(value.number)}
+
+
+def _text_lines(proof: StreamProof, keys: Mapping[bytes, str] | None) -> list[str]:
+    if proof.signed.format is not StreamFormat.KEYED:
+        return [decode_for_display(proof.signed.value).text]
+    values = proof.values_by_key(keys)
+    return [
+        f"{key}  {values[key][0]:,} ± {values[key][1]:,}"
+        if key in values
+        else f"{key}  no value in this tick"
+        for key in (sorted(values) if keys is None else keys.values())
+    ]

@@ -89,7 +89,13 @@ def stream_workflow() -> CompiledWorkflow:
     """Return a workflow with one short stream."""
     workflow = Workflow("ticker")
 
-    @workflow.continuous(interval=STREAM_INTERVAL_S, keep="latest", **(ON_BN254 | {"timeout": STREAM_S}))
+    @workflow.continuous(
+        operator_set=BN254_SET,
+        threshold="66.67%",
+        timeout=STREAM_S,
+        interval=STREAM_INTERVAL_S,
+        keep="latest",
+    )
     async def stream(ctx: Context) -> int:
         return noisy_observation(ctx.operator, ctx.payload)
 

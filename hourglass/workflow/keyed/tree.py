@@ -98,6 +98,11 @@ class KeyedTree:
         return levels
 
 
+def values_to_json(values: Mapping[str, tuple[int, int]]) -> dict[str, dict[str, str]]:
+    """Format each key's value and confidence. Both are strings, because they can exceed the precision of JSON."""
+    return {key: {"value": str(value), "confidence": str(spread)} for key, (value, spread) in values.items()}
+
+
 def _hash_pair(first: bytes, second: bytes) -> bytes:
     digest: bytes = keccak(b"\1" + first + second if first < second else b"\1" + second + first)
     return digest

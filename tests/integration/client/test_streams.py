@@ -24,7 +24,7 @@ from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.chain.transactions.measured_gas import NON_SIGNER_LIMIT
 from hourglass.client.connection import Connection
-from hourglass.client.streaming import StreamVerifier, verified_proofs
+from hourglass.client.streaming import Streamed, StreamVerifier, chosen_keys, decode_streamed, verified_proofs
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.records.sources import Sources
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
@@ -39,6 +39,9 @@ from hourglass.workflow.identifiers import (
     Round,
     Tick,
 )
+from hourglass.workflow.keyed.keys import key_id
+from hourglass.workflow.keyed.observations import KEYED
+from hourglass.workflow.keyed.tree import KeyedTree, values_to_json
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import encode_continuous_metadata
 from hourglass.workflow.streams import StreamFormat, StreamValue
@@ -53,9 +56,13 @@ WORKFLOW = RegisteredWorkflow(
 SOURCE = StreamSource(samples.CHAIN_ID, samples.MACHINE, CREATOR, "ticker", PHASE, PAYLOAD, samples.SET)
 
 
-def proof_at(after_s: int, value: int = 5, signers: Any = range(4), **changes: Any) -> StreamProof:
+def proof_at(
+    after_s: int, value: int = 5, signers: Any = range(4), signed: StreamValue | None = None, **changes: Any
+) -> StreamProof:
     """What these operators have signed after so many seconds."""
-    signed = StreamValue(ChainTime(samples.STARTED_AT + after_s), after_s, value.to_bytes(32, "big"))
+    signed = signed or StreamValue(
+        ChainTime(samples.STARTED_AT + after_s), after_s, value.to_bytes(32, "big")
+    )
     made = StreamProof(
         1, NUMBER, ANYBODY, Attempt(1), Tick(after_s + 1), Round(0), replace(signed, **changes), b""
     )
@@ -121,7 +128,7 @@ async def telling(*told: StreamProof) -> AsyncIterator[tuple[Streams, str]]:
     """An aggregator that has certified these values, and its URL."""
     streams = Streams(OneExecution(), number_of)  # type: ignore[arg-type]
     for one in told:
-        await streams.publish(*decided(one))
+        await streams.publish(*decided(one), one.tree)
     routes = [web.get(path, answer, allow_head=False) for path, answer in stream_routes(streams)]
     async with listening(*routes) as url:
         yield streams, url
@@ -282,3 +289,69 @@ async def test_signed_definition_must_be_the_registered_one() -> None:
             await checks_of(workflow).check(other)
     with pytest.raises(RefusedError, match="not signed for the workflow's definition"):
         await checks_of().check(proof)
+
+
+# ── Keyed streams ─────────────────────────────────────────────────────────────────────────────────────
+
+PRICES = {"BTC/USD": (100, 2), "ETH/USD": (-10, 0), "€ & ¥+": (1, 1), "0x" + "ab" * 32: (2**63 - 1, 7)}
+TREE = KeyedTree.from_mapping(PRICES)
+ROOT = StreamValue(ChainTime(samples.STARTED_AT), 1, TREE.root, WORKFLOW.definition_hash, StreamFormat.KEYED)
+KEYED_PROOF = replace(proof_at(0, signed=ROOT), tree=TREE)
+KEYED_WORKFLOW = replace(WORKFLOW, definition=WorkflowDefinition("ticker", (samples.keyed_streaming(),)))
+
+
+async def first_keyed(*urls: str, keys: list[str] | None) -> Streamed[dict[str, int]]:
+    connection = Connection(OneExecution(), None, 0.1, sources=Sources(urls))  # type: ignore[arg-type]
+    chosen = chosen_keys(samples.keyed_streaming(), keys)
+    async with aclosing(verified_proofs(connection, KEYED_WORKFLOW, PHASE, PAYLOAD, keys=chosen)) as proven:
+        return decode_streamed(await anext(proven), KEYED, chosen)
+
+
+def keyed_event(proof: StreamProof, values: object = None) -> bytes:
+    return json.dumps({"proof": "0x" + proof.encode().hex(), "values": values}).encode()
+
+
+@pytest.mark.parametrize("keys", [None, [*PRICES][1:], ["BTC/USD", "absent"]])
+async def test_client_reads_all_keys_or_the_chosen_ones(keys: list[str] | None) -> None:
+    async with telling(KEYED_PROOF) as (_, url):
+        update = await first_keyed(url, keys=keys)
+    found = [key for key in keys or PRICES if key in PRICES]
+    assert {key: (value, update.confidence[key]) for key, value in update.value.items()} == {
+        key: PRICES[key] for key in found
+    }
+    assert [one.id for one in StreamProof.decode(update.proof).keyed] == [*map(key_id, found if keys else ())]
+
+
+@pytest.mark.parametrize(
+    ("keys", "said"),
+    [
+        (None, keyed_event(KEYED_PROOF, values_to_json(PRICES | {"BTC/USD": (99, 2)}))),
+        (None, keyed_event(KEYED_PROOF, values_to_json({"BTC/USD": (2**70, 2)}))),
+        (None, keyed_event(KEYED_PROOF, {})),
+        (None, keyed_event(KEYED_PROOF, [1])),
+        (["BTC/USD"], keyed_event(KEYED_PROOF.with_keys([key_id("ETH/USD")]))),
+        (
+            ["BTC/USD"],
+            keyed_event(replace(KEYED_PROOF, keyed=(TREE.prove(key_id("BTC/USD"))._replace(value=9),))),
+        ),
+    ],
+    ids=range(6),
+)
+async def test_an_aggregator_cannot_change_or_hide_a_key(keys: list[str] | None, said: bytes) -> None:
+    async with listening(liar(said)) as lies, telling(KEYED_PROOF) as (_, tells):
+        assert (await first_keyed(lies, tells, keys=keys)).value["BTC/USD"] == 100
+
+
+@pytest.mark.parametrize(
+    ("proof", "keys"),
+    [(KEYED_PROOF, ""), (KEYED_PROOF, ",".join(map(str, range(101)))), (proof_at(1), "a")],
+    ids=range(3),
+)
+async def test_the_api_refuses_keys_that_it_cannot_prove(proof: StreamProof, keys: str) -> None:
+    query = {"payload": PAYLOAD.hex(), "keys": keys}
+    async with telling(proof) as (_, url), ClientSession() as session:
+        for route in ("latest", "events"):
+            async with session.get(
+                f"{url}/streams/0x{WORKFLOW.workflow_id.hex()}/{route}", params=query
+            ) as answer:
+                assert answer.status == 400

@@ -3,6 +3,7 @@
 from typing import Any
 
 import bn254
+import pytest
 import samples
 
 from agent.signer.signer import Signer
@@ -14,6 +15,7 @@ from aggregator.attempt.events import (
     ObservationReceived,
     PublishRequest,
     PublishStreamValue,
+    RecordProblem,
     SessionOpened,
     SignProposal,
     SignSeries,
@@ -27,7 +29,8 @@ from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.aggregator_order import round_leader
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
-from hourglass.workflow.streams import FINAL_MARGIN_S, RETAINED_TICKS, StreamValue
+from hourglass.workflow.keyed.tree import KeyedTree
+from hourglass.workflow.streams import FINAL_MARGIN_S, RETAINED_TICKS, StreamFormat, StreamValue
 from messages.types import PhaseRequest
 
 FIRST = samples.AGGREGATORS[0].address
@@ -44,13 +47,12 @@ def session(aggregators: tuple[Any, ...] = (FIRST,), **changes: Any) -> PhaseSes
             slot=samples.OBSERVATION_SLOT,
             started=samples.STARTED,
             started_at=samples.STARTED_AT,
-            phase=samples.streaming(),
             payload=samples.PAYLOAD,
             dependency_results=(),
             trigger_data=None,
             table=samples.TABLE,
             aggregators=aggregators,
-            **changes,
+            **{"phase": samples.streaming(), **changes},
         ),
         PACE,
     )
@@ -192,3 +194,55 @@ def test_one_small_operator_can_t_keep_it_from_stepping_in() -> None:
     invented = StreamValue(samples.STARTED_AT, 1, bytes(32)).encode()
     made.receive(AttestationReceived(samples.attestation(4, invented, slot)), tick - 0.9)
     assert woken(made, tick - 0.6)
+
+
+# ── Keyed streams ─────────────────────────────────────────────────────────────────────────────────────
+
+TREE = KeyedTree.from_mapping({"a": (1, 0), "b": (2, 0)})
+ROOT = StreamValue(samples.STARTED_AT, 1, TREE.root, bytes(32), StreamFormat.KEYED).encode()
+FIRST_TICK = samples.OBSERVATION_SLOT.at_tick(Tick(1)).in_round(Round(0))
+
+
+def keyed_tick(observed: dict[str, int] | None) -> tuple[PhaseSession, tuple[Any, ...]]:
+    """A backup's session that has certified TREE, after it has seen every operator observe these values."""
+    made = session((samples.AGGREGATORS[1].address,), phase=samples.keyed_streaming())
+    at(made, 0)
+    effects: tuple[Any, ...] = ()
+    for number in range(5 if observed else 0):
+        made.receive(ObservationReceived(samples.keyed_observation(number, observed)), 0.1)
+    for number in range(5):
+        effects += made.receive(AttestationReceived(samples.attestation(number, ROOT, FIRST_TICK)), 0.2)
+    return made, certified(made, effects, 0.2)
+
+
+def offered(made: PhaseSession, number: int, values: bytes) -> list[Any]:
+    message = samples.attestation(number, ROOT, FIRST_TICK, values=values)
+    return of(PublishStreamValue, made.receive(AttestationReceived(message), 1.5))
+
+
+def test_a_backup_derives_the_tree_from_the_observations() -> None:
+    _, effects = keyed_tick({"a": 1, "b": 2})
+    (told,) = of(PublishStreamValue, effects)
+    assert told.tree.encode() == TREE.encode()
+    assert not asked(effects)
+
+
+@pytest.mark.parametrize("observed", [None, {"a": 1, "b": 3}])
+def test_without_the_proposed_observations_it_asks_the_signers(observed: dict[str, int] | None) -> None:
+    made, effects = keyed_tick(observed)
+    assert not of(PublishStreamValue, effects)
+    (request,) = [one.message for one in of(PublishRequest, effects) if isinstance(one.message, PhaseRequest)]
+    assert set(request.wanted) == set(samples.OPERATORS)
+    at(made, 1)
+    assert not offered(made, 0, KeyedTree.from_mapping({"a": (9, 0)}).encode())
+    assert not offered(made, 0, TREE.encode()), "an operator is checked only once"
+    assert not offered(made, 1, b"malformed")
+    (told,) = offered(made, 2, TREE.encode())
+    assert told.tree.root == TREE.root
+    assert not offered(made, 3, TREE.encode())
+
+
+def test_values_that_nobody_has_are_reported_and_given_up() -> None:
+    made, _ = keyed_tick(None)
+    assert Reason.TICK_VALUES_MISSING in [note.reason for note in of(RecordProblem, at(made, 6))]
+    assert Tick(1) not in made.collections

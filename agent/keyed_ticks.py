@@ -1,0 +1,64 @@
+"""The agent's steps for a tick of a keyed stream: check the handler's values, reduce a proposal, keep the result.
+
+The reduction runs no workflow code, so that aggregators can repeat it.
+"""
+
+from dataclasses import dataclass, field, replace
+
+from agent.checks import ChainSnapshot
+from agent.stream_values import encode_signed_value, median_count_after_tick
+from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
+from hourglass.certificate.slots import Slot
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.errors import HandlerError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Tick
+from hourglass.workflow.keyed.observations import decode_vector
+from hourglass.workflow.reducers import Weighed
+from hourglass.workflow.streams import RETAINED_TICKS
+from messages.types import Attestation, Proposal
+
+MAX_TREES = 256
+"""Maximum number of reduced ticks whose values the agent keeps for aggregators."""
+
+
+def check_vector(vector: bytes, max_keys: int) -> None:
+    """Check the keys and values that a performer returned. `max_keys` is 0 if undeclared. Raises HandlerError."""
+    try:
+        keys, _ = decode_vector(vector)
+    except ValueError:
+        raise HandlerError(Reason.HANDLER_WRONG_TYPE, "The value is not a list of keys and values.") from None
+    if 0 < max_keys < len(keys.ids):
+        detail = f"The handler returned {len(keys.ids)} keys, but the phase's `max_keys` is {max_keys}."
+        raise HandlerError(Reason.RESULT_TOO_LARGE, detail)
+
+
+@dataclass(frozen=True, slots=True)
+class KeyedTicks:
+    """Reduces keyed proposals, and keeps the values of each stream's recent ticks. The journal holds only the roots."""
+
+    _recent: BoundedCache[Slot, tuple[bytes, bytes]] = field(default_factory=lambda: BoundedCache(MAX_TREES))
+    """The value to sign and the encoded tree, by `_ring_slot`."""
+
+    def reduce(self, proposal: Proposal, snapshot: ChainSnapshot) -> bytes:
+        """Return the value to sign for a verified proposal. Raises HandlerError(REDUCER_FAILED)."""
+        view, tick = snapshot.view, proposal.slot.tick
+        reports = decode_reports(proposal.observations, snapshot.table)
+        try:
+            tree = reduce_keyed(reports, snapshot.table, view.consensus_threshold)
+        except ValueError as error:
+            raise HandlerError(Reason.REDUCER_FAILED, f"{error}.") from error
+        count = median_count_after_tick([Weighed(one.observed.certified, one.stake) for one in reports], tick)
+        result = encode_signed_value(snapshot.schedule, tick, count, tree.root, view.definition_hash)
+        self._recent.put_most_recent(_ring_slot(proposal.slot), (result, tree.encode()))
+        return result
+
+    def attach_values(self, attestation: Attestation) -> Attestation:
+        """Return the attestation with the values behind its root, or unchanged if they are not in memory."""
+        result, values = self._recent.get(_ring_slot(attestation.slot), (None, None))
+        return replace(attestation, values=values) if result == attestation.result else attestation
+
+
+def _ring_slot(slot: Slot) -> Slot:
+    """Return the cache key of a tick's round. A stream reuses its keys, so that it does not displace slower streams."""
+    return slot.observation_slot.at_tick(Tick(slot.tick % RETAINED_TICKS)).in_round(slot.round)

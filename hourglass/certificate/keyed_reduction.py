@@ -1,0 +1,102 @@
+"""Reduces the observations of a keyed stream's tick, key by key. Agents and aggregators run the same code.
+
+A key is included only if the operators that reported it hold a quorum. Its value is their stake-weighted median, and
+its confidence is the stake-weighted median of their distances from that value. Byzantine operators with less than half
+of a quorum's stake therefore cannot add a key, move a value outside the honest range, or raise a confidence above the
+width of that range.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from hourglass.certificate.certification import AnyTable
+from hourglass.certificate.digests import SignedObservation
+from hourglass.certificate.stake_tally import quorum_reached
+from hourglass.workflow.identifiers import Address, BasisPoints, StakeWeight
+from hourglass.workflow.keyed.keys import MAX_KEYS, KeyList, key_list_of
+from hourglass.workflow.keyed.observations import KeyedObservation
+from hourglass.workflow.keyed.tree import KeyedTree
+
+
+class Report(NamedTuple):
+    """A valid observation, with its operator and the operator's first stake weight."""
+
+    operator: Address
+    stake: StakeWeight
+    observed: KeyedObservation
+
+
+def decode_reports(observations: Iterable[SignedObservation], table: AnyTable) -> list[Report]:
+    """Decode the observations of the table's members, skipping malformed ones."""
+    reports = []
+    for one in observations:
+        with suppress(ValueError):
+            stake = table.operator(one.operator).weights[0]
+            reports.append(Report(one.operator, stake, KeyedObservation.decode(one.value)))
+    return reports
+
+
+def reduce_keyed(reports: Sequence[Report], table: AnyTable, threshold: BasisPoints) -> KeyedTree:
+    """Return the tree of all keys that have a quorum. Raises ValueError if there are none, or more than MAX_KEYS."""
+    by_list: dict[KeyList, list[Report]] = defaultdict(list)
+    for report in reports:
+        by_list[report.observed.keys].append(report)
+    reduced: dict[str, tuple[int, int]] = {}
+    for lists, ids in _group_ids(tuple(by_list)):
+        reporters = [report for keys in lists for report in by_list[keys]]
+        weights = table.weight_of(report.operator for report in reporters)
+        if quorum_reached(weights, table.total_weights, threshold):
+            # Only IDs are signed. Where lists spell an ID differently, the list with the most stake names it.
+            naming = max(lists, key=lambda keys: sum(report.stake for report in by_list[keys]))
+            names = (naming.names[naming.positions[id]] for id in ids)
+            reduced.update(zip(names, _reduce_ids(ids, reporters), strict=True))
+    if not 1 <= len(reduced) <= MAX_KEYS:
+        raise ValueError(f"{len(reduced)} keys were reported by a quorum, but a tick needs 1 to {MAX_KEYS}")
+    keys = key_list_of(tuple(reduced))
+    values, confidences = zip(*map(reduced.__getitem__, keys.names), strict=True)
+    return KeyedTree(keys, values, confidences)
+
+
+def _group_ids(lists: Sequence[KeyList]) -> list[tuple[Sequence[KeyList], Sequence[bytes]]]:
+    """Group the IDs by the lists that contain them, so that each group needs one quorum check."""
+    if len(lists) == 1:
+        return [(lists, lists[0].ids)]
+    masks: dict[bytes, int] = defaultdict(int)
+    for bit, keys in enumerate(lists):
+        flag = 1 << bit
+        for id in keys.ids:
+            masks[id] |= flag
+    groups: dict[int, list[bytes]] = defaultdict(list)
+    for id, mask in masks.items():
+        groups[mask].append(id)
+    return [
+        ([keys for bit, keys in enumerate(lists) if mask >> bit & 1], ids) for mask, ids in groups.items()
+    ]
+
+
+def _reduce_ids(ids: Sequence[bytes], reporters: Sequence[Report]) -> Iterator[tuple[int, int]]:
+    """Yield the value and the confidence of each ID, which all reporters have observed."""
+    stakes = [report.stake for report in reporters]
+    half, indices = (sum(stakes) + 1) // 2, range(len(stakes))
+
+    def median(numbers: Sequence[int]) -> int:
+        # The rule of `stake_weighted_median`, without an object per observation.
+        missing = half
+        for index in sorted(indices, key=numbers.__getitem__):
+            missing -= stakes[index]
+            if missing <= 0:
+                break
+        return numbers[index]
+
+    rows = (_values_of(report.observed, ids) for report in reporters)
+    for column in zip(*rows, strict=True):
+        value = median(column)
+        yield value, median([abs(number - value) for number in column])
+
+
+def _values_of(observed: KeyedObservation, ids: Sequence[bytes]) -> Iterable[int]:
+    if ids is observed.keys.ids:
+        return observed.values
+    return map(observed.values.__getitem__, map(observed.keys.positions.__getitem__, ids))
