@@ -45,7 +45,7 @@ abstract contract GuardedConsumer is ResultConsumer {
         (policy, guard) = (subscription.policy, subscription.policy.guard());
         (phaseIndex, payloadHash) = (subscription.phaseIndex, subscription.payloadHash);
         IGuard expected = IGuardedDeliveries(deliveries).guard();
-        if (guard != expected) revert OtherGuard(address(expected), address(guard));
+        if (address(guard) != address(expected)) revert OtherGuard(address(expected), address(guard));
         if (policy.workflowNameHash() != workflowNameHash) {
             revert ITrustPolicy.OtherWorkflowName(subscription.workflowName);
         }

@@ -1,0 +1,283 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+import {TimelockController} from "@openzeppelin/contracts/governance/TimelockController.sol";
+
+import {ConsumerCalls} from "../../src/ConsumerCalls.sol";
+import {Deliveries} from "../../src/Deliveries.sol";
+import {RemoteDeliveries} from "../../src/RemoteDeliveries.sol";
+import {Reports} from "../../src/Reports.sol";
+import {BoundedPrices} from "../../src/consumers/BoundedPrices.sol";
+import {GuardedConsumer} from "../../src/consumers/GuardedConsumer.sol";
+import {GuardedPriceFeed} from "../../src/consumers/GuardedPriceFeed.sol";
+import {LatestRound} from "../../src/consumers/LatestRound.sol";
+import {ResultConsumer} from "../../src/consumers/ResultConsumer.sol";
+import {IGuard} from "../../src/interfaces/IGuard.sol";
+import {Report} from "../../src/interfaces/IReports.sol";
+import {ITrustPolicy} from "../../src/interfaces/ITrustPolicy.sol";
+import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflowStateMachine.sol";
+import {ReportDigests} from "../../src/libraries/ReportDigests.sol";
+import {Trusting} from "../support/Trusting.sol";
+
+/// @notice Drills with a feed on each of two chains. The test contract holds the creator's key, and so plays the thief.
+contract GuardedConsumersTest is Trusting {
+    uint256 private constant ELSEWHERE = 8_453;
+    uint32 private constant GAS = 500_000;
+
+    Deliveries private deliveries;
+    Reports private reports;
+    RemoteDeliveries private remote;
+    address private here;
+    address private there;
+    uint64 private number;
+    uint256 private alarms;
+
+    /// @dev The next execution, whose parts a thief would change.
+    uint32 private phase;
+    bytes private payload = "payload";
+    address private starter = address(this);
+    uint256 private signers = EVERYBODY;
+
+    function setUp() public {
+        setUpTrust();
+        workflowId = registered(release(1));
+        _deploy();
+    }
+
+    // ── A stolen creator key ─────────────────────────────────────────────────────────────────────────
+
+    function test_stolenKey_ownOperatorSet() external {
+        Types.PhaseDefinition[] memory phases = release(1);
+        (phases[0].operatorSetId, signers) = (alone.id, LONER);
+        workflowId = registered(phases);
+        _bothRefuse(101, ITrustPolicy.DefinitionNotTrusted.selector);
+    }
+
+    function test_stolenKey_lowThreshold() external {
+        Types.PhaseDefinition[] memory phases = release(1);
+        (phases[0].consensusThreshold, signers) = (1, 1);
+        workflowId = registered(phases);
+        _bothRefuse(101, ITrustPolicy.DefinitionNotTrusted.selector);
+    }
+
+    /// forge-config: default.fuzz.runs = 6
+    function testFuzz_stolenKey_otherRelease(uint256 digest, uint32 wait) external {
+        vm.assume(digest != 1);
+        propose(digest);
+        workflowId = registered(release(digest));
+        skip(wait % DELAY);
+        _bothRefuse(101, ITrustPolicy.DefinitionNotTrusted.selector);
+        vm.prank(GUARDIAN);
+        policy.veto();
+        skip(DELAY);
+        _bothRefuse(101, ITrustPolicy.DefinitionNotTrusted.selector);
+    }
+
+    function test_stolenKey_retiredRelease() external {
+        propose(2);
+        skip(DELAY + RETIREMENT);
+        workflowId = registered(release(2));
+        _bothAccept(100);
+        workflowId = registered(release(1));
+        _bothRefuse(101, ITrustPolicy.DefinitionNotTrusted.selector);
+    }
+
+    function test_stolenKey_otherPayload() external {
+        payload = "DOGE/USD";
+        _bothRefuse(101, GuardedConsumer.OtherPayload.selector);
+    }
+
+    function test_stolenKey_otherPhase() external {
+        phase = 1;
+        _bothRefuse(101, GuardedConsumer.OtherPhase.selector);
+    }
+
+    function test_stolenKey_newStarter() external {
+        vm.prank(OWNER);
+        policy.allowStarter(named("schedule"), true);
+        deliveries.setStarter(named("thief"), true);
+        starter = named("thief");
+        _bothRefuse(101, ResultConsumer.InitiatorNotTrusted.selector);
+        starter = address(this);
+        _bothRefuse(101, ResultConsumer.InitiatorNotTrusted.selector);
+        starter = named("schedule");
+        _bothAccept(100);
+    }
+
+    function test_stolenKey_cannotIgnoreResults() external {
+        vm.expectPartialRevert(ResultConsumer.NotTheCreator.selector);
+        ResultConsumer(here).ignoreEarlier();
+        vm.prank(OWNER);
+        ResultConsumer(here).ignoreEarlier();
+    }
+
+    function test_withoutAList_strangersStillCannotStart() external {
+        starter = named("stranger");
+        _bothRefuse(101, ResultConsumer.InitiatorNotTrusted.selector);
+    }
+
+    // ── The guard ────────────────────────────────────────────────────────────────────────────────────
+
+    function test_theGuardianStopsAFeed_andTheTimelockRestoresIt() external {
+        address[] memory safe = new address[](1);
+        safe[0] = address(this);
+        TimelockController timelock =
+            TimelockController(payable(deployed("TimelockController", abi.encode(DELAY, safe, safe, address(0)))));
+        guard = IGuard(deployed("Guard", abi.encode(timelock, GUARDIAN)));
+        policy = policyWith(rulesWith(DELAY), new address[](0));
+        _deploy();
+        _bothAccept(1_000_000);
+
+        stop();
+        _bothRevertOnRead(IGuard.GuardStopped.selector);
+        bytes memory call = abi.encodeCall(IGuard.resume, ());
+        timelock.schedule(address(guard), 0, call, 0, 0, DELAY);
+        vm.expectPartialRevert(TimelockController.TimelockUnexpectedOperationState.selector);
+        timelock.execute(address(guard), 0, call, 0, 0);
+        skip(DELAY);
+        timelock.execute(address(guard), 0, call, 0, 0);
+        _bothRevertOnRead(LatestRound.NoRound.selector);
+
+        // The false price no longer bounds the true one, and is not served as the previous round.
+        skip(1);
+        _bothAccept(100);
+        vm.expectPartialRevert(LatestRound.NoRound.selector);
+        GuardedPriceFeed(here).getRoundData(1);
+    }
+
+    // ── Bounds and settings ──────────────────────────────────────────────────────────────────────────
+
+    function test_bounds() external {
+        _bothRefuse(0, BoundedPrices.PriceNotPositive.selector);
+        _bothRefuse(-1, BoundedPrices.PriceNotPositive.selector);
+        _bothAccept(100);
+        _bothAccept(110);
+        _bothRefuse(111, BoundedPrices.ChangeTooLarge.selector);
+        (, int256 previous,,,) = GuardedPriceFeed(there).getRoundData(1);
+        vm.assertTrue(previous == 100, "history");
+
+        bytes32 late = _completed(100);
+        skip(MAX_AGE + 1);
+        _assertRefusal(_deliverHere(late, 100), BoundedPrices.TooOld.selector);
+        skip(1 days);
+        _bothRevertOnRead(BoundedPrices.AnswerStale.selector);
+    }
+
+    function test_aFixedCallActsOnlyOnATrustedAlarm() external {
+        bytes memory call = abi.encodeCall(this.alarm, ());
+        here = deployed("GuardedFixedCall", abi.encode(_subscription(address(deliveries)), this, call));
+        there = deployed("GuardedFixedCall", abi.encode(_subscription(address(remote)), this, call));
+        (bytes32 first, bytes32 second) = (_completed(1), _completed(0));
+        vm.assertEq(_deliverHere(second, 0), "", "no alarm");
+        vm.assertEq(alarms, 0, "calls");
+        --number;
+        vm.assertEq(bytes.concat(_deliverHere(first, 1), _deliverThere(first, 1)), "", "the earlier alarm");
+        ++number;
+        vm.prank(GUARDIAN);
+        policy.revoke(definition);
+        _bothRefuse(1, ITrustPolicy.DefinitionNotTrusted.selector);
+        vm.assertEq(alarms, 2, "calls");
+    }
+
+    function test_unsafeSubscriptionsAreRefused() external {
+        GuardedConsumer.Subscription memory subscription = _subscription(address(deliveries));
+        subscription.payloadHash = 0;
+        vm.expectRevert(GuardedConsumer.PayloadNotPinned.selector);
+        this.deployFeed(subscription);
+        vm.prank(OWNER);
+        policy.allowStarter(address(this), true);
+        (here, payload) = (this.deployFeed(subscription), "any payload");
+        vm.assertEq(_deliverHere(_completed(100), 100), "", "from a listed starter");
+
+        subscription.workflowName = "another";
+        vm.expectPartialRevert(ITrustPolicy.OtherWorkflowName.selector);
+        this.deployFeed(subscription);
+        guard = IGuard(deployed("Guard", abi.encode(OWNER, GUARDIAN)));
+        subscription.policy = policyWith(rulesWith(DELAY), new address[](0));
+        vm.expectPartialRevert(GuardedConsumer.OtherGuard.selector);
+        this.deployFeed(subscription);
+    }
+
+    // ── Helpers ──────────────────────────────────────────────────────────────────────────────────────
+
+    function alarm() external {
+        ++alarms;
+    }
+
+    function deployFeed(GuardedConsumer.Subscription memory subscription) public returns (address) {
+        return deployed("GuardedPriceFeed", abi.encode(subscription, tenPercent(), 8, "ETH/USD"));
+    }
+
+    function _deploy() private {
+        deliveries = Deliveries(deployed("GuardedDeliveries", abi.encode(machine, guard)));
+        reports = Reports(deployed("Reports", abi.encode(machine, deliveries)));
+        bytes memory arguments = abi.encode(HOME, reports, table, false, five, TWO_THIRDS, limits(), guard);
+        remote = RemoteDeliveries(deployed("GuardedRemoteDeliveries", arguments));
+        (here, there) = (deployFeed(_subscription(address(deliveries))), deployFeed(_subscription(address(remote))));
+    }
+
+    function _subscription(address from) private view returns (GuardedConsumer.Subscription memory) {
+        return GuardedConsumer.Subscription(from, address(this), NAME, policy, 0, keccak256("payload"));
+    }
+
+    function _completed(int256 price) private returns (bytes32 executionId) {
+        deliveries.setConsumer(workflowId, phase, here, GAS);
+        reports.setConsumer(workflowId, phase, ELSEWHERE, there, GAS, 0);
+        vm.prank(starter);
+        executionId = machine.executeWorkflow(workflowId, payload);
+        ++number;
+        submit(executionId, phase, abi.encode(price), signers);
+    }
+
+    /// @dev Returns the revert data, which is empty on success.
+    function _deliverHere(bytes32 executionId, int256 price) private returns (bytes memory) {
+        try deliveries.deliver(executionId, phase, number, abi.encode(price)) {
+            return "";
+        } catch (bytes memory reason) {
+            return bytes.concat(reason, "!");
+        }
+    }
+
+    /// @dev Honest operators report whatever completed on the source chain, with its true definition hash.
+    function _deliverThere(bytes32 executionId, int256 price) private returns (bytes memory outcome) {
+        Report memory fields = reports.reportOf(ELSEWHERE, executionId, phase, number, abi.encode(price));
+        bytes32 hash = machine.getWorkflow(workflowId).definitionHash;
+        bytes memory report = abi.encodePacked(abi.encode(fields), hash, block.timestamp + 1 hours);
+        bytes32 id = ReportDigests.expiringId(ReportDigests.reportId(five, fields), block.timestamp + 1 hours);
+        id = ReportDigests.idWithDefinition(id, hash);
+        bytes32 message = ReportDigests.messageHash(HOME, address(reports), id, uint32(START), keccak256(report));
+        bytes memory certificate = abi.encode(certify(uint32(START), message, EVERYBODY));
+        vm.chainId(ELSEWHERE);
+        try remote.deliver(report, certificate) {}
+        catch (bytes memory reason) {
+            outcome = bytes.concat(reason, "!");
+        }
+        vm.chainId(HOME);
+    }
+
+    function _bothAccept(int256 price) private {
+        bytes32 executionId = _completed(price);
+        vm.assertEq(bytes.concat(_deliverHere(executionId, price), _deliverThere(executionId, price)), "", "refusal");
+        vm.assertTrue(LatestRound(here).latestAnswer() == price && LatestRound(there).latestAnswer() == price, "price");
+    }
+
+    function _bothRefuse(int256 price, bytes4 why) private {
+        bytes32 executionId = _completed(price);
+        _assertRefusal(_deliverHere(executionId, price), why);
+        _assertRefusal(_deliverThere(executionId, price), why);
+    }
+
+    function _assertRefusal(bytes memory outcome, bytes4 why) private pure {
+        vm.assertEq(bytes32(bytes4(outcome)), ConsumerCalls.ConsumerFailed.selector, "the consumer refuses");
+        // The reason follows the selector, the consumer's address, an offset and a length.
+        bytes4 reason = bytes4(bytes.concat(outcome[100], outcome[101], outcome[102], outcome[103]));
+        vm.assertEq(bytes32(reason), why, "its reason");
+    }
+
+    function _bothRevertOnRead(bytes4 why) private {
+        vm.expectPartialRevert(why);
+        LatestRound(here).latestAnswer();
+        vm.expectPartialRevert(why);
+        LatestRound(there).latestRoundData();
+    }
+}

@@ -1,0 +1,274 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+import {BoundedPrices} from "../../src/consumers/BoundedPrices.sol";
+import {GuardedStream} from "../../src/consumers/GuardedStream.sol";
+import {KeyedFeed} from "../../src/consumers/KeyedFeed.sol";
+import {KeyedFeedAdapter} from "../../src/consumers/KeyedFeedAdapter.sol";
+import {LatestRound} from "../../src/consumers/LatestRound.sol";
+import {StreamFeed} from "../../src/consumers/StreamFeed.sol";
+import {IGuard} from "../../src/interfaces/IGuard.sol";
+import {IPythFeeds} from "../../src/interfaces/IPythFeeds.sol";
+import {IPythPrices} from "../../src/interfaces/IPythPrices.sol";
+import {ITrustPolicy} from "../../src/interfaces/ITrustPolicy.sol";
+import {DefinitionProofs} from "../../src/libraries/DefinitionProofs.sol";
+import {KeyedProofs} from "../../src/libraries/KeyedProofs.sol";
+import {Quorum} from "../../src/libraries/Quorum.sol";
+import {StreamProofs} from "../../src/libraries/StreamProofs.sol";
+import {Trusting} from "../support/Trusting.sol";
+
+/// @notice A keyed feed as Pyth's and Chainlink's readers see it.
+contract KeyedFeedTest is Trusting {
+    uint64 private constant NOW = uint64(START);
+    uint32 private constant INTERVAL = 5;
+
+    KeyedFeed private feed;
+    KeyedFeedAdapter private adapter;
+    bytes32[] private ids;
+    bool private refusesEther;
+
+    receive() external payable {
+        require(!refusesEther);
+    }
+
+    function setUp() public {
+        setUpTrust();
+        feed = _feed(limits(), tenPercent());
+        adapter = KeyedFeedAdapter(deployed("KeyedFeedAdapter", abi.encode(feed, idOf(1), "ETH/USD")));
+        ids = [idOf(1), idOf(0)];
+    }
+
+    // ── Updates ──────────────────────────────────────────────────────────────────────────────────────
+
+    /// forge-config: default.fuzz.runs = 16
+    function testFuzz_anyKeyOfAnyTreeVerifies(uint8 size, bool isEcdsa) external {
+        if (isEcdsa) useEcdsa();
+        feed = _feed(isEcdsa ? Quorum.Limits(1, 1 days) : limits(), tenPercent());
+        int64[] memory values = _values(1 + size % 12, 100);
+        feed.update(encoded(keyedUpdate(NOW, values, values.length)));
+        for (uint256 i = 0; i < values.length; ++i) {
+            IPythPrices.Price memory price = feed.getPrice(idOf(i));
+            vm.assertTrue(price.price == values[i] && price.conf == i && price.expo == -8, "price");
+        }
+        vm.assertTrue(!feed.priceFeedExists(idOf(values.length)) && feed.latestRound() == NOW, "nothing else");
+    }
+
+    /// forge-config: default.fuzz.runs = 32
+    function testFuzz_aChangedProofIsRefused(uint8 part, uint64 noise) external {
+        vm.assume(noise != 0);
+        KeyedProofs.Update memory update = keyedUpdate(NOW, valuesOf(100, 200), 2);
+        KeyedProofs.Entry memory entry = update.entries[1];
+        part %= 6;
+        if (part == 0) entry.id ^= bytes32(uint256(noise));
+        if (part == 1) entry.value ^= int64(noise);
+        if (part == 2) entry.confidence ^= noise;
+        if (part == 3) entry.path[noise % 2] ^= bytes32(uint256(noise));
+        if (part == 4) entry.path = new bytes32[](0);
+        if (part == 5) update.proof.time += 1 + noise % 60;
+        bytes4 why = part == 5 ? StreamProofs.OtherStream.selector : KeyedProofs.NotInTree.selector;
+        _bothRefuse(encoded(update), why);
+    }
+
+    function test_theRootMustBeSignedAsARoot_byATrustedDefinition() external {
+        KeyedProofs.Update memory update = keyedUpdate(NOW, valuesOf(100, 200), 2);
+        update.proof = certified(update.proof, DefinitionProofs.SINGLE, EVERYBODY);
+        _bothRefuse(encoded(update), StreamProofs.OtherStream.selector);
+        update.proof = certified(update.proof, DefinitionProofs.KEYED, 7);
+        _bothRefuse(encoded(update), StreamProofs.TooLittleStake.selector);
+        update.proof.value = bytes.concat(update.proof.value, hex"00");
+        _bothRefuse(encoded(update), KeyedProofs.NotARoot.selector);
+        definition = hashOf(2);
+        _bothRefuse(keyedProof(NOW, 100, 200), ITrustPolicy.DefinitionNotTrusted.selector);
+    }
+
+    function test_oneBadKeyHoldsUpNoOther() external {
+        feed.update(keyedProof(NOW, -1, 200));
+        vm.assertTrue(!feed.priceFeedExists(idOf(0)), "negative");
+        feed.update(keyedProof(NOW + 1, 100, 201));
+        bytes memory jump = keyedProof(NOW + 2, 111, 202);
+        vm.expectEmit(true, false, false, true, address(feed));
+        emit KeyedFeed.PriceRejected(idOf(0), NOW + 2, 111);
+        vm.expectEmit(true, false, false, true, address(feed));
+        emit IPythPrices.PriceFeedUpdate(idOf(1), NOW + 2, 202, 1);
+        feed.update(jump);
+        _assertPrices(100, 202);
+        skip(2 * PERIOD);
+        feed.update(keyedProof(block.timestamp, 111, 203));
+        _assertPrices(111, 203);
+    }
+
+    function test_keysAdvanceSeparately() external {
+        feed.update(encoded(keyedUpdate(NOW + 1, valuesOf(101, 201), 1)));
+        bytes memory older = keyedProof(NOW, 100, 200);
+        feed.update(older);
+        _assertPrices(101, 200);
+        skip(MAX_AGE + 2);
+        feed.update(older);
+        older = keyedProof(NOW + 1, 101, 201);
+        vm.expectPartialRevert(BoundedPrices.TooOld.selector);
+        feed.update(older);
+        vm.expectRevert(IPythPrices.StalePrice.selector);
+        feed.getPriceNoOlderThan(idOf(0), MAX_AGE);
+    }
+
+    function test_updateIfNecessary() external {
+        uint64[] memory times = new uint64[](2);
+        (times[0], times[1]) = (NOW, NOW);
+        bytes[] memory data = listOf(keyedProof(NOW, 100, 200));
+        feed.updatePriceFeedsIfNecessary(data, ids, times);
+        vm.expectRevert(IPythPrices.NoFreshUpdate.selector);
+        feed.updatePriceFeedsIfNecessary(data, ids, times);
+        vm.expectRevert(IPythPrices.InvalidArgument.selector);
+        feed.updatePriceFeedsIfNecessary(data, ids, new uint64[](1));
+        times[1] = NOW + 1;
+        feed.updatePriceFeedsIfNecessary(listOf(keyedProof(NOW + 1, 101, 201)), ids, times);
+        _assertPrices(101, 201);
+    }
+
+    function test_noEtherGetsStuck() external {
+        uint256 balance = address(this).balance;
+        bytes[] memory data = listOf(keyedProof(NOW, 100, 200));
+        feed.updatePriceFeedsIfNecessary{value: 1}(data, ids, new uint64[](2));
+        feed.updatePriceFeeds{value: 2}(data);
+        feed.parsePriceFeedUpdates{value: 3}(data, ids, NOW, NOW);
+        feed.parsePriceFeedUpdatesUnique{value: 4}(data, ids, NOW, NOW);
+        feed.parsePriceFeedUpdatesWithConfig{value: 5}(data, ids, NOW, NOW, true, true, true);
+        vm.assertTrue(address(this).balance == balance && address(feed).balance == 0, "all returned");
+        refusesEther = true;
+        feed.updatePriceFeeds{value: feed.getUpdateFee(data)}(data);
+        vm.expectPartialRevert(GuardedStream.RefundFailed.selector);
+        feed.updatePriceFeeds{value: 1}(data);
+    }
+
+    // ── Prices at a given time ───────────────────────────────────────────────────────────────────────
+
+    function test_parseReturnsPastPricesInTheOrderAsked_andStoresNothing() external {
+        bytes[] memory data = new bytes[](3);
+        data[0] = keyedProof(NOW - 1_001, 98, 198);
+        data[1] = encoded(keyedUpdate(NOW - 1_000, valuesOf(99, 199), 1));
+        data[2] = keyedProof(NOW - 999, 100, 200);
+        IPythFeeds.PriceFeed[] memory found = feed.parsePriceFeedUpdates(data, ids, NOW - 1_000, NOW - 999);
+        vm.assertTrue(found[0].id == idOf(1) && found[0].price.price == 200, "first");
+        vm.assertTrue(found[1].price.price == 99 && found[1].price.publishTime == NOW - 1_000, "second");
+        vm.assertTrue(found[0].emaPrice.publishTime == 0 && !feed.priceFeedExists(idOf(0)), "no average, no store");
+        vm.expectRevert(IPythFeeds.PriceFeedNotFoundWithinRange.selector);
+        feed.parsePriceFeedUpdates(data, ids, NOW - 1_000, NOW - 1_000);
+    }
+
+    function test_uniqueAcceptsOnlyTheFirstTickDue() external {
+        bytes[] memory data = listOf(keyedProof(NOW, 100, 200));
+        vm.assertTrue(feed.parsePriceFeedUpdatesUnique(data, ids, NOW - 4, NOW + 60)[1].price.price == 100, "first");
+        vm.expectRevert(IPythFeeds.PriceFeedNotFoundWithinRange.selector);
+        feed.parsePriceFeedUpdatesUnique(data, ids, NOW - INTERVAL, NOW + 60);
+    }
+
+    function test_parseWithConfig() external {
+        bytes[] memory data = listOf(encoded(keyedUpdate(NOW, valuesOf(100, 200), 3)));
+        vm.expectRevert(IPythPrices.InvalidArgument.selector);
+        feed.parsePriceFeedUpdatesWithConfig(data, ids, NOW, NOW, false, true, false);
+        (, uint64[] memory ticks) = feed.parsePriceFeedUpdatesWithConfig(data, ids, NOW, NOW, false, false, true);
+        _assertPrices(100, 200);
+        vm.assertTrue(ticks[0] == 7 && !feed.priceFeedExists(idOf(2)), "only the keys asked for");
+    }
+
+    function test_parseIsNoWayAroundTheBounds() external {
+        feed.update(keyedProof(NOW, 100, 200));
+        for (int64 price = 0; price <= 111; price += 111) {
+            bytes[] memory data = listOf(keyedProof(NOW + 1, price, 200));
+            vm.expectRevert(IPythFeeds.PriceFeedNotFoundWithinRange.selector);
+            feed.parsePriceFeedUpdates(data, ids, 0, NOW + 1);
+        }
+        bytes[] memory earlier = listOf(keyedProof(NOW - PERIOD, 111, 200));
+        vm.assertTrue(feed.parsePriceFeedUpdates(earlier, ids, 0, NOW)[1].price.price == 111, "an hour earlier");
+    }
+
+    function test_averagesAreRefusedByName() external {
+        feed.update(keyedProof(NOW, 100, 200));
+        vm.expectRevert(IPythFeeds.EmaNotAvailable.selector);
+        feed.getEmaPriceUnsafe(idOf(0));
+        vm.expectRevert(IPythFeeds.EmaNotAvailable.selector);
+        feed.getEmaPriceNoOlderThan(idOf(0), 60);
+        vm.expectRevert(IPythFeeds.TwapNotAvailable.selector);
+        feed.parseTwapPriceFeedUpdates(new bytes[](2), ids);
+    }
+
+    // ── The adapter and the guard ────────────────────────────────────────────────────────────────────
+
+    function test_theAdapterServesThePreviousRound() external {
+        feed.update(keyedProof(NOW - 10, 100, 200));
+        feed.update(keyedProof(NOW, 101, 201));
+        (uint80 round, int256 answer,, uint256 updatedAt,) = adapter.latestRoundData();
+        vm.assertTrue(round == NOW && answer == 201 && updatedAt == NOW && adapter.decimals() == 8, "latest");
+        (, answer,, updatedAt,) = adapter.getRoundData(round - 1);
+        vm.assertTrue(answer == 200 && updatedAt == NOW - 10, "previous");
+        vm.expectPartialRevert(LatestRound.NoRound.selector);
+        adapter.getRoundData(NOW - 11);
+        vm.expectPartialRevert(LatestRound.NoRound.selector);
+        adapter.getRoundData(NOW + 1);
+        skip(1 days + 1);
+        vm.expectPartialRevert(BoundedPrices.AnswerStale.selector);
+        adapter.latestAnswer();
+    }
+
+    function test_theGuardianStopsTheFeed_andTheOwnerRestoresIt() external {
+        feed.update(keyedProof(NOW, 1_000_000, 1_000_000));
+        stop();
+        skip(10);
+        bytes memory duringTheStop = keyedProof(NOW + 10, 1_000_000, 1_000_000);
+        _bothRefuse(duringTheStop, IGuard.GuardStopped.selector);
+        vm.expectRevert(IGuard.GuardStopped.selector);
+        feed.getPriceUnsafe(idOf(0));
+        vm.expectRevert(IGuard.GuardStopped.selector);
+        adapter.latestAnswer();
+
+        resume();
+        _bothRefuse(duringTheStop, GuardedStream.BeforeResume.selector);
+        vm.expectRevert(IPythPrices.PriceFeedNotFound.selector);
+        feed.queryPriceFeed(idOf(0));
+        feed.updatePriceFeedsIfNecessary(listOf(keyedProof(NOW + 11, 100, 200)), ids, new uint64[](2));
+        _assertPrices(100, 200);
+        vm.expectPartialRevert(LatestRound.NoRound.selector);
+        adapter.getRoundData(NOW + 10);
+    }
+
+    // ── Gas ──────────────────────────────────────────────────────────────────────────────────────────
+
+    /// @dev Whole transactions with cold storage, in a tree of 1,000 keys, beside StreamFeed on the same verifier.
+    /// forge-config: default.isolate = true
+    function test_gas() external {
+        StreamFeed plain = StreamFeed(deployed("StreamFeed", abi.encode(source, 1, MAX_AGE, 8, idOf(0), "")));
+        plain.update(signedBy(EVERYBODY, valueAt(NOW, 100)));
+        plain.update(signedBy(EVERYBODY, valueAt(NOW + 1, 101)));
+        uint256 baseline = vm.snapshotGasLastCall("keyed", "StreamFeed");
+        feed.update(encoded(keyedUpdate(NOW, _values(11, 1_000), 11)));
+        feed.update(encoded(keyedUpdate(NOW + 1, _values(1_000, 1_001), 1)));
+        uint256 first = vm.snapshotGasLastCall("keyed", "1 key");
+        feed.update(encoded(keyedUpdate(NOW + 2, _values(1_000, 1_002), 11)));
+        uint256 eleven = vm.snapshotGasLastCall("keyed", "11 keys");
+        vm.assertTrue(first - baseline <= 45_000, "the first key, over StreamFeed");
+        vm.assertTrue((eleven - first) / 10 <= 25_000, "each further key");
+    }
+
+    function _feed(Quorum.Limits memory limits_, BoundedPrices.Bounds memory bounds) private returns (KeyedFeed) {
+        return KeyedFeed(deployed("KeyedFeed", abi.encode(source, limits_, policy, bounds, 8, INTERVAL)));
+    }
+
+    function _values(uint256 count, int64 first) private pure returns (int64[] memory values) {
+        values = new int64[](count);
+        for (uint256 i = 0; i < count; ++i) {
+            values[i] = first + int64(uint64(i));
+        }
+    }
+
+    function _bothRefuse(bytes memory proof, bytes4 why) private {
+        vm.expectPartialRevert(why);
+        feed.update(proof);
+        vm.expectPartialRevert(why);
+        feed.parsePriceFeedUpdates(listOf(proof), ids, 0, type(uint64).max);
+    }
+
+    function _assertPrices(int64 first, int64 second) private view {
+        vm.assertTrue(feed.getPriceUnsafe(idOf(0)).price == first, "first key");
+        vm.assertTrue(feed.getPriceUnsafe(idOf(1)).price == second, "second key");
+    }
+}
