@@ -101,6 +101,23 @@ SECTIONS = (
         ("libraries/StreamProofs.sol", "consumers/StreamFeed.sol", "interfaces/IPriceById.sol"),
     ),
     Section(
+        "Guards and trust policies",
+        "Errors of `Guard`, `TrustPolicy` and the consumers and feeds that take a policy, in addition to those above.",
+        (
+            "interfaces/IGuard.sol",
+            "interfaces/ITrustPolicy.sol",
+            "Owned.sol",
+            "consumers/GuardedConsumer.sol",
+            "consumers/BoundedPrices.sol",
+            "consumers/LatestRound.sol",
+            "consumers/GuardedStream.sol",
+            "consumers/KeyedFeed.sol",
+            "libraries/KeyedProofs.sol",
+            "interfaces/IPythPrices.sol",
+            "interfaces/IPythFeeds.sol",
+        ),
+    ),
+    Section(
         "Stream fees",
         "Errors of `StreamMeter` and `StreamFeeVault`, in addition to the fee vault's.",
         ("interfaces/IStreamMeter.sol",),

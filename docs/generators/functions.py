@@ -24,6 +24,8 @@ FALLBACK_DESCRIPTIONS = {
     "renounceRole": "Removes a role from the caller.",
     "setLimits": "Sets the schedule's spending limits and its remaining number of runs.",
     "veto": "Prevents a proposal from being executed. Only the owner may call it.",
+    "transferOwnership": "Offers the ownership to an account. Only the owner may call it.",
+    "acceptOwnership": "Makes the caller the owner, if the ownership was offered to it.",
     "upgradeToAndCall": "Upgrades the proxy's implementation, then calls it with `data` unless `data` is empty.",
 }
 """Descriptions of functions without NatSpec in a section's sources. Most are inherited from OpenZeppelin."""
@@ -47,6 +49,8 @@ class Section:
 
 RESULTS = ("CertifiedResults.sol", "ConsumerCalls.sol")
 CONSUMER = ("consumers/ResultConsumer.sol", "interfaces/IResultConsumer.sol")
+CHAINLINK = ("interfaces/IAggregatorV3.sol", "interfaces/IAggregator.sol")
+GUARDED_STREAM = ("consumers/GuardedStream.sol", "interfaces/IPythPrices.sol")
 SECTIONS = (
     Section("WorkflowStateMachine", ("interfaces/IWorkflowStateMachine.sol",), "WorkflowRegistry"),
     Section("WorkflowRegistry", ("interfaces/IWorkflowStateMachine.sol",)),
@@ -85,6 +89,13 @@ SECTIONS = (
             "interfaces/IPriceById.sol",
         ),
     ),
+    Section("Guard", ("interfaces/IGuard.sol", "Owned.sol")),
+    Section("TrustPolicy", ("TrustPolicy.sol", "interfaces/ITrustPolicy.sol", "Owned.sol")),
+    Section("GuardedPriceFeed", (*CHAINLINK, *CONSUMER), "PriceFeed"),
+    Section("GuardedFixedCall", CONSUMER, "FixedCall"),
+    Section("GuardedStreamFeed", (*CHAINLINK, *GUARDED_STREAM, "consumers/GuardedStreamFeed.sol")),
+    Section("KeyedFeed", ("consumers/KeyedFeed.sol", *GUARDED_STREAM, "interfaces/IPythFeeds.sol")),
+    Section("KeyedFeedAdapter", CHAINLINK),
     Section("FixedCall", ("consumers/FixedCall.sol", *CONSUMER)),
     Section("RemotePriceFeed", ("consumers/RemotePriceFeed.sol", *CONSUMER), "PriceFeed"),
     Section("RemoteFixedCall", ("consumers/RemoteFixedCall.sol", *CONSUMER), "FixedCall"),
