@@ -28,8 +28,8 @@ pattern slower to compile. Compiling blocks the agent.
 SYMBOL = re.compile(r"[^0-9A-Za-z]|fj")
 REPEAT_LENGTH = 8
 MAX_REPEATS = 32
-"""Maximum number of times that the same `REPEAT_LENGTH` characters occur in a secret. Near misses of a repetitive
-secret can overlap, and the search reads the text once for each of them.
+"""Maximum number of times that the same `REPEAT_LENGTH` characters occur in a secret. Occurrences of a repetitive
+secret can overlap, and the search confirms each of them.
 """
 MAX_MATCHES = 10_000
 """Maximum number of secret matches in one text. One occurrence of a secret can count several times, once per encoding.

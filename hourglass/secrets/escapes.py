@@ -1,16 +1,66 @@
 """Patterns for the ways in which URLs, JSON, HTML and string literals escape a character."""
 
 import re
+from collections.abc import Iterator
 from functools import cache
 from html.entities import html5
 
 ALPHANUMERIC = re.compile(r"[0-9A-Za-z]+")
 UNIT = re.compile(r"(?=.)(\\*)([^0-9A-Za-z\\]?)([0-9A-Za-z]*)", re.DOTALL)
 """Matches backslashes, a symbol and a word. They form one unit because an escape can start with backslashes."""
-BACKSLASHES = r"\\{1,8}"
+MAX_BACKSLASH_RUN = 8
+BACKSLASHES = rf"\\{{1,{MAX_BACKSLASH_RUN}}}"
 """Matches the run of backslashes that results from escaping a text several times, as with JSON inside JSON."""
 SHORT_ESCAPES = {"\n": "n", "\r": "r", "\t": "t", "\b": "b", "\f": "f"}
 MAX_ESCAPE_LENGTH = 64
+ANY_ESCAPE = re.compile(
+    r"%(?=([0-9a-f]{2})((?<=25)[0-9a-f]{2})?)"
+    r"|\\(?=x([0-9a-f]{2})|u([0-9a-f]{4})([0-9a-f]{4})?|([nrtbf]|[^0-9a-z\\]))"
+    r"|&(?=#([0-9]{1,15});|#x([0-9a-f]{1,14});|([0-9a-z]{2,31});)",
+    re.IGNORECASE | re.ASCII,
+)
+"""Matches the first character of an escape, so that escapes may overlap. The last group holds the escaped value."""
+SHORT_CODES = {letter: ord(character) for character, letter in SHORT_ESCAPES.items()}
+NAMED_CODES = {name[:-1]: ord(text) for name, text in html5.items() if len(text) == 1 and name.endswith(";")}
+ASCII_NAMES = {name.lower(): code for name, code in NAMED_CODES.items() if code < 128}
+
+
+def escapes_in(text: str) -> Iterator[tuple[int, int, int]]:
+    """Yield the start, end and character code of every way to read an escape in the text.
+
+    This covers all that `escaped_pattern` matches, one byte or UTF-16 unit at a time.
+    """
+    for match in ANY_ESCAPE.finditer(text):
+        start = match.start()
+        percent, twice, byte, unit, wide, short, decimal, hexadecimal, name = match.groups()
+        end = match.end(match.lastindex or 0)
+        if percent:
+            yield start, start + 3, int(percent, 16)
+            if twice:
+                yield start, end, int(twice, 16)
+        elif name:
+            if code := ASCII_NAMES.get(name.lower()) or NAMED_CODES.get(name):
+                yield start, end + 1, code
+        elif decimal or hexadecimal:
+            yield start, end + 1, int(decimal) if decimal else int(hexadecimal, 16)
+        else:
+            before = text[max(start + 1 - MAX_BACKSLASH_RUN, 0) : start]
+            for first in range(start - len(before) + len(before.rstrip("\\")), start + 1):
+                if short:
+                    yield first, end, SHORT_CODES.get(short.lower(), ord(short))
+                else:
+                    yield first, end - len(wide or ""), int(byte or unit, 16)
+                if wide:
+                    yield first, end, int(unit + wide, 16)
+
+
+def spellings(symbol: str) -> set[tuple[int, ...]]:
+    """Return the sequences of character codes that can stand for a symbol, each code plain or escaped."""
+    if symbol == " ":
+        return {(ord(" "),), (ord("+"),)}
+    utf16 = symbol.encode("utf-16-be", "replace")
+    units = tuple(int.from_bytes(utf16[offset : offset + 2]) for offset in range(0, len(utf16), 2))
+    return {(ord(symbol),), tuple(symbol.encode("utf-8", "replace")), units}
 
 
 def escape_tolerant_pattern(text: str) -> str:

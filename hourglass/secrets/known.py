@@ -1,16 +1,18 @@
 """The secrets that this process knows, and a search for them in their usual encodings.
 
 `hourglass.secrets.settings` decides which values are secrets; `hourglass.secrets.redaction` removes them from output.
+Untrusted code chooses many of the searched texts, so only `hourglass.secrets.oblivious` may compare a text with a secret.
 """
 
 import re
 import threading
 from base64 import b64encode
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
 from hourglass.secrets.escapes import ALPHANUMERIC, MAX_ESCAPE_LENGTH, escape_tolerant_pattern
+from hourglass.secrets.oblivious import Haystack, Needle
 from hourglass.secrets.unwrapping import UnwrappedText
 
 MIN_LENGTH = 6
@@ -29,7 +31,7 @@ MAX_NUMBER_BYTES = 64
 integers.
 """
 WINDOW = 32 * 1024
-"""Number of text positions that `search` examines before it pauses."""
+"""Number of text positions that are searched together."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -54,24 +56,24 @@ class _SecretEncoding:
     source: str
     secret: Secret
     text: str
-    anchor: str
-    """A substring that escaping never changes. Searching for it first is much faster than running the pattern."""
+    may_be_escaped: bool = False
     is_wrapped: bool = False
     """True if this encoding is also searched for with line breaks removed from the text. See `UnwrappedText`."""
 
     @cached_property
     def max_length(self) -> int:
         """An upper bound on the length of a match."""
-        if self.anchor == self.text:
-            return len(self.text)
-        escapable = len(ALPHANUMERIC.sub("", self.text))
+        escapable = len(ALPHANUMERIC.sub("", self.text)) if self.may_be_escaped else 0
         return len(self.text) + escapable * MAX_ESCAPE_LENGTH
 
     @cached_property
+    def needle(self) -> Needle:
+        return Needle(self.text, self.may_be_escaped)
+
+    @cached_property
     def pattern(self) -> re.Pattern[str]:
-        if self.anchor == self.text:
-            return re.compile(re.escape(self.text))
-        return re.compile(escape_tolerant_pattern(self.text))
+        """The exact pattern. It may only be tried where `needle` was found."""
+        return re.compile(escape_tolerant_pattern(self.text) if self.may_be_escaped else re.escape(self.text))
 
 
 class KnownSecrets:
@@ -94,12 +96,7 @@ class KnownSecrets:
 
     def find_secret_spans(self, text: str) -> list[tuple[int, int]]:
         """Return the start and end of each secret in the text, in order, with overlapping ones merged."""
-        found = [
-            match.span()
-            for form in self._forms
-            if form.anchor in text
-            for match in form.pattern.finditer(text)
-        ]
+        found = [match[1] for match in _matches(text, self._forms) if match]
         merged: list[tuple[int, int]] = []
         for start, end in sorted(found):
             if merged and start < merged[-1][1]:
@@ -113,16 +110,14 @@ class KnownSecrets:
         overlap.
         """
         forms = [form for form in self._forms if len(form.text) <= len(text)]
-        for form in forms:
-            for start in range(0, len(text), WINDOW):
-                end = start + WINDOW + form.max_length
-                if text.find(form.anchor, start, end) < 0:
-                    yield []
-                else:
-                    spans = (match.span() for match in form.pattern.finditer(text, start, end))
-                    yield [span for span in spans if span[0] < start + WINDOW]
-        if wrapped := [form.text for form in forms if form.is_wrapped]:
-            yield from _search_unwrapped(text, wrapped)
+        for match in _matches(text, forms):
+            yield [match[1]] if match else []
+        if wrapped := [form for form in forms if form.is_wrapped]:
+            unwrapped = UnwrappedText(text)
+            for _ in unwrapped.build():
+                yield []
+            for match in _matches(unwrapped.text, wrapped):
+                yield [unwrapped.original_span(*match[1])] if match else []
 
     def find_leaked_secret_source(self, result: bytes, inputs: Iterable[bytes] = ()) -> str | None:
         """Return the file or setting whose secret appears in the result, or None.
@@ -139,32 +134,36 @@ class KnownSecrets:
         return next(iter(leaked.values()), None)
 
     def _find_secrets(self, data: bytes) -> dict[Secret, str]:
-        text = data.decode("latin-1")
-        return {
-            form.secret: form.source
+        forms = [
+            form
             for form in self._forms
-            if form.anchor in text
-            and form.secret.blocks_results
-            and len(form.secret.value) >= MIN_LENGTH_IN_RESULTS
-            and form.pattern.search(text)
-        }
+            if form.secret.blocks_results and len(form.secret.value) >= MIN_LENGTH_IN_RESULTS
+        ]
+        matches = filter(None, _matches(data.decode("latin-1"), forms))
+        return {form.secret: form.source for form, _ in matches}
 
 
 KNOWN = KnownSecrets()
 """The process-wide secret registry. Code that reads a secret registers it here, and all output is redacted with it."""
 
 
-def _search_unwrapped(text: str, needles: Iterable[str]) -> Iterator[list[tuple[int, int]]]:
-    unwrapped = UnwrappedText(text)
-    for _ in unwrapped.build():
-        yield []
-    for needle in needles:
-        for start in range(0, len(unwrapped.text), WINDOW):
-            position, end = start, start + WINDOW + len(needle) - 1
-            while (found := unwrapped.text.find(needle, position, end)) >= 0:
-                position = found + len(needle)
-                yield [unwrapped.original_span(found, position)]
-            yield []
+def _matches(
+    text: str, forms: Sequence[_SecretEncoding]
+) -> Generator[tuple[_SecretEncoding, tuple[int, int]] | None, None, None]:
+    """Yield each encoding that occurs in the text with its position, and None wherever the search may be paused."""
+    if not (forms := [form for form in forms if len(form.text) <= len(text)]):
+        return
+    overlap = max(form.max_length for form in forms)
+    for offset in range(0, len(text), WINDOW):
+        haystack = Haystack(text[offset : offset + WINDOW + overlap])
+        yield None
+        for form in forms:
+            end = 0
+            for start in (yield from haystack.find(form.needle)):
+                if start < WINDOW and offset + start >= end:
+                    if match := form.pattern.match(text, offset + start):
+                        end = match.end()
+                    yield (form, match.span()) if match else None
 
 
 def _secret_encodings(source: str, secret: Secret) -> Iterator[_SecretEncoding]:
@@ -174,13 +173,13 @@ def _secret_encodings(source: str, secret: Secret) -> Iterator[_SecretEncoding]:
     if isinstance(value, bytes):
         binary, texts = value, set[str]()
     elif secret.is_literal:
-        yield _SecretEncoding(source, secret, value, value)
+        yield _SecretEncoding(source, secret, value)
         return
     else:
         encoded = {*_encodings(value.encode("utf-8", "replace"))}
         texts = {value} if secret.may_wrap else {value, *encoded}
         if secret.may_wrap:
-            yield from (_SecretEncoding(source, secret, text, text, True) for text in sorted(encoded))
+            yield from (_SecretEncoding(source, secret, text, is_wrapped=True) for text in sorted(encoded))
         digits = HEXADECIMAL.fullmatch(value)
         binary = bytes.fromhex(digits[1]) if digits else b""
     if _is_distinctive(binary.lstrip(b"\0")):
@@ -189,10 +188,10 @@ def _secret_encodings(source: str, secret: Secret) -> Iterator[_SecretEncoding]:
             texts |= {repr(binary)[2:-1], str(int.from_bytes(binary, "big"))}
         else:
             # Every `\\x00` of a long value would be a separate, slow piece of the pattern.
-            yield _SecretEncoding(source, secret, repr(binary)[2:-1], repr(binary)[2:-1])
-        yield _SecretEncoding(source, secret, binary.decode("latin-1"), binary.decode("latin-1"))
+            yield _SecretEncoding(source, secret, repr(binary)[2:-1])
+        yield _SecretEncoding(source, secret, binary.decode("latin-1"))
     for text in sorted(texts):
-        yield _SecretEncoding(source, secret, text, max(ALPHANUMERIC.findall(text), key=len, default=""))
+        yield _SecretEncoding(source, secret, text, may_be_escaped=True)
 
 
 def _is_distinctive(value: str | bytes) -> bool:

@@ -1,9 +1,12 @@
 """Validates RPC endpoint URLs, and redacts the API keys in them from logs and errors."""
 
 import re
+from base64 import b64encode
 from collections.abc import Iterable
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
+
+from hourglass.secrets.oblivious import replace_secret
 
 MIN_SECRET_LENGTH = 8
 """Minimum length of a URL segment that is treated as a secret. Shorter segments are versions and network names."""
@@ -54,10 +57,15 @@ def redact_secrets(url: str, message: object, headers: Iterable[str] = ()) -> st
     """
     parts, text = urlsplit(url), str(message)
     keys = re.split(r"[/?&=]", f"{parts.path}?{parts.query}")
+    credentials = [parts.password or ""]
+    if parts.username is not None:
+        keys.append(parts.username)
+        basic = unquote(f"{parts.username}:{parts.password or ''}")
+        credentials.insert(0, b64encode(basic.encode()).decode().rstrip("=") if basic != ":" else "")
     for value in headers:
         # Replace the whole value first, otherwise a part of it would remain.
-        text = text.replace(value, "…")
+        text = replace_secret(text, value, "…")
         keys += value.split()
-    for secret in filter(None, (parts.password, *(key for key in keys if len(key) >= MIN_SECRET_LENGTH))):
-        text = text.replace(secret, "…").replace(unquote(secret), "…")
+    for secret in filter(None, (*credentials, *(key for key in keys if len(key) >= MIN_SECRET_LENGTH))):
+        text = replace_secret(replace_secret(text, secret, "…"), unquote(secret), "…")
     return "".join(letter if letter.isprintable() else " " for letter in text)

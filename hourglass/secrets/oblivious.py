@@ -1,0 +1,133 @@
+"""Finds a secret in a text that an untrusted party chose, with work that does not depend on partial matches.
+
+`str.find` and regular expressions stop at the first difference, so their duration confirms a guess of a part of the
+secret. This search is the Shift-Or algorithm, with one bit of a large integer for each position of the text. Every
+character of the secret costs the same operations on integers of the same size, however many positions still match.
+
+The work depends on the text alone, and on the secret's length and kinds of characters. Characters are compared by their
+lowest byte, so the caller confirms each position. By then, the text is known to contain the whole secret.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Generator, Iterator
+from functools import cached_property, reduce
+from operator import and_, or_
+
+from hourglass.secrets.escapes import MAX_BACKSLASH_RUN, escapes_in, spellings
+
+ALPHABETS = (re.compile(rb"[0-9A-Fa-f]+"), re.compile(rb'[^ ",]+'), re.compile(rb".*", re.DOTALL))
+"""Fixed sets of characters, narrowest first. A needle needs a run of its alphabet, which most texts do not have."""
+MEMBERSHIP = [bytes(bool(alphabet.fullmatch(bytes([byte]))) for byte in range(256)) for alphabet in ALPHABETS]
+BINARY_DIGITS = [bytes(b"01"[byte >> bit & 1] for byte in range(256)) for bit in range(8)]
+PIECE = re.compile(r"([0-9A-Za-z]{1,256})|(.)", re.DOTALL)
+LITERAL_PIECE = re.compile(r"(.{1,256})()", re.DOTALL)
+ESCAPES_PER_STEP = 256
+PADDING = 64
+"""Number of bits above the text that are always set. Python would otherwise shorten an integer that starts with zeros."""
+
+
+class Needle:
+    """A text to search for. If `may_be_escaped`, its punctuation also matches the escapes in `escapes_in`."""
+
+    def __init__(self, text: str, may_be_escaped: bool = False) -> None:
+        self.length = len(text)
+        self.alphabet = next(i for i, known in enumerate(ALPHABETS) if known.fullmatch(_low_bytes(text)))
+        if may_be_escaped and not text.isascii():
+            self.alphabet = len(ALPHABETS) - 1
+        pieces = (PIECE if may_be_escaped else LITERAL_PIECE).findall(text)
+        self.pieces: list[bytes | str] = [symbol or _low_bytes(word)[::-1] for word, symbol in pieces[::-1]]
+        """The literal runs, as bytes, and the characters that may be escaped. All are in reverse order."""
+
+
+class _Mismatches(dict[int, int]):
+    """Maps a byte to an integer whose bit `i` is set unless `data[i]` is that byte."""
+
+    def __init__(self, data: bytes, everywhere: int) -> None:
+        backwards, padding = data[::-1], everywhere >> len(data) << len(data)
+        planes = (int(backwards.translate(digits) or b"0", 2) for digits in BINARY_DIGITS)
+        self._planes = [(plane | padding, plane ^ everywhere) for plane in planes]
+
+    def __missing__(self, byte: int) -> int:
+        self[byte] = mask = reduce(or_, [plane[byte >> bit & 1] for bit, plane in enumerate(self._planes)])
+        return mask
+
+
+class Haystack:
+    """A text that is prepared once for any number of searches."""
+
+    def __init__(self, text: str) -> None:
+        self._text, self._data = text, _low_bytes(text)
+        self._everywhere = (1 << len(text) + PADDING) - 1
+        self._runs = [self._data.translate(table) for table in MEMBERSHIP]
+        self._escapes: dict[int, int] | None = None
+        """Maps a length to an integer whose bit `i` is set unless an escape of that length starts at `i`."""
+
+    @cached_property
+    def _plain(self) -> _Mismatches:
+        return _Mismatches(self._data, self._everywhere)
+
+    def find(self, needle: Needle) -> Generator[None, None, Iterator[int]]:
+        """Return the positions at which the whole needle starts, in order. Yields wherever it may be paused."""
+        if b"\1" * needle.length not in self._runs[needle.alphabet]:
+            return iter(())
+        # Bit `i` is set unless the part of the needle that has been read so far starts at position `i`.
+        failed, plain = 0, self._plain
+        for piece in needle.pieces:
+            if isinstance(piece, bytes):
+                for byte in piece:
+                    failed = failed >> 1 | plain[byte]
+            else:
+                failed = yield from self._before_symbol(failed, piece)
+            yield
+        found = failed ^ self._everywhere
+        return (bit.start() for bit in re.finditer("1", f"{found:b}"[::-1])) if found else iter(())
+
+    def _before_symbol(self, failed: int, symbol: str) -> Generator[None, None, int]:
+        if self._escapes is None:
+            yield from self._read_escapes()
+        readings = []
+        if symbol == "\\":
+            for _ in range(MAX_BACKSLASH_RUN):
+                readings.append(failed := self._before_byte(failed, ord(symbol)))
+        else:
+            readings = [reduce(self._before_byte, codes[::-1], failed) for codes in spellings(symbol)]
+        return reduce(and_, readings)
+
+    def _before_byte(self, failed: int, code: int) -> int:
+        result = failed >> 1 | self._plain[code & 0xFF]
+        if self._escapes:
+            failed |= self._decoded[code & 0xFF]
+            for length, elsewhere in self._escapes.items():
+                result &= failed >> length | elsewhere
+        return result
+
+    def _read_escapes(self) -> Iterator[None]:
+        decoded = bytearray(len(self._text) + 1)
+        starts = defaultdict[int, bytearray](lambda: bytearray(b"1" * len(self._text)))
+        for count, (start, end, code) in enumerate(escapes_in(self._text), 1):
+            decoded[end], starts[end - start][start] = code & 0xFF, ord("0")
+            if not count % ESCAPES_PER_STEP:
+                yield
+        if starts:
+            self._decoded = _Mismatches(bytes(decoded), self._everywhere)
+        self._escapes = {length: int(b"1" * PADDING + bits[::-1], 2) for length, bits in starts.items()}
+
+
+def replace_secret(text: str, secret: str, replacement: str) -> str:
+    """Return `text.replace(secret, replacement)`, without work that depends on partial matches."""
+    steps = Haystack(text).find(Needle(secret))
+    try:
+        while True:
+            next(steps)
+    except StopIteration as done:
+        kept, position = [], 0
+        for start in done.value if secret else ():
+            if start >= position and text.startswith(secret, start):
+                kept.append(text[position:start])
+                position = start + len(secret)
+        return replacement.join([*kept, text[position:]])
+
+
+def _low_bytes(text: str) -> bytes:
+    return text.encode() if text.isascii() else text.encode("utf-32-le", "surrogatepass")[::4]

@@ -1,0 +1,84 @@
+"""The work of searching for a secret does not depend on how much of it the text contains."""
+
+import random
+import re
+import sys
+from collections.abc import Callable
+from types import FrameType
+from typing import Any
+
+import pytest
+
+from hourglass.chain.endpoints.urls import redact_secrets
+from hourglass.secrets.escapes import escape_tolerant_pattern
+from hourglass.secrets.known import KnownSecrets, Secret
+from hourglass.secrets.oblivious import replace_secret
+
+PASSPHRASE = "correct-horse-battery-staple"
+GUESSES = ("correct-horse-battery-stapl_", "_orrect-horse-battery-staple", "mistook-mouse-battery-stable")
+
+
+def trace_of(work: Callable[[], object]) -> list[object]:
+    """Return each line that runs, with the sizes of the search's integers, and each call of a built-in function."""
+    events: list[object] = []
+
+    def trace(frame: FrameType, event: str, argument: Any) -> Any:
+        failed = frame.f_locals.get("failed", 0)
+        events.append((frame.f_code.co_name, frame.f_lineno, failed.bit_length()))
+        return trace
+
+    previous = sys.gettrace()
+    sys.settrace(trace)
+    sys.setprofile(lambda _, event, function: events.append(function.__name__) if event == "c_call" else None)
+    try:
+        work()
+    finally:
+        sys.setprofile(None)
+        sys.settrace(previous)
+    return events
+
+
+@pytest.mark.parametrize("dash", ["-", "%2D"])
+@pytest.mark.parametrize("echo", ["", PASSPHRASE])
+def test_near_misses_cost_the_same_work_as_unrelated_text(dash: str, echo: str) -> None:
+    known = KnownSecrets()
+    known.register("key", [Secret(PASSPHRASE, may_wrap=True)])
+
+    def work_for(guess: str) -> list[object]:
+        text = f"{echo} {guess.replace('-', dash) * 3}"
+        return trace_of(
+            lambda: (
+                list(known.search(text)),
+                known.find_secret_spans(text),
+                known.find_leaked_secret_source(text.encode()),
+                replace_secret(text, PASSPHRASE, "…"),
+            )
+        )
+
+    work_for(PASSPHRASE)  # fills the caches
+    unrelated = work_for("mistook-mouse-quickly-trying")
+    assert all(work_for(guess) == unrelated for guess in GUESSES)
+    assert work_for(PASSPHRASE) != unrelated
+
+
+def test_search_finds_whatever_the_exact_pattern_matches() -> None:
+    chance = random.Random(1)
+    escapes = ("{1}", "%{0:02x}", "%25{0:02X}", "\\{1}", "\\\\u{0:04x}", "\\U{0:08x}", "&#0{0};", "&#x{0:x};")
+    found = 0
+    for _ in range(300):
+        secret = "key" + "".join(chance.choices('25cf/%&\\ +;#"\né€😀', k=6)) + "z"
+        written = (
+            c if c.isascii() and c.isalnum() else chance.choice(escapes).format(ord(c), c) for c in secret
+        )
+        text = chance.choice("%\\& ") + "".join(written)
+        known = KnownSecrets()
+        known.register("key", [Secret(secret)])
+        match = re.search(escape_tolerant_pattern(secret), text)
+        assert known.find_secret_spans(text) == ([match.span()] if match else []), (secret, text)
+        found += match is not None
+    assert found > 100
+
+
+def test_key_in_the_user_name_of_an_endpoint_is_redacted() -> None:
+    message = "bad key a1b2c3d4e5 in Basic YTFiMmMzZDRlNTo="
+    assert redact_secrets("https://a1b2c3d4e5@rpc.example", message) == "bad key … in Basic …="
