@@ -22,7 +22,7 @@ from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KNOWN, KnownSecrets
-from hourglass.secrets.redaction import require_no_secret
+from hourglass.secrets.redaction import check_result
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent
 from hourglass.workflow.definition import MAX_RESULT_BYTES
 from hourglass.workflow.identifiers import Address, ChainTime
@@ -136,7 +136,7 @@ class Handlers:
         value = _require_max_size(
             await self._performer_for(snapshot).perform(work, timeout_s), max_bytes, hint
         )
-        require_no_secret(value, work.public_inputs, self._secrets_for(snapshot))
+        await check_result(value, work.public_inputs, self._secrets_for(snapshot))
         if not slot.tick or not snapshot.schedule.keeps_latest:
             return value
         return _encode_stream_observation(TickValue.decode(value), code)
@@ -198,7 +198,7 @@ class Handlers:
         value = await self._performer_for(snapshot).reduce(reduction, REDUCE_TIMEOUT_S)
         # Reject an oversized value now, while it can still be diagnosed: an oversized series could never be submitted.
         _require_max_size(value, snapshot.schedule.max_value_bytes if tick else MAX_RESULT_BYTES)
-        require_no_secret(
+        await check_result(
             value, (observation for observation, _ in observations), self._secrets_for(snapshot)
         )
         if tick == 0:

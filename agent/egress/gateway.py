@@ -42,6 +42,7 @@ class Gateway:
         sleep: Waits before a retry.
         known: The registry against which the author's results and errors are checked. The secrets are added to it.
         histories: The histories of the author's secrets by name, shared with the gateways of earlier settings.
+        budget: The author's account of event loop time. Default: a new one with `config.cpu_share`.
 
     Raises:
         ConfigError: `ca_file` is unusable.
@@ -57,9 +58,10 @@ class Gateway:
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
         known: KnownSecrets = KNOWN,
         histories: dict[str, SecretHistory] | None = None,
+        budget: CpuBudget | None = None,
     ) -> None:
         self.config, self.known = config, known
-        self._budget = CpuBudget(config.cpu_share)
+        self._budget = budget or CpuBudget(config.cpu_share)
         self._histories = {} if histories is None else histories
         self.secrets = {secret.name: secret for secret in secrets}
         self._histories.update({name: secret.history for name, secret in self.secrets.items()})

@@ -41,7 +41,7 @@ from hourglass.errors import ChainError, ConfigError, DefinitionError, HandlerEr
 from hourglass.reasons import Reason
 from hourglass.runtime.timeouts import SharedTimeouts
 from hourglass.secrets.known import KNOWN, KnownSecrets
-from hourglass.secrets.redaction import ConfinedText, redact, truncate
+from hourglass.secrets.redaction import ConfinedText, redact, shorten_untrusted, truncate
 from hourglass.workflow.chain_reads import (
     ChainReadError,
     ChainSource,
@@ -334,7 +334,15 @@ class PythonPerformer:
             return response.value
         permitted = HANDLER_REASONS | calls.reasons | ({Reason.NOT_AHEAD} if request.get("ahead") else set())
         reason = permitted_reason(response.reason, permitted, Reason.HANDLER_FAILED)
-        raise HandlerError(reason, self._error_text(response.detail))
+        raise HandlerError(reason, self._error_text(await self._shortened(response.detail)))
+
+    async def _shortened(self, detail: str) -> str:
+        """Cut a release's long error in steps, so that the later searches of it are short."""
+        if self.egress is None or (budget := self.egress.known.budget) is None:
+            return detail
+        location = CODE_LOCATION.search(detail, max(len(detail) - MAX_LOCATION_CHARACTERS, 0))
+        text, end = (detail, "") if location is None else (detail[: location.start()], location[0])
+        return await shorten_untrusted(text, MAX_ERROR_CHARACTERS, self.egress.known, budget) + end
 
     def _error_text(self, detail: str) -> str:
         if self.release is not None:

@@ -31,7 +31,7 @@ from agent.performers.python_messages import (
     parse_message,
 )
 from agent.sandbox.confinement import START_DIRECTORY, Confinement, confined_environment
-from agent.sandbox.metering import metered, open_metered_pipe
+from agent.sandbox.metering import RESPONSE_ALLOWANCE_S, metered, open_metered_pipe
 from agent.sandbox.output import log_untrusted_lines
 from agent.sandbox.quota import STARTS_PER_VIOLATION, Quota
 from agent.sandbox.thread_gate import admit_threads
@@ -166,7 +166,7 @@ class PythonProcess:
             tokens = self._dispatch(parse_message(message))
             if tokens and self.quota is not None:
                 self.quota.messages.spend(tokens)
-                await asyncio.sleep(self.quota.messages.debt_s)
+                await asyncio.sleep(max(self.quota.messages.debt_s, self.quota.event_loop.wait_s))
 
     def _dispatch(self, message: Call | Response) -> int:
         """Handle one message from the worker, and return its cost in rate limit tokens. Small, expected responses cost
@@ -177,6 +177,8 @@ class PythonProcess:
             self.calls.begin(message, size)
         elif (future := self.pending.pop(message.request, None)) is not None and not future.done():
             future.set_result(message)
+            if self.quota is not None:
+                self.quota.event_loop.charge(-RESPONSE_ALLOWANCE_S)
             items = message.value if isinstance(message.value, list) else ()
             signatures = sum(len(item) >= SIGNATURE_BYTES for item in items)
             return size // BYTES_PER_TOKEN + TOKENS_PER_SIGNATURE * signatures

@@ -23,6 +23,7 @@ from hourglass.reasons import Reason
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
 from hourglass.releases.text import quoted
 from hourglass.runtime.address_guard import AddressGuard
+from hourglass.runtime.cpu_budget import CpuBudget
 from hourglass.runtime.work_budget import Work
 from hourglass.secrets.files import build_client_tls_context
 from hourglass.secrets.known import KnownSecrets
@@ -37,8 +38,11 @@ class Downloader:
     def __init__(self, config: CreatorConfig, store: BundleStore | None) -> None:
         ca_file = config.egress.ca_file
         tls = None if ca_file is None else build_client_tls_context(ca_file, None, None)
+        self._account = CpuBudget(config.egress.cpu_share)
         # Not `egress.private_hosts`: mirrors are requested before the operator has reviewed anything.
-        self._guard = AddressGuard(config.private_mirrors, tls=tls, allow_plain_http=True)
+        self._guard = AddressGuard(
+            config.private_mirrors, tls=tls, allow_plain_http=True, budget=self._account
+        )
         self._store = store
 
     async def download(self, announcement: Announcement, work: Work | None = None) -> bytes:
@@ -56,7 +60,7 @@ class Downloader:
 
 
 class ConfinedRuntime(Downloader):
-    """Starts one creator's releases. They share one resource quota and one HTTP gateway.
+    """Starts one creator's releases. They share one resource quota, one HTTP gateway and one CPU account.
 
     Args:
         config: The creator's settings.
@@ -82,11 +86,13 @@ class ConfinedRuntime(Downloader):
         self._creator_paths = {} if creator_paths is None else creator_paths
         self._environment = {**environment, **config.environment}
         self._protected = (*protected, *protected_paths(config))
-        self._quota = Quota(config.limits, chain_slots=chain_slots)
-        self.known_secrets = KnownSecrets()
+        self._quota = Quota(config.limits, event_loop=self._account, chain_slots=chain_slots)
+        self.known_secrets = KnownSecrets(self._account)
         for name, secrets in secrets_in_environment(config.environment).items():
             self.known_secrets.register(f"environment.{name}", secrets)
-        self._gateway = Gateway(config.egress, known=self.known_secrets, histories=histories)
+        self._gateway = Gateway(
+            config.egress, known=self.known_secrets, histories=histories, budget=self._account
+        )
         self._egresses: BoundedCache[tuple[Names, Names], Egress] = BoundedCache(MAX_ANNOUNCEMENTS)
 
     def missing_secrets(self, hosts: Names, secrets: Names) -> Names:

@@ -11,6 +11,10 @@ from agent.sandbox.quota import Quota
 
 PIPE_READ_COST_S = 50e-6
 """CPU seconds charged for each read of a pipe. The event loop reads it, so the time cannot be measured."""
+RESPONSE_ALLOWANCE_S = 150e-6
+"""CPU seconds refunded for each response that the agent asked for. They pay for reading and decoding a small one, so
+that the account does not limit the rate of ordinary calls.
+"""
 
 T = TypeVar("T")
 
@@ -24,13 +28,13 @@ def metered(work: Awaitable[T], quota: Quota | None) -> Generator[Any, Any, T]:
     resume: Callable[[Any], Any] = steps.send
     value: Any = None
     while True:
-        began = time.thread_time()
+        began, measured_s = time.thread_time(), quota.event_loop.measured_s
         try:
             awaited = resume(value)
         except StopIteration as stop:
             return cast(T, stop.value)
         finally:
-            quota.charge_cpu(time.thread_time() - began)
+            quota.charge_cpu(time.thread_time() - began, quota.event_loop.measured_s - measured_s)
         try:
             resume, value = steps.send, (yield awaited)
         except BaseException as error:
@@ -38,7 +42,7 @@ def metered(work: Awaitable[T], quota: Quota | None) -> Generator[Any, Any, T]:
 
 
 class _MeteredPipe(asyncio.Protocol):
-    """Feeds a stream reader, and stops reading while the reader is full or the author's read rate is exceeded."""
+    """Feeds a stream reader, and stops reading while the reader is full or the author's account is overdrawn."""
 
     _transport: asyncio.ReadTransport
 
@@ -53,8 +57,7 @@ class _MeteredPipe(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         self._reader.feed_data(data)
         self._quota.charge_cpu(PIPE_READ_COST_S)
-        self._quota.pipe_reads.spend(1)
-        if debt_s := self._quota.pipe_reads.debt_s:
+        if debt_s := self._quota.event_loop.wait_s:
             self.pause_reading()
             asyncio.get_running_loop().call_later(debt_s, self.resume_reading)
 

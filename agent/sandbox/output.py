@@ -8,7 +8,8 @@ from agent.performers.avs_process import next_line
 from agent.sandbox.metering import metered, open_metered_pipe
 from agent.sandbox.quota import Quota
 from hourglass.runtime.token_bucket import TokenBucket
-from hourglass.secrets.redaction import truncate
+from hourglass.secrets.known import KNOWN
+from hourglass.secrets.redaction import LOOKAHEAD, redact, shorten_untrusted
 
 MAX_LINE_CHARACTERS = 2_000
 BYTES_PER_TOKEN = 200
@@ -43,10 +44,11 @@ async def _log_lines(descriptor: int, quota: Quota, fields: dict[str, str]) -> N
     budget = quota.log_lines
     try:
         while line := await next_line(reader, DISCARD_INTERVAL_S):
-            text = escape(truncate(line.decode(errors="replace").rstrip(), MAX_LINE_CHARACTERS))
+            text = escape(line.decode(errors="replace").rstrip()[: MAX_LINE_CHARACTERS + LOOKAHEAD])
+            text = redact(await shorten_untrusted(text, MAX_LINE_CHARACTERS, KNOWN, quota.event_loop))
             log.info("handler", line=text, **fields)
             budget.spend(1 + max(len(line), len(text)) / BYTES_PER_TOKEN)
-            await asyncio.sleep(0)
+            await asyncio.sleep(quota.event_loop.wait_s)
             if budget.debt_s:
                 log.warning(DROPPED, **fields)
                 budget.spend(DROPPED_TOKENS)

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from agent.sandbox.config import SandboxLimits
 from agent.sandbox.shared_slots import SharedSlots
+from hourglass.runtime.cpu_budget import CpuBudget
 from hourglass.runtime.token_bucket import TokenBucket
 
 MIB = 2**20
@@ -27,8 +28,6 @@ MESSAGES_PER_S, MESSAGE_BURST = 2_000, 2_000
 """The average rate and the burst size of unrequested messages that an author's processes may send to the agent. At this
 rate, handling them takes a few percent of the agent's time.
 """
-PIPE_READS_PER_S, PIPE_READ_BURST = 1_000, 2_000
-"""The average rate and the burst size of reads from an author's pipes. Above the rate, output is read in batches."""
 STARTS_PER_S, START_BURST = 1, 16
 """The average rate and the burst size of an author's process starts."""
 STARTS_PER_VIOLATION = 2
@@ -73,7 +72,8 @@ class Quota:
     limits: SandboxLimits = field(default_factory=SandboxLimits)
     log_lines: TokenBucket = field(default_factory=lambda: TokenBucket(LOG_LINES_PER_S, LOG_BURST))
     messages: TokenBucket = field(default_factory=lambda: TokenBucket(MESSAGES_PER_S, MESSAGE_BURST))
-    pipe_reads: TokenBucket = field(default_factory=lambda: TokenBucket(PIPE_READS_PER_S, PIPE_READ_BURST))
+    event_loop: CpuBudget = field(default_factory=CpuBudget)
+    """The account for all of the agent's work on the author's bytes. Its pipes are not read while it is overdrawn."""
     starts: TokenBucket = field(default_factory=lambda: TokenBucket(STARTS_PER_S, START_BURST))
     call_slots: dict[str, asyncio.Semaphore] = field(default_factory=dict)
     """The concurrency limit of each service that the agent provides to the processes."""
@@ -100,9 +100,10 @@ class Quota:
         async with self.chain_slots.slot(self):
             yield
 
-    def charge_cpu(self, seconds: float) -> None:
-        """Count CPU time that the agent spent on the author's output as the author's own."""
+    def charge_cpu(self, seconds: float, already_measured_s: float = 0.0) -> None:
+        """Count CPU time that the agent spent on the author's output. `event_loop` may have measured a part."""
         self._cpu.spend(seconds)
+        self.event_loop.charge(max(seconds - already_measured_s, 0.0))
 
     async def wait_to_start_process(self) -> None:
         """Wait until the author has paid for its earlier starts, violations and CPU time."""

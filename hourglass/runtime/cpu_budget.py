@@ -38,6 +38,8 @@ class CpuBudget:
         self._share, self._cpu_clock = share, cpu_clock
         self._repaid_at = float("-inf")
         self._queue = asyncio.Lock()
+        self.measured_s = 0.0
+        """The total that `charging` has measured. An enclosing measurement subtracts it, so nothing counts twice."""
 
     @property
     def wait_s(self) -> float:
@@ -51,6 +53,10 @@ class CpuBudget:
         async with self._queue:
             await asyncio.sleep(self.wait_s)
 
+    def charge(self, seconds: float) -> None:
+        """Subtract CPU time from the budget. A negative time is a refund, which cannot be saved beyond the burst."""
+        self._repaid_at = max(self._repaid_at, asyncio.get_running_loop().time()) + seconds / self._share
+
     @contextmanager
     def charging(self) -> Iterator[None]:
         """Measure the CPU time of the `with` block and subtract it from the budget. The block must not await."""
@@ -59,6 +65,7 @@ class CpuBudget:
             yield
         finally:
             used_s = self._cpu_clock() - started + OVERHEAD_S
+            self.measured_s += used_s
             self._repaid_at = max(self._repaid_at, now) + used_s / self._share
 
     async def run(self, steps: Steps[T]) -> T:

@@ -1,19 +1,23 @@
 """The secrets that this process knows, and a search for them in their usual encodings.
 
 `hourglass.secrets.settings` decides which values are secrets; `hourglass.secrets.redaction` removes them from output.
-Untrusted code chooses many of the searched texts, so only `hourglass.secrets.oblivious` may compare a text with a secret.
+Untrusted code chooses many of these texts, so only `hourglass.secrets.oblivious` may compare a text with a secret.
 """
 
 import re
 import threading
 from base64 import b64encode
 from collections.abc import Generator, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import cached_property
+from typing import Protocol, TypeVar
 
 from hourglass.secrets.escapes import ALPHANUMERIC, MAX_ESCAPE_LENGTH, escape_tolerant_pattern
 from hourglass.secrets.oblivious import Haystack, Needle
 from hourglass.secrets.unwrapping import UnwrappedText
+
+T = TypeVar("T")
 
 MIN_LENGTH = 6
 MIN_DISTINCT = 4
@@ -32,6 +36,16 @@ integers.
 """
 WINDOW = 32 * 1024
 """Number of text positions that are searched together."""
+
+
+class SearchBudget(Protocol):
+    """An account of CPU time. See `hourglass.runtime.cpu_budget.CpuBudget`."""
+
+    def charging(self) -> AbstractContextManager[None]:
+        """Charge the account for the `with` block."""
+
+    async def run(self, steps: Generator[None, None, T]) -> T:
+        """Run the steps within the budget and return their result."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -76,10 +90,18 @@ class _SecretEncoding:
         return re.compile(escape_tolerant_pattern(self.text) if self.may_be_escaped else re.escape(self.text))
 
 
-class KnownSecrets:
-    """Secrets by their source, which is a file or a setting. Safe to use from several threads."""
+_Match = tuple[_SecretEncoding, tuple[int, int]]
 
-    def __init__(self) -> None:
+
+class KnownSecrets:
+    """Secrets by their source, which is a file or a setting. Safe to use from several threads.
+
+    Args:
+        budget: The account that pays for searches, if all texts come from one untrusted party.
+    """
+
+    def __init__(self, budget: SearchBudget | None = None) -> None:
+        self.budget = budget
         self._forms: tuple[_SecretEncoding, ...] = ()
         self._lock = threading.Lock()
 
@@ -96,7 +118,7 @@ class KnownSecrets:
 
     def find_secret_spans(self, text: str) -> list[tuple[int, int]]:
         """Return the start and end of each secret in the text, in order, with overlapping ones merged."""
-        found = [match[1] for match in _matches(text, self._forms) if match]
+        found = [span for _, span in self._all_matches(text, self._forms)]
         merged: list[tuple[int, int]] = []
         for start, end in sorted(found):
             if merged and start < merged[-1][1]:
@@ -104,6 +126,14 @@ class KnownSecrets:
             else:
                 merged.append((start, end))
         return merged
+
+    def first_secret_start(self, text: str) -> Generator[None, None, int | None]:
+        """Return the position of the first secret in the text, or None. Searches in short steps."""
+        starts = []
+        for match in _matches(text, self._forms):
+            starts += [match[1][0]] if match else []
+            yield
+        return min(starts, default=None)
 
     def search(self, text: str) -> Generator[list[tuple[int, int]], None, None]:
         """Search a long text for secrets, in short steps. Each step yields the positions of its matches, which may
@@ -139,17 +169,20 @@ class KnownSecrets:
             for form in self._forms
             if form.secret.blocks_results and len(form.secret.value) >= MIN_LENGTH_IN_RESULTS
         ]
-        matches = filter(None, _matches(data.decode("latin-1"), forms))
-        return {form.secret: form.source for form, _ in matches}
+        return {form.secret: form.source for form, _ in self._all_matches(data.decode("latin-1"), forms)}
+
+    def _all_matches(self, text: str, forms: Sequence[_SecretEncoding]) -> list[_Match]:
+        if not forms:
+            return []
+        with nullcontext() if self.budget is None else self.budget.charging():
+            return list(filter(None, _matches(text, forms)))
 
 
 KNOWN = KnownSecrets()
 """The process-wide secret registry. Code that reads a secret registers it here, and all output is redacted with it."""
 
 
-def _matches(
-    text: str, forms: Sequence[_SecretEncoding]
-) -> Generator[tuple[_SecretEncoding, tuple[int, int]] | None, None, None]:
+def _matches(text: str, forms: Sequence[_SecretEncoding]) -> Generator[_Match | None, None, None]:
     """Yield each encoding that occurs in the text with its position, and None wherever the search may be paused."""
     if not (forms := [form for form in forms if len(form.text) <= len(text)]):
         return

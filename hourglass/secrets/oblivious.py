@@ -24,7 +24,7 @@ PIECE = re.compile(r"([0-9A-Za-z]{1,256})|(.)", re.DOTALL)
 LITERAL_PIECE = re.compile(r"(.{1,256})()", re.DOTALL)
 ESCAPES_PER_STEP = 256
 PADDING = 64
-"""Number of bits above the text that are always set. Python would otherwise shorten an integer that starts with zeros."""
+"""Number of bits above the text that are always set, because Python shortens an integer that starts with zeros."""
 
 
 class Needle:
@@ -89,7 +89,8 @@ class Haystack:
         readings = []
         if symbol == "\\":
             for _ in range(MAX_BACKSLASH_RUN):
-                readings.append(failed := self._before_byte(failed, ord(symbol)))
+                failed = self._before_byte(failed, ord(symbol))
+                readings.append(failed)
         else:
             readings = [reduce(self._before_byte, codes[::-1], failed) for codes in spellings(symbol)]
         return reduce(and_, readings)

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.secrets.known import KNOWN, KnownSecrets
+from hourglass.secrets.known import KNOWN, KnownSecrets, SearchBudget
 
 REDACTED = "…"
 LOOKAHEAD = 16 * 1024
@@ -71,6 +71,14 @@ def truncate(text: str, limit: int, known: KnownSecrets = KNOWN) -> str:
     return redact(split_outside_secrets(text, limit, known)[0], known)
 
 
+async def shorten_untrusted(text: str, limit: int, known: KnownSecrets, budget: SearchBudget) -> str:
+    """Cut a text that exceeds `limit`, without blocking the event loop. It then ends before its first secret."""
+    if len(text) <= limit:
+        return text
+    start = await budget.run(known.first_secret_start(text[: limit + LOOKAHEAD]))
+    return text[:limit] if start is None or start >= limit else text[:start] + REDACTED
+
+
 def split_outside_secrets(text: str, at: int, known: KnownSecrets = KNOWN) -> tuple[str, str]:
     """Split the text at the given index. If the index is inside a secret, split after that secret instead."""
     at = next((end for start, end in known.find_secret_spans(text[: at + LOOKAHEAD]) if start < at < end), at)
@@ -96,6 +104,15 @@ def require_no_secret(result: bytes, inputs: Iterable[bytes] = (), known: KnownS
     if source is not None:
         raise HandlerError(Reason.SECRET_IN_RESULT, f"The secret comes from `{source}`.")
     return result
+
+
+async def check_result(result: bytes, inputs: Iterable[bytes], known: KnownSecrets) -> bytes:
+    """Apply `require_no_secret`. A creator's long result is first searched in steps, within the creator's budget."""
+    if known.budget is not None and len(result) > KEPT_AT_EACH_END:
+        steps = known.first_secret_start(result.decode("latin-1"))
+        if await known.budget.run(steps) is None:
+            return result
+    return require_no_secret(result, inputs, known)
 
 
 def _replace_spans(text: str, spans: list[tuple[int, int]]) -> str:

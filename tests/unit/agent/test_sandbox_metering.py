@@ -8,8 +8,10 @@ import pytest
 
 from agent.performers.python_calls import CallServer
 from agent.performers.python_messages import Call, Message
-from agent.sandbox.metering import PIPE_READ_COST_S, open_metered_pipe
-from hourglass.runtime.token_bucket import TokenBucket
+from agent.sandbox.metering import PIPE_READ_COST_S, metered, open_metered_pipe
+from agent.sandbox.quota import Quota
+from hourglass.runtime.cpu_budget import CpuBudget
+from hourglass.secrets.known import KnownSecrets, Secret
 from hourglass.workflow.chain_reads import serve_chain_read
 
 
@@ -18,13 +20,13 @@ async def test_invalid_chain_read_is_not_quoted() -> None:
 
 
 async def test_pipe_reads_are_charged_and_paced() -> None:
-    quota = Mock(pipe_reads=TokenBucket(20, 0, clock=lambda: 0.0))
+    quota = Mock(event_loop=Mock(wait_s=0.05))
     read_end, write_end = os.pipe()
     reader, transport = await open_metered_pipe(read_end, quota)
     os.write(write_end, b"a")
     assert await reader.read(9) == b"a"
     quota.charge_cpu.assert_called_once_with(PIPE_READ_COST_S)
-    assert quota.pipe_reads.debt_s > 0
+    assert not transport.is_reading()
     os.write(write_end, b"b")
     os.close(write_end)
     assert await reader.read() == b"b"
@@ -32,7 +34,7 @@ async def test_pipe_reads_are_charged_and_paced() -> None:
 
 
 async def test_serving_a_call_is_charged(monkeypatch: pytest.MonkeyPatch) -> None:
-    clock, quota = Mock(return_value=0), Mock()
+    clock, quota = Mock(return_value=0), Mock(event_loop=CpuBudget())
     monkeypatch.setattr("agent.sandbox.metering.time", Mock(thread_time=clock))
 
     async def service(arguments: object) -> Message:
@@ -45,4 +47,25 @@ async def test_serving_a_call_is_charged(monkeypatch: pytest.MonkeyPatch) -> Non
     with server.serving(1, {"service": service}) as calls:
         server.begin(Call(1, 0, "service", None), 1)
         await asyncio.gather(*calls.tasks)
-    assert [charge.args for charge in quota.charge_cpu.call_args_list] == [(1,), (2,)]
+    assert [charge.args for charge in quota.charge_cpu.call_args_list] == [(1, 0), (2, 0)]
+
+
+async def test_search_inside_a_metered_step_is_charged_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = Mock(side_effect=[0, 100, 300, 400])
+    monkeypatch.setattr("agent.sandbox.metering.time", Mock(thread_time=clock))
+    account = CpuBudget(0.5, clock)
+    known = KnownSecrets(account)
+    known.register("key", [Secret("a1b2c3d4e5")])
+
+    async def check_result() -> None:
+        known.find_leaked_secret_source(b"an ordinary result")
+
+    await metered(check_result(), Quota(event_loop=account))
+    assert (account.measured_s, account.wait_s) == pytest.approx((200, 800), abs=5)
+
+
+async def test_refunds_cannot_be_saved_up() -> None:
+    account = CpuBudget(0.5)
+    account.charge(-1_000)
+    account.charge(100)
+    assert account.wait_s == pytest.approx(200, abs=5)

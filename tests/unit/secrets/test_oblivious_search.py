@@ -1,5 +1,6 @@
 """The work of searching for a secret does not depend on how much of it the text contains."""
 
+import gc
 import random
 import re
 import sys
@@ -28,6 +29,7 @@ def trace_of(work: Callable[[], object]) -> list[object]:
         return trace
 
     previous = sys.gettrace()
+    gc.disable()  # finalizers would appear in the trace
     sys.settrace(trace)
     sys.setprofile(lambda _, event, function: events.append(function.__name__) if event == "c_call" else None)
     try:
@@ -35,6 +37,7 @@ def trace_of(work: Callable[[], object]) -> list[object]:
     finally:
         sys.setprofile(None)
         sys.settrace(previous)
+        gc.enable()
     return events
 
 
