@@ -15,7 +15,7 @@ from agent.egress.limits import RequestLimits
 from agent.egress.mock_hosts import MockHostSender
 from agent.egress.placement import insert_secrets
 from agent.egress.requests import Request, Response, canonical_name, parse_request
-from agent.egress.responses import prepare_response
+from agent.egress.responses import prepare_response, without_quotes
 from agent.egress.retries import is_retryable, retry_delay_s
 from agent.egress.secret_history import SecretHistory
 from agent.egress.secrets import BoundSecret
@@ -196,6 +196,8 @@ class Gateway:
 
     def _prepare_response(self, request: Request, response: Response) -> Steps[Response]:
         secrets = self._secrets_known_to(request)
+        if request.has_secret_in_url:
+            response = without_quotes(response)
         return (yield from prepare_response(response, secrets, self.config.max_response_bytes))
 
 

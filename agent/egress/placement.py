@@ -41,7 +41,7 @@ def insert_secrets(request: Request, lookup: Lookup) -> Request:
             query_string=_in_query(url.raw_query_string, lookup),
             encoded=True,
         )
-    return replace(request, url=url, headers=headers)
+    return replace(request, url=url, headers=headers, has_secret_in_url=url is not request.url)
 
 
 def _in_header(name: str, value: str, is_unique: bool, lookup: Lookup) -> str:

@@ -54,6 +54,7 @@ class Request:
     retries: int | None = None
     is_isolated: bool = False
     """True if the request needs a connection that carries no other request."""
+    has_secret_in_url: bool = False
 
     @property
     def host(self) -> str:

@@ -38,6 +38,8 @@ ARCHIVE_SIGNATURES = (
 """The first bytes of gzip, ZIP, Zstandard, xz, 7z, LZ4, bzip2 and zlib data, at every compression level."""
 GZIP_OR_ZLIB = zlib.MAX_WBITS | 32
 PARTIAL_CONTENT = 206
+SUCCESS = range(200, 300)
+KEPT_ON_FAILURE = frozenset({"location", "retry-after"})
 INFLATE_BYTES = 1024
 """Number of compressed bytes to decompress in one step. They expand to at most about 1 MiB."""
 
@@ -65,6 +67,17 @@ def prepare_response(response: Response, secrets: Sequence[SecretHistory], max_b
     # Only after scrubbing, because base64 is not recognized in another case.
     headers = [(name.lower(), value) for name, value in headers]
     return Response(response.status, (*headers, ("content-length", length)), body)
+
+
+def without_quotes(response: Response) -> Response:
+    """Remove the body and most headers from an unsuccessful response to a URL that contains a secret.
+
+    Error pages often quote a shortened URL. A handler could pad the URL so that the quote ends inside the secret.
+    """
+    if response.status in SUCCESS:
+        return response
+    headers = tuple(pair for pair in response.headers if pair[0].lower() in KEPT_ON_FAILURE)
+    return Response(response.status, headers, b"")
 
 
 def too_large(max_bytes: int) -> RefusedError:

@@ -440,6 +440,7 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
     release = None if options["release"] is None else bytes.fromhex(options["release"])
     sys.path[:0] = import_paths = options.get("import_paths", [])
     if release is not None:
+        sys.path[:0] = _standard_library_paths()
         _unload_locked_packages(import_paths)
     sources = track_source_hashes(specs, import_paths)
     try:
@@ -497,6 +498,12 @@ def _exit_if_threads_exhausted(threads: HandlerThreadPool) -> None:
         )
         faulthandler.dump_traceback(sys.stdout)
         os.killpg(0, signal.SIGKILL)
+
+
+def _standard_library_paths() -> list[str]:
+    """Return the standard library's entries of the import path. They precede packages, as in a virtual environment."""
+    library = Path(os.__file__).parent
+    return [entry for entry in sys.path if Path(entry) == library or Path(entry).name == "lib-dynload"]
 
 
 def _unload_locked_packages(import_paths: list[str]) -> None:

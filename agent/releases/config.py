@@ -35,7 +35,9 @@ class CreatorConfig(StrictModel):
     max_releases: int = Field(default=20, ge=2, le=1_000)
     """Maximum number of installed releases. The least recently used one is deleted, and installed again on demand."""
     disk_mib: int = Field(default=2_048, ge=1)
-    """Maximum disk space for the creator's releases and their dependencies, in MiB."""
+    """Maximum disk space for the creator's releases and their dependencies, in MiB. Bundles that await review
+    have a second allowance of this size.
+    """
     max_processes: int = Field(default=8, ge=1)
     """Maximum number of releases that serve calls at the same time, each in one process. Up to two more processes run
     briefly to check that a new release loads.

@@ -76,6 +76,8 @@ class Runtime(Protocol):
 
     known_secrets: KnownSecrets
     """The secrets that the creator's code may have seen."""
+    fingerprint: str
+    """A checksum of the software and settings that decide whether a release loads."""
 
     def missing_secrets(self, hosts: tuple[str, ...], secrets: tuple[str, ...]) -> tuple[str, ...]:
         """Return the declared secrets that the operator does not supply for these hosts."""
@@ -398,10 +400,14 @@ class CreatorReleases:
 
     def _forget_withdrawn(self) -> None:
         needed = {*self._announced, *(job.digest for job in self._jobs)}
-        # Rejections are kept for good, or the creator could flush one out with new announcements.
-        unrejected = {digest for digest, record in self._records.items() if not record.is_rejected}
-        withdrawn = sorted(unrejected - needed, key=lambda digest: self._records[digest].announced_at)
-        for digest in withdrawn[: max(len(unrejected) - MAX_RECORDS, 0)]:
+        # Decided releases are kept for good, or the creator could flush out a rejection or the choice of wheels.
+        undecided = {
+            digest
+            for digest, record in self._records.items()
+            if not (record.is_rejected or record.is_approved)
+        }
+        withdrawn = sorted(undecided - needed, key=lambda digest: self._records[digest].announced_at)
+        for digest in withdrawn[: max(len(undecided) - MAX_RECORDS, 0)]:
             del self._records[digest]
             self._retries.pop(digest, None)
             self._decisions.pop(digest, None)
@@ -429,7 +435,11 @@ class CreatorReleases:
         self._decisions.update(decisions)
         for digest, decision in decisions.items():
             if decision in (Decision.APPROVED, Decision.REJECTED) and digest in self._records:
-                self._update(digest, is_rejected=decision is Decision.REJECTED)
+                self._update(
+                    digest,
+                    is_rejected=decision is Decision.REJECTED,
+                    is_approved=decision is Decision.APPROVED,
+                )
 
     def _read_secrets(self) -> None:
         declared = {
@@ -448,8 +458,16 @@ class CreatorReleases:
 
     def _state(self, digest: bytes) -> ReleaseState:
         return self._hold(digest) or policy.accepted_state(
-            self._records[digest], self._missing_secrets.get(digest, ()), self._is_preparing(digest)
+            self._records[digest],
+            self._missing_secrets.get(digest, ()),
+            self._is_preparing(digest),
+            self._is_stale(digest),
         )
+
+    def _is_stale(self, digest: bytes) -> bool:
+        """Return True unless the release has loaded with the current software and settings."""
+        record = self._records[digest]
+        return not record.has_loaded or record.loaded_in != self._runtime.fingerprint
 
     def _is_allowed(self, job: Job) -> bool:
         if job.digest not in self._announced:
@@ -477,7 +495,7 @@ class CreatorReleases:
                 return
             record, hold = self._records[digest], self._hold(digest)
             if hold is None:
-                if not record.has_loaded or record.failure is not None or digest in self._unchecked:
+                if self._is_stale(digest) or record.failure is not None or digest in self._unchecked:
                     self._start_job(digest, runs_code=True)
             elif hold.status in policy.WAITING and not self._is_readable(digest):
                 self._start_job(digest, runs_code=False)
@@ -519,7 +537,7 @@ class CreatorReleases:
         # Evicting without a decision could delete an accepted release in place of a rejected one.
         unknown = {digest for digest in self._announced if self._decisions[digest] is Decision.UNREADABLE}
         try:
-            await self._installer.evict(self.config, used_at, self._pinned() | unknown)
+            await self._installer.evict(self.config, used_at, self._pinned() | unknown, self._waiting())
         except OSError:
             await self._save_records()
             raise
@@ -569,7 +587,9 @@ class CreatorReleases:
                 return
             if job.is_background:
                 self._installer.budget.charge(cpu_s=policy.TRIAL_START_COST_S)
-            async with self._runtime.start(installation) as code:
+            runtime = self._runtime
+            async with runtime.start(installation) as code:
+                self._update(job.digest, loaded_in=runtime.fingerprint)
                 job.code = code
                 is_accepted = self._records[job.digest].is_accepted or self._is_allowed(job)
                 self._update(job.digest, has_loaded=True, is_accepted=is_accepted, failure=None)
@@ -588,8 +608,9 @@ class CreatorReleases:
 
     async def _prepare(self, job: Job, announcement: Announcement) -> Installation | None:
         """Download the release, and install it if the job may run it."""
-        # A release that awaits review must not displace the bundle of one that has run.
-        room = self._installer.room(self.config, self._pinned(), () if job.runs_code else self._proven())
+        room = (
+            self._room() if job.runs_code else self._installer.room_for_review(self.config, self._waiting())
+        )
         bundle = await self._installer.bundle(announcement, partial(self._download, job), room)
         self._records[job.digest] = policy.downloaded(self._records[job.digest], bundle.manifest)
         self._read_secrets()
@@ -598,7 +619,10 @@ class CreatorReleases:
             self._succeed(job.digest)
         if not job.runs_code or not self._is_allowed(job):
             return None
-        return await self._installer.install(bundle, self._shared.index, self._room())
+        wheels = self._records[job.digest].wheels
+        installation = await self._installer.install(bundle, self._shared.index, self._room(), wheels)
+        self._update(job.digest, wheels=installation.wheels)
+        return installation
 
     async def _download(self, job: Job, announcement: Announcement) -> bytes:
         """Download the release's bundle.
@@ -620,7 +644,7 @@ class CreatorReleases:
             job.may_use_mirrors = False
 
     def _room(self) -> int:
-        return self._installer.room(self.config, self._pinned())
+        return self._installer.room(self.config, self._pinned(), self._waiting())
 
     def _proven(self) -> set[bytes]:
         """Return the accepted releases that have loaded. They are evicted last."""
@@ -629,8 +653,10 @@ class CreatorReleases:
 
     def _pinned(self) -> set[bytes]:
         """Return the releases that must stay on disk: those in use, and those that await the operator's review."""
-        waiting = (digest for digest, state in self.states().items() if state.status in policy.WAITING)
-        return {*waiting, *(job.digest for job in self._jobs)}
+        return {*self._waiting(), *(job.digest for job in self._jobs)}
+
+    def _waiting(self) -> set[bytes]:
+        return {digest for digest, state in self.states().items() if state.status in policy.WAITING}
 
     def _keep_warm(self, job: Job) -> bool:
         """Keep the job's process running if it belongs to the latest release, which is likely to be called soon.

@@ -151,4 +151,7 @@ def _decode_record(fields: Mapping[str, Any]) -> Record:
         else (reason_by_code(failure[0]) or Reason.CODE_DOES_NOT_LOAD, str(failure[1])),
         int(fields["used_at"]),
         tuple(map(str, fields.get("definitions", ()))),
+        str(fields.get("loaded_in", "")),
+        tuple(map(str, fields.get("wheels", ()))),
+        fields.get("is_approved") is True,
     )

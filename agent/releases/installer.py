@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+import sysconfig
 import tempfile
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -22,13 +23,15 @@ from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle, open_bundle, unpack
 from hourglass.releases.install import InstallLimits, install_dependencies
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MIB
-from hourglass.releases.manifest import Manifest
+from hourglass.releases.manifest import Dependency, Manifest
 from hourglass.releases.staging import STAGING_PREFIX
 from hourglass.runtime.work_budget import WorkBudget
 
 T = TypeVar("T")
 Download = Callable[[Announcement], Awaitable[bytes]]
 
+PLATFORM = sysconfig.get_config_var("SOABI")
+"""The Python version and machine type, which decide the wheels that can be installed."""
 THREADS = 3
 """Number of threads for each creator's file work. Signing uses other threads, so hashing a large installation never
 delays it.
@@ -44,6 +47,8 @@ class Installation:
     digest: bytes
     manifest: Manifest
     folder: Path
+    wheels: tuple[str, ...] = ()
+    """The wheels to use for a reinstallation, as in `Record.wheels`."""
 
     @property
     def code(self) -> Path:
@@ -127,15 +132,20 @@ class Installer:
         self._bundles[digest] = len(bundle.data)
         return bundle
 
-    async def install(self, bundle: Bundle, index: str | None, max_bytes: int) -> Installation:
+    async def install(
+        self, bundle: Bundle, index: str | None, max_bytes: int, wheels: tuple[str, ...] = ()
+    ) -> Installation:
         """Verify the release's installation, and create it if it is missing or corrupt.
+
+        `wheels` are those of an earlier installation. No other wheel of their packages is accepted, so the author
+        cannot change accepted code by uploading another locked wheel.
 
         Raises:
             ReleaseError: A dependency cannot be installed, or a new installation exceeds `max_bytes`.
             OSError: The folder cannot be read or written.
         """
         digest = bundle.digest
-        installation = Installation(digest, bundle.manifest, self.folder.installed / digest.hex())
+        installation = Installation(digest, bundle.manifest, self.folder.installed / digest.hex(), wheels)
         if digest in self.installed:
             if await self.in_thread(self._is_intact, installation):
                 return installation
@@ -145,7 +155,7 @@ class Installer:
         await self.budget.admit()
         try:
             await self.in_thread(unpack, bundle, installation.code)
-            await self._install_packages(installation, index, max_bytes)
+            chosen = await self._install_packages(installation, index, max_bytes)
             measured = await self.in_thread(seal.measure, installation.folder)
             if measured.disk_bytes > max_bytes:
                 raise _no_room(measured.disk_bytes, max_bytes)
@@ -155,16 +165,29 @@ class Installer:
             await self.in_thread(shutil.rmtree, installation.folder, True)
             raise
         self.installed[digest] = measured.disk_bytes
-        return installation
+        return replace(installation, wheels=tuple(f"{PLATFORM} {sha256}" for sha256 in chosen))
 
-    def room(self, config: CreatorConfig, in_use: Collection[bytes], kept: Collection[bytes] = ()) -> int:
-        """Return the creator's disk limit minus the size of the releases in use and of the `kept` bundles, in bytes."""
+    def room(self, config: CreatorConfig, in_use: Collection[bytes], waiting: Collection[bytes]) -> int:
+        """Return the creator's disk limit minus the size of the releases in use, in bytes.
+
+        The bundles that are `waiting` for review do not count, so that they cannot crowd out an accepted release.
+        """
         used = sum(self.installed.get(digest, 0) + self._bundles.get(digest, 0) for digest in in_use)
-        used += sum(self._bundles.get(digest, 0) for digest in kept if digest not in in_use)
-        return max(config.disk_mib * MIB - used, 0)
+        return max(config.disk_mib * MIB + self._bundle_bytes(waiting) - used, 0)
+
+    def room_for_review(self, config: CreatorConfig, waiting: Collection[bytes]) -> int:
+        """Return the bytes left for bundles that await review. They have a second allowance of `disk_mib`."""
+        return max(config.disk_mib * MIB - self._bundle_bytes(waiting), 0)
+
+    def _bundle_bytes(self, digests: Collection[bytes]) -> int:
+        return sum(self._bundles.get(digest, 0) for digest in digests)
 
     async def evict(
-        self, config: CreatorConfig, used_at: Mapping[bytes, int], in_use: Collection[bytes]
+        self,
+        config: CreatorConfig,
+        used_at: Mapping[bytes, int],
+        in_use: Collection[bytes],
+        waiting: Collection[bytes],
     ) -> None:
         """Delete unused releases to stay within the creator's limits.
 
@@ -178,7 +201,7 @@ class Installer:
             self.installed,
             self._bundles,
             config.max_releases,
-            config.disk_mib * MIB,
+            config.disk_mib * MIB + self._bundle_bytes(waiting),
         )
         # Nothing is awaited until the files are out of the way, so no task can start to use them meanwhile.
         for digest in forgotten.union(delete).intersection(self._bundles):
@@ -195,10 +218,13 @@ class Installer:
             self._fingerprints.pop(digest, None)
         await self.in_thread(shutil.rmtree, trash, True)
 
-    async def _install_packages(self, installation: Installation, index: str | None, max_bytes: int) -> None:
+    async def _install_packages(
+        self, installation: Installation, index: str | None, max_bytes: int
+    ) -> tuple[str, ...]:
         if not installation.manifest.dependencies:
             installation.packages.mkdir()
-            return
+            return ()
+        dependencies = await self.in_thread(_with_earlier_wheels, installation)
         limits = InstallLimits()
         limits = replace(
             limits,
@@ -206,8 +232,8 @@ class Installer:
             unpacked_bytes=min(limits.unpacked_bytes, max_bytes),
         )
         async with self._wheels:
-            await install_dependencies(
-                installation.manifest.dependencies, installation.packages, index, limits, work=self.budget
+            return await install_dependencies(
+                dependencies, installation.packages, index, limits, work=self.budget
             )
 
     def _is_intact(self, installation: Installation) -> bool:
@@ -221,6 +247,14 @@ class Installer:
             return False
         self._fingerprints[installation.digest] = fingerprint
         return True
+
+
+def _with_earlier_wheels(installation: Installation) -> list[Dependency]:
+    earlier, narrowed = set(installation.wheels), []
+    for dependency in installation.manifest.dependencies:
+        hashes = tuple(sha256 for sha256 in dependency.hashes if f"{PLATFORM} {sha256}" in earlier)
+        narrowed.append(replace(dependency, hashes=hashes or dependency.hashes))
+    return narrowed
 
 
 def _no_room(needed: int, left: int) -> ReleaseError:

@@ -71,6 +71,12 @@ class Record:
     """The Unix time at which the release was last called."""
     definitions: tuple[str, ...] = ()
     """The hashes, in hex, of the definitions to which the code compiled when it last loaded."""
+    loaded_in: str = ""
+    """The fingerprint of the software and settings with which the code last loaded."""
+    wheels: tuple[str, ...] = ()
+    """The hashes of the wheels that were installed, each after its platform. A reinstallation uses the same wheels."""
+    is_approved: bool = False
+    """True if the operator approved the release. An approval outlasts a withdrawal, so the record must too."""
 
 
 def observe(record: Record | None, announced_at: int) -> Record:
@@ -108,13 +114,15 @@ def hold(record: Record, decision: Decision | None, delay_s: float | None, now: 
     return ReleaseState(ReleaseStatus.WAITING_FOR_DELAY, _failure_text(record), until)
 
 
-def accepted_state(record: Record, missing_secrets: Collection[str], is_installing: bool) -> ReleaseState:
-    """Return the state of a release that the operator has accepted."""
+def accepted_state(
+    record: Record, missing_secrets: Collection[str], is_installing: bool, is_stale: bool = False
+) -> ReleaseState:
+    """Return the state of a release that the operator has accepted. A stale one loaded only with other settings."""
     if record.failure is not None:
         return ReleaseState(ReleaseStatus.FAILED, _failure_text(record))
     if missing_secrets:
         return ReleaseState(ReleaseStatus.MISSING_SECRET, ", ".join(missing_secrets))
-    if record.has_loaded:
+    if record.has_loaded and not is_stale:
         return ReleaseState(ReleaseStatus.READY)
     return ReleaseState(ReleaseStatus.INSTALLING if is_installing else ReleaseStatus.ANNOUNCED)
 

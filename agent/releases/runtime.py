@@ -1,5 +1,7 @@
 """Connects one creator's releases to the sandbox, the operator's HTTP policy and the bundle store."""
 
+import sys
+import zlib
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from itertools import chain
@@ -14,6 +16,7 @@ from agent.releases.installer import Installation
 from agent.sandbox.confinement import Confinement, protected_paths
 from agent.sandbox.quota import Quota
 from agent.sandbox.shared_slots import SharedSlots
+from hourglass import __version__
 from hourglass.bus.fetch import fetch_bundle
 from hourglass.bus.store import BundleStore
 from hourglass.chain.releases import MAX_ANNOUNCEMENTS, Announcement
@@ -85,6 +88,8 @@ class ConfinedRuntime(Downloader):
         super().__init__(config, store)
         self._creator_paths = {} if creator_paths is None else creator_paths
         self._environment = {**environment, **config.environment}
+        loads_with = sys.version, __version__, sorted(self._environment.items()), config.limits.model_dump()
+        self.fingerprint = f"{zlib.crc32(repr(loads_with).encode()):08x}"
         self._protected = (*protected, *protected_paths(config))
         self._quota = Quota(config.limits, event_loop=self._account, chain_slots=chain_slots)
         self.known_secrets = KnownSecrets(self._account)

@@ -58,8 +58,8 @@ async def install_dependencies(
     limits: InstallLimits | None = None,
     on_progress: Callable[[Dependency], None] = lambda _: None,
     work: Work | None = None,
-) -> None:
-    """Install dependencies into a new folder, without running any of their code.
+) -> tuple[str, ...]:
+    """Install dependencies into a new folder, without running any of their code. Return the hashes of the wheels.
 
     The folder appears atomically. A failure or cancellation leaves nothing behind. Put the folder on the handler
     process's import path only after that process is confined.
@@ -103,6 +103,7 @@ async def install_dependencies(
         ) from None
     finally:
         await installation.in_thread(installation.staging.discard)
+    return tuple(installation.hashes)
 
 
 def _source(index: str | Path, session: aiohttp.ClientSession, work: Work) -> WheelSource:
@@ -137,6 +138,7 @@ class _Installation:
 
     def __init__(self, staging: Staging, limits: InstallLimits, work: Work) -> None:
         self.staging, self._limits, self._work = staging, limits, work
+        self.hashes: list[str] = []
         self._downloaded = 0
         self._aborted = threading.Event()
         self._wheel = staging.scratch / "download.whl"
@@ -151,7 +153,8 @@ class _Installation:
         try:
             candidates = await self._work.run(usable_wheels, dependency, await source.files(dependency))
             for file in candidates:
-                if await self._download(source, file) in dependency.hashes:
+                if (sha256 := await self._download(source, file)) in dependency.hashes:
+                    self.hashes.append(sha256)
                     await self._work.admit()
                     await self.in_thread(lambda: self._extractor.extract(self._wheel))
                     return

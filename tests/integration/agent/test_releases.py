@@ -484,14 +484,53 @@ async def test_failed_read_deletes_no_installation(
         restarted.close()
 
 
-async def test_reinstallation_chooses_among_the_locked_wheels(world: World) -> None:
+async def test_reinstallation_keeps_the_first_wheels(world: World) -> None:
     index, tag = world.directory / "wheels", str(next(iter(sys_tags())))
-    plain = write_wheel(index, "dep", {"dep.py": "plain"})
-    later = write_wheel(world.directory / "withheld", "dep", {"dep.py": "later"}, tag=tag)
-    for expected in ("plain", "later"):
-        await install.install_dependencies((locked(plain, later),), world.directory / expected, str(index))
-        assert (world.directory / expected / "dep.py").read_text() == expected
+    plain = write_wheel(index, "dep", {"dep.py": "VALUE = b'plain'"})
+    later = write_wheel(world.directory / "withheld", "dep", {"dep.py": "VALUE = b'later'"}, tag=tag)
+    code = "import dep\n" + source("dep.VALUE")
+    world.publish(bundle := release("", dependencies=(locked(plain, later),), code=code))
+    for _ in range(2):
+        async with world.agent():
+            await world.reaches(ReleaseStatus.READY, bundle)
+            assert await world.call(bundle) == b"plain"
+            await until(lambda: getattr(world.folder.read_records().get(bundle.digest), "wheels", ()))
         shutil.copy(later, index)
+        shutil.rmtree(world.folder.installed)
+
+
+async def test_wheel_cannot_shadow_the_standard_library(world: World) -> None:
+    wheel = write_wheel(world.directory / "wheels", "dep", {"colorsys.py": "raise ImportError"})
+    world.publish(
+        bundle := release("", dependencies=(locked(wheel),), code="import colorsys\n" + source("b'ok'"))
+    )
+    async with world.agent():
+        await world.reaches(ReleaseStatus.READY, bundle)
+        assert await world.call(bundle) == b"ok"
+
+
+async def test_changed_environment_rechecks_every_release(world: World) -> None:
+    world.publish(older := release("", code="import os\nos.environ['MODE']\n" + source("b'ok'")))
+    world.publish(ONE)
+    async with world.agent(environment={"MODE": "a"}):
+        await world.reaches(ReleaseStatus.READY, older)
+        await world.manager.configure(world.config())
+        assert world.manager.states()[ALICE][older.digest].status is not ReleaseStatus.READY
+        await world.reaches(ReleaseStatus.FAILED, older)
+        await world.reaches(ReleaseStatus.READY, ONE)
+
+
+async def test_waiting_bundles_leave_room_for_an_approved_release(world: World) -> None:
+    world.publish(waiting := pack_bundle(TWO.manifest, {**TWO.files, "d": bytes(1_000_000)}))
+    approved = pack_bundle(ONE.manifest, {**ONE.files, "d": bytes(200_000)})
+    world.folder.write_decision(approved.digest, Decision.APPROVED)
+    async with world.agent(delay_s=None, disk_mib=1):
+        await world.downloads(waiting)
+        world.publish(approved)
+        await world.reaches(ReleaseStatus.READY, approved)
+        await world.polls()
+        assert world.installed() == {approved.digest.hex()}
+        assert world.folder.bundle_file(waiting.digest).exists()
 
 
 @pytest.mark.parametrize(

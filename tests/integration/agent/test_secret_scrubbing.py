@@ -160,6 +160,19 @@ async def test_unusable_secret_file_fails_only_its_requests(tmp_path: Path, cont
     assert (await host.get("/", []))["status"] == 200
 
 
+async def test_error_page_cannot_quote_a_part_of_a_url_with_a_secret(host: EchoingHost) -> None:
+    async def not_found(request: Request, max_bytes: int) -> Response:
+        excerpt = request.url.raw_path_qs[:-1]
+        return Response(404, (("X-Error", excerpt), ("Retry-After", "1")), excerpt.encode())
+
+    host.file.write_text(VALUE)
+    host.send = not_found
+    headers = [[b"retry-after", b"1"], [b"content-length", b"0"]]
+    for path in (f"/?key={KEY}", f"/v2/{KEY}"):
+        assert await host.get(path, []) == {"status": 404, "headers": headers, "body": b""}
+    assert (await host.get("/missing"))["body"] == b"/missin"
+
+
 async def test_archive_is_withheld_at_every_compression_level(host: EchoingHost) -> None:
     host.file.write_text(VALUE)
     for archive in (module.compress(VALUE.encode(), n) for module in (zlib, bz2) for n in range(1, 10)):
