@@ -8,8 +8,9 @@ import structlog
 
 from agent.performers.port import Performer
 from agent.releases.config import ReleasesConfig
-from agent.releases.creator import CreatorReleases, Sources
+from agent.releases.creator import CreatorReleases
 from agent.releases.folder import locked_directory
+from agent.releases.jobs import Sources
 from agent.releases.performer import ReleasePerformer
 from agent.releases.port import NoReleases, ReleaseId
 from agent.sandbox.confinement import protected_paths, require_not_exposed, runtime_paths
@@ -77,7 +78,7 @@ class ReleaseManager:
         if (creator := self._creators.get(release.creator)) is None:
             NoReleases().require_loaded(release, definition_hash)
         else:
-            creator.require_loaded(release.digest, definition_hash)
+            creator.calls.require_loaded(release.digest, definition_hash)
 
     def states(self) -> Mapping[Address, Mapping[bytes, ReleaseState]]:
         """Return the states of each accepted creator's announced releases, latest first."""

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from agent.config import AgentConfig
 from agent.releases.chains import CreatorChains
-from agent.releases.creator import Sources
+from agent.releases.jobs import Sources
 from agent.releases.manager import ChangedSettings, ReleaseManager
 from agent.releases.port import NoReleases, Releases
 from agent.releases.runtime import ConfinedRuntimes

@@ -45,7 +45,7 @@ class ReleasePerformer:
 
     def poll_interval_s(self, definition_hash: bytes, phase_index: PhaseIndex) -> int | None:
         """Return the condition's polling interval, or None if the release's process is not running."""
-        code = self.creator.running_code(self.digest)
+        code = self.creator.calls.running_code(self.digest)
         return None if code is None else code.poll_interval_s(definition_hash, phase_index)
 
     async def compute_condition(self, work: PerformerCall, timeout_s: float) -> Condition:
@@ -76,7 +76,7 @@ class ReleasePerformer:
         clock = asyncio.get_running_loop().time
         deadline = clock() + timeout_s
         try:
-            async with self.creator.serving(self.digest, timeout_s) as code:
+            async with self.creator.calls.serving(self.digest, timeout_s) as code:
                 if definition_hash not in code.definition_hashes:
                     raise HandlerError(
                         Reason.RELEASE_MISMATCH,

@@ -29,8 +29,8 @@ from agent.releases.chains import (
     CreatorChains,
 )
 from agent.releases.config import CreatorConfig
-from agent.releases.creator import CreatorReleases
 from agent.releases.port import ReleaseId
+from agent.releases.state import CreatorState
 from agent.verification.pipeline import ExecutionOrigin
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.client import EvmChain
@@ -249,6 +249,6 @@ def test_published_failure_names_no_key_path() -> None:
     error = ConfigError(
         Reason.SANDBOX_EXPOSES_SECRET, "Confined code may read /a, which contains /a/operator.key."
     )
-    reason, detail = CreatorReleases._describe(cast("Any", SimpleNamespace(_log=Mock())), error)
+    reason, detail = CreatorState.describe(cast("Any", SimpleNamespace(log=Mock())), error)
     assert reason is Reason.SANDBOX_EXPOSES_SECRET
     assert "/a" not in detail

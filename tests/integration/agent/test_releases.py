@@ -22,11 +22,10 @@ from release_samples import hash_of, release, source
 from wheel_samples import locked, write_wheel
 
 from agent.checks import Rejection
-from agent.releases import creator as creator_module
-from agent.releases import installer, policy
+from agent.releases import following, installer, policy
 from agent.releases.config import ReleasesConfig
-from agent.releases.creator import Sources
 from agent.releases.folder import CreatorFolder
+from agent.releases.jobs import Sources
 from agent.releases.manager import ReleaseManager
 from agent.releases.policy import Decision
 from agent.releases.port import ReleaseId
@@ -265,7 +264,7 @@ async def test_rejection_outlasts_the_loss_of_the_decisions_folder(world: World)
 async def test_creator_cannot_flush_a_remembered_rejection(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(creator_module, "MAX_RECORDS", 1)
+    monkeypatch.setattr(following, "MAX_RECORDS", 1)
     world.folder.write_decision(ONE.digest, Decision.REJECTED)
     async with world.agent(delay_s=None):
         for bundle in (ONE, TWO, THREE):

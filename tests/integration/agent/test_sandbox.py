@@ -488,7 +488,7 @@ async def test_rejected_message_is_charged_and_delays_the_restart(
     quota = Quota(starts=TokenBucket(0.001, 1, clock=lambda: 0.0))
     performer = await start("invalid", quota)
     charges: list[float] = []
-    monkeypatch.setattr(Quota, "charge_cpu", lambda _, seconds: charges.append(seconds))
+    monkeypatch.setattr(Quota, "charge_cpu", lambda _, seconds, *_rest: charges.append(seconds))
     assert (await failure(performer, "send", "c1")).reason is Reason.SANDBOX_VIOLATION
     assert sum(charges) > 0
     assert quota.starts.debt_s == pytest.approx(1_000 * STARTS_PER_VIOLATION)

@@ -170,7 +170,7 @@ async def test_error_page_cannot_quote_a_part_of_a_url_with_a_secret(host: Echoi
     headers = [[b"retry-after", b"1"], [b"content-length", b"0"]]
     for path in (f"/?key={KEY}", f"/v2/{KEY}"):
         assert await host.get(path, []) == {"status": 404, "headers": headers, "body": b""}
-    assert (await host.get("/missing"))["body"] == b"/missin"
+    assert (await host.get("/pages"))["body"] == b"/page"
 
 
 async def test_archive_is_withheld_at_every_compression_level(host: EchoingHost) -> None:

@@ -1,0 +1,97 @@
+"""The task that prepares and runs one release, and the interfaces that it uses."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from agent.performers.port import Performer
+from agent.releases.config import CreatorConfig
+from agent.releases.installer import Installation
+from hourglass.chain.port import Chain
+from hourglass.chain.releases import Announcement, Announcements
+from hourglass.runtime.work_budget import Work
+from hourglass.secrets.known import KnownSecrets
+
+
+class LoadedCode(Performer, Protocol):
+    """A release's running process."""
+
+    @property
+    def definition_hashes(self) -> frozenset[bytes]:
+        """The definitions to which the release's workflows compile."""
+        ...
+
+
+class Runtime(Protocol):
+    """Downloads and starts one creator's releases, using that creator's settings."""
+
+    async def download(self, announcement: Announcement, work: Work) -> bytes:
+        """Return the announced bundle, and charge `work` for it. Raises HourglassError."""
+        ...
+
+    known_secrets: KnownSecrets
+    """The secrets that the creator's code may have seen."""
+    fingerprint: str
+    """A checksum of the software and settings that decide whether a release loads."""
+
+    def missing_secrets(self, hosts: tuple[str, ...], secrets: tuple[str, ...]) -> tuple[str, ...]:
+        """Return the declared secrets that the operator does not supply for these hosts."""
+        ...
+
+    def start(self, installation: Installation) -> AbstractAsyncContextManager[LoadedCode]:
+        """Load the release in a confined process. Raises HourglassError."""
+        ...
+
+    async def close(self) -> None:
+        """Close all connections."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Sources:
+    """The connections that all creators use."""
+
+    announcements: Announcements
+    head_time: Callable[[], Awaitable[int]]
+    """Returns the head block's timestamp. Raises ChainError."""
+    runtime: Callable[[CreatorConfig], Runtime]
+    chain: Callable[[CreatorConfig], Awaitable[Chain]] | None = None
+    """A function that returns a creator's separate chain connection. None if the chain is not reached through RPC
+    endpoints.
+    """
+
+
+@dataclass(slots=True, eq=False)
+class Job:
+    """The task that prepares one release and then owns its process."""
+
+    digest: bytes
+    runs_code: bool
+    """True if the job runs the release's code. False if the job only downloads the release for the operator's review.
+    """
+    started_at: float
+    task: asyncio.Task[None] = field(init=False)
+    is_background: bool = True
+    """True while the job does not count towards `max_processes`."""
+    is_outdated: bool = False
+    """True if the settings have changed since the process started. The process finishes its calls and gets no new ones.
+    """
+    may_use_mirrors: bool = False
+    """True during a download that can fall back to the release's mirrors."""
+    code: LoadedCode | None = None
+    settled: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set when the code has loaded or the job has ended."""
+    calls: int = 0
+    last_call: float | None = None
+
+    @property
+    def is_active(self) -> bool:
+        """True unless the job is ending."""
+        return not (self.is_outdated or self.task.done() or self.task.cancelling())
+
+    def stop(self) -> None:
+        """Cancel the job and stop its process. Repeated calls do nothing, so the cleanup is not interrupted."""
+        if not self.task.cancelling():
+            self.task.cancel()
