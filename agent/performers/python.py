@@ -426,7 +426,9 @@ class PythonPerformer:
                 self.specs, self.environment, self._tasks, self.confinement, self.release
             )
             try:
-                self._adopt(await metered(self._read_hello(worker), worker.quota), sources)
+                hello = await metered(self._read_hello(worker), worker.quota)
+                failed = await self._shortened(hello.failed)
+                self._adopt(hello.model_copy(update={"failed": failed}), sources)
             except BaseException:
                 await worker.close()
                 raise

@@ -10,6 +10,8 @@ from hourglass.secrets.oblivious import replace_secret
 
 MIN_SECRET_LENGTH = 8
 """Minimum length of a URL segment that is treated as a secret. Shorter segments are versions and network names."""
+MAX_MESSAGE_LENGTH = 32_768
+"""Characters of an error message that are searched and kept. A reverting contract can choose a very long message."""
 IPC_SCHEME, IPC_SUFFIX = "ipc://", ".ipc"
 
 
@@ -56,6 +58,8 @@ def redact_secrets(url: str, message: object, headers: Iterable[str] = ()) -> st
     Some endpoints echo the request, including the API key in the URL or in the values of `headers`.
     """
     parts, text = urlsplit(url), str(message)
+    is_cut, text = len(text) > MAX_MESSAGE_LENGTH, text[:MAX_MESSAGE_LENGTH]
+    longest = 2 * len(url)  # leaves room for the base64 of the credentials
     keys = re.split(r"[/?&=]", f"{parts.path}?{parts.query}")
     credentials = [parts.password or ""]
     if parts.username is not None:
@@ -66,6 +70,9 @@ def redact_secrets(url: str, message: object, headers: Iterable[str] = ()) -> st
         # Replace the whole value first, otherwise a part of it would remain.
         text = replace_secret(text, value, "…")
         keys += value.split()
+        longest = max(longest, len(value))
     for secret in filter(None, (*credentials, *(key for key in keys if len(key) >= MIN_SECRET_LENGTH))):
         text = replace_secret(replace_secret(text, secret, "…"), unquote(secret), "…")
+    if is_cut:
+        text = f"{text[:-longest]}…"  # the cut may have split a secret
     return "".join(letter if letter.isprintable() else " " for letter in text)

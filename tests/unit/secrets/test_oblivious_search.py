@@ -10,10 +10,13 @@ from typing import Any
 
 import pytest
 
-from hourglass.chain.endpoints.urls import redact_secrets
+from hourglass.chain.endpoints.urls import MAX_MESSAGE_LENGTH, redact_secrets
+from hourglass.errors import HandlerError
+from hourglass.runtime.cpu_budget import CpuBudget
 from hourglass.secrets.escapes import escape_tolerant_pattern
 from hourglass.secrets.known import KnownSecrets, Secret
 from hourglass.secrets.oblivious import replace_secret
+from hourglass.secrets.redaction import check_result, shorten_untrusted
 
 PASSPHRASE = "correct-horse-battery-staple"
 GUESSES = ("correct-horse-battery-stapl_", "_orrect-horse-battery-staple", "mistook-mouse-battery-stable")
@@ -85,3 +88,18 @@ def test_search_finds_whatever_the_exact_pattern_matches() -> None:
 def test_key_in_the_user_name_of_an_endpoint_is_redacted() -> None:
     message = "bad key a1b2c3d4e5 in Basic YTFiMmMzZDRlNTo="
     assert redact_secrets("https://a1b2c3d4e5@rpc.example", message) == "bad key … in Basic …="
+
+
+def test_long_endpoint_error_is_cut_without_leaving_a_part_of_a_key() -> None:
+    message = "." * (MAX_MESSAGE_LENGTH - 9) + "a1b2c3d4e5" * 1_000
+    assert redact_secrets("https://rpc.example/a1b2c3d4e5", message).strip(".") == "…"
+
+
+async def test_long_text_is_cut_before_a_secret_that_spans_the_limit() -> None:
+    known = KnownSecrets(budget := CpuBudget(1))
+    known.register("key", [Secret(PASSPHRASE)])
+    assert await shorten_untrusted(f"key {PASSPHRASE}", 12, known, budget) == "key …"
+    assert await shorten_untrusted(f"key {PASSPHRASE}", 3, known, budget) == "key"
+    assert await check_result(bytes(4_000), (), known) == bytes(4_000)
+    with pytest.raises(HandlerError):
+        await check_result(bytes(4_000) + PASSPHRASE.encode(), (), known)
