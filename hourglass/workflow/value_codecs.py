@@ -350,9 +350,9 @@ def value_type_of(python_type: object, where: str) -> ValueType[Any]:
             "return fixed-point integers."
         )
     names = ", ".join(value_type.name for value_type in VALUE_TYPES.values())
-    hint = ' dict[str, int] is only for phases with keep="latest".' if get_origin(python_type) is dict else ""
+    hint = 'dict[str, int] is only for phases with keep="latest": ' if get_origin(python_type) is dict else ""
     raise DefinitionError(
-        f"{where} must declare what it returns, a frozen dataclass or one of: {names}.{hint}"
+        f"{hint}{where} must declare what it returns, a frozen dataclass or one of: {names}."
     )
 
 
