@@ -68,8 +68,8 @@ class AggregatorConfig(StrictModel):
     deliver_unpaid: bool = True
     """If true, deliver results to consumer contracts even if nobody reimburses the gas."""
     feeds_of: tuple[ChecksummedAddress, ...] = ()
-    """The workflow creators for whom this aggregator writes stream values to feed contracts (`deliver_to`). The
-    aggregator pays the gas on every chain and is not reimbursed.
+    """The workflow creators for whom this aggregator writes stream values to feed contracts (`deliver_to`) at its
+    own expense. Feeds that a creator's gas deposit covers are updated without an entry here.
     """
     strangers_ether_per_day: float | None = Field(default=1.0, gt=0)
     """The maximum ether that this process spends on gas for unsponsored executions in any 24 hours, after

@@ -913,11 +913,8 @@ class Reason(Enum):
     FEED_UNPAID = (
         "feed_unpaid", Fault.AUTHOR,
         "The aggregator does not pay for this feed's updates.",
-        (
-"Feed updates are not reimbursed, so an aggregator pushes them only for creators in its `feeds_of` "
-            "allowlist."
-),
-        "Add the workflow's creator to an aggregator's `feeds_of`, or run `hourglass stream --feed` yourself.",
+        "The creator's gas deposit does not cover the update, and the aggregator's `feeds_of` omits the creator.",
+        "Check `hourglass gas show` on the feed's chain, or run `hourglass stream --feed` yourself.",
     )
     PAUSED = (
         "paused", Fault.WORLD,

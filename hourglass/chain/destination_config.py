@@ -62,8 +62,8 @@ class OtherChainConfig(TransactionsConfig, WatchedChainConfig):
     key: KeyConfig | None = None
     """Key of the account that pays for gas on the destination chain. Default: the key used on the source chain."""
     budget_ether_per_day: float = Field(default=0.1, gt=0)
-    """Maximum ether to spend on gas on the destination chain in any 24 hours, including rollup fees. This gas is not
-    reimbursed.
+    """Maximum ether to spend on gas on the destination chain in any 24 hours, including rollup fees, after
+    reimbursements from gas deposits.
     """
 
 

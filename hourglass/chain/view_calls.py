@@ -37,6 +37,7 @@ COMPANION_CONTRACTS = (
     "CoverAccount",
     "LocalCore",
     "StreamFeed",
+    "GasDeposits",
     "Releases",
     "Guard",
     "TrustPolicy",

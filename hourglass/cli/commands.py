@@ -64,6 +64,10 @@ SECTIONS = {
             "hourglass.cli.executions.stream:stream",
             'Print each new value of a `keep="latest"` phase until Ctrl-C.',
         ),
+        "gas": CommandEntry(
+            "hourglass.cli.fees.gas:app",
+            "Pay for feed updates and destination-chain deliveries from a deposit on each chain.",
+        ),
         "fees": CommandEntry(
             "hourglass.cli.fees.app:app",
             "Show workflow prices, claim and withdraw earned fees, and fund deliveries.",

@@ -1,13 +1,25 @@
-"""Reads from a transaction receipt how much ether a fee vault credited to the sender."""
+"""Reads from a transaction receipt how much ether a fee vault or a gas deposit paid to the sender."""
 
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 from hourglass.chain.codec import load_contract
 from hourglass.chain.decoding import decode_log
+from hourglass.chain.fees.gas_deposits import CONTRACT, GAS_DEPOSITS
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 CREDITED = "Credited"
+
+
+def reimbursed_wei(receipt: dict[str, Any]) -> int:
+    """Return the wei that `GasDeposits` paid to the sender, given an `eth_getTransactionReceipt` result."""
+    logs = [log for log in receipt["logs"] if Address.parse(log["address"]) == GAS_DEPOSITS]
+    events = filter(None, (decode_log(load_contract(CONTRACT), log) for log in logs))
+    return sum(
+        fields["amount"]
+        for name, fields in events
+        if name == "Reimbursed" and fields["relayer"] == Address.parse(receipt["from"])
+    )
 
 
 async def credited_wei(

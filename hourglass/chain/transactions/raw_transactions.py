@@ -123,7 +123,7 @@ class TransactionSubmitter:
         return await self._receipt_reads.read(tx_hash, partial(self._read_receipt, tx_hash))
 
     async def _read_receipt(self, tx_hash: TxHash) -> "Receipt | None":
-        from hourglass.chain.fees.credits import credited_wei
+        from hourglass.chain.fees.credits import credited_wei, reimbursed_wei
         from hourglass.chain.receipts import decode_receipt
 
         found = await self.calls.request("eth_getTransactionReceipt", "0x" + tx_hash.hex())
@@ -137,7 +137,7 @@ class TransactionSubmitter:
         except (RevertedError, *decoding.DECODING_ERRORS):
             # Any contract can emit an event that resembles a credit, even if there is no fee vault.
             credited = 0
-        return replace(receipt, credited_wei=credited)
+        return replace(receipt, credited_wei=credited + self.calls.decode(reimbursed_wei, found))
 
     async def _fee_vault(self) -> Address:
         (vault,) = await self.calls.read("feeVault")

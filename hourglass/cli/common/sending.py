@@ -47,6 +47,7 @@ KNOWN_CONTRACTS = (
     "CoverAccount",
     "PriceFeed",
     "StreamFeed",
+    "GasDeposits",
     "LocalCore",
     "EquivocationJudge",
     "Guard",

@@ -26,6 +26,7 @@ from hourglass.cli.common.output import Format, Output
 from hourglass.cli.common.signals import ShutdownRequest, print_ready, run_node
 from hourglass.cli.nodes.node_start import prepare_node
 from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.extension import DestinationChain
@@ -142,5 +143,6 @@ async def _open_destination_chains(
             sender = TransactionSender.from_config(
                 deliveries.chain, paying_account, settings, unsponsored_budget
             )
-            destinations.append(DestinationChain(deliveries, sender))
+            reimbursements = Reimbursements(deliveries.chain, paying_account.address)
+            destinations.append(DestinationChain(deliveries, sender, reimbursements))
         yield tuple(destinations)

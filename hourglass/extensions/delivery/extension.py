@@ -18,6 +18,7 @@ from hourglass.chain.past_events import EventContract
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.port import Deliveries, DeliverResult
+from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliveries, Reports
 from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
 from hourglass.extensions.delivery.jobs.report_signatures import ReportSignatures
@@ -40,6 +41,8 @@ class DestinationChain:
     deliveries: RemoteDeliveries
     sender: TransactionSender
     """The transaction sender for the destination chain. It has a separate spending limit."""
+    reimbursements: Reimbursements | None = None
+    """Checks the creators' gas deposits on the destination chain. If None, deposits are not used."""
 
 
 class DeliveryExtension(Extension):
@@ -164,7 +167,12 @@ def _build_remote_job(
         stopping=core.stopping,
         chain_id=chain_id,
         deliveries=CrossChainDeliveries(
-            core.chain, local.deliveries, reports, destination.deliveries, signatures
+            core.chain,
+            local.deliveries,
+            reports,
+            destination.deliveries,
+            signatures,
+            destination.reimbursements,
         ),
         send=SendingOrder(destination.sender.send, core.source.causes.classify_sponsor).send_deferred,
         waits=local.waits,
@@ -188,6 +196,7 @@ def _build_feed_job(core: NodeCore, deliveries: DeliveryWork, sender: Transactio
         send=deliveries.send,
         sender=sender.account.address,
         creators=frozenset(map(Address.parse, core.config.feeds_of)),
+        reimbursements=Reimbursements(sender.chain, sender.account.address),
     )
 
 

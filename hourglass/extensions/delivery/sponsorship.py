@@ -7,6 +7,7 @@ from hourglass.chain.calls import Call
 from hourglass.chain.codec import SELECTOR_BYTES
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.extensions.delivery.contracts.port import DeliverResult
+from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate
 from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId
 
@@ -22,11 +23,14 @@ class DeliveryPayers(Protocol):
 async def classify_delivery_sponsor(
     causes: SponsorshipResolver, payers: DeliveryPayers | None, call: Call
 ) -> TransactionCause | None:
-    """Return the sponsor category of a delivery call, or None for any other call.
+    """Return the sponsor category of a delivery or a reimbursed feed update, or None for any other call.
 
     An execution's fee does not cover deliveries. If a third party started the execution, the delivery therefore counts
     as paid only when the workflow's creator reimburses it.
     """
+    if isinstance(call, ReimbursedFeedUpdate):
+        # The creator can withdraw first, or make the feed revert. The third-party limit bounds such losses.
+        return TransactionCause.CREATOR if call.is_allowlisted else TransactionCause.PAYING_STRANGER
     if not isinstance(call, DeliverResult):
         return None
     execution_id = (

@@ -2,7 +2,8 @@
 
 Pending deliveries are derived from source-chain events and follow the same leader rotation as source-chain deliveries.
 For each result that the destination chain does not have yet, operators sign the report that the `Reports` contract
-returns. The job then simulates and sends `RemoteDeliveries.deliver` on the destination chain.
+returns. The job then simulates and sends `RemoteDeliveries.deliver` on the destination chain, through
+`GasDeposits` if the creator's deposit covers it.
 
 Each destination chain has its own RPC endpoint, account and budget, so an outage delays only that chain's deliveries.
 """
@@ -16,6 +17,7 @@ from aggregator.leader_rotation import WorkState, retry_forever
 from hourglass.certificate.digests import expiring_report_id, report_id, report_id_with_definition
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S, next_expiry
 from hourglass.certificate.slots import report_slot
+from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.chain.past_events import BackfillBatch
 from hourglass.chain.port import Block, Chain
 from hourglass.chain.watcher import HeadAdvanced
@@ -28,6 +30,7 @@ from hourglass.extensions.delivery.contracts.port import (
     LoggedDeliveryEvent,
     RefusalOutcome,
 )
+from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedReport, Reimbursements
 from hourglass.extensions.delivery.contracts.reports_port import (
     LoggedRemoteConsumerSet,
     RemoteDeliveries,
@@ -62,6 +65,7 @@ class CrossChainDeliveries:
     reports: Reports
     remote: RemoteDeliveries
     signatures: ReportSignatures
+    reimbursements: Reimbursements | None = None
 
     @property
     def address(self) -> Address:
@@ -121,7 +125,16 @@ class CrossChainDeliveries:
                 RefusalOutcome.HOPELESS, f"{error.reason.summary} {error.detail}", error.reason
             )
         certificate = signed.certificate.encode()
-        return await self.remote.prepare_delivery(execution_id, signed.report, certificate, sender)
+        direct = await self.remote.prepare_delivery(execution_id, signed.report, certificate, sender)
+        if isinstance(direct, DeliveryRefusal) or self.reimbursements is None:
+            return direct
+        if (registered := await self.chain.workflow(workflow)) is None:
+            return direct
+        offer = await self.reimbursements.offer(registered.creator, direct.to)
+        paid = build_call("deliverReport", direct.to, signed.report, certificate)
+        if await self.reimbursements.refusal(offer, paid):
+            return direct
+        return ReimbursedReport(paid.to, paid.data, min_gas=direct.min_gas, execution_id=execution_id)
 
     async def certify_report(self, arguments: DeliveryArguments, sender: Address) -> CertifiedReport:
         """Collect a quorum's signatures of the report, using the destination chain's latest operator table.

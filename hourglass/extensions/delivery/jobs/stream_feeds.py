@@ -3,8 +3,8 @@
 An update is due when the value has deviated enough or the feed's value is too old. The current leader then reads the
 feed again and calls `StreamFeed.update`.
 
-Feed updates are not reimbursed, and a single stream can cause an update in every block for days. A node therefore
-updates feeds only for the workflow creators in its `feeds_of` allowlist.
+A single stream can cause an update in every block for days. A node therefore sends an update only if the creator's gas
+deposit reimburses it, or if the node's `feeds_of` allowlist has the creator.
 """
 
 from collections import Counter
@@ -18,11 +18,13 @@ from aggregator.leader_rotation import FEED_RETRY_POLICY, RetryState, WorkState
 from aggregator.session_driver import SendCall
 from aggregator.streams import MAX_STREAMS, ProvenStreamValue, StreamKey
 from aggregator.work.base import Work
+from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.chain.port import Chain
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
+from hourglass.extensions.delivery.contracts.reimbursement import Offer, ReimbursedFeedUpdate, Reimbursements
 from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_feed
 from hourglass.reasons import Reason
@@ -58,6 +60,10 @@ class TrackedFeed:
     on_chain_answer: TimedPrice | None = None
     """The value that was last read from the feed contract. None if this node does not update this feed."""
     read_at: float = float("-inf")
+    offer: Offer = field(default_factory=lambda: Offer("The gas deposit has not been read."))
+    """The terms of the creator's gas deposit when the feed was last read."""
+    paid_from: float = float("-inf")
+    """The end of the gas deposit's interval between paid updates, if this node has to wait for it."""
 
     @property
     def needs_update(self) -> bool:
@@ -92,6 +98,7 @@ class StreamFeedWork(Work[TrackedFeed]):
     send: SendCall
     creators: frozenset[Address]
     """The allowlist of workflow creators whose feed updates this node pays for."""
+    reimbursements: Reimbursements
     feeds: BoundedCache[StreamKey, TrackedFeed] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
 
     def on_value_certified(self, key: StreamKey, value: ProvenStreamValue) -> None:
@@ -104,7 +111,8 @@ class StreamFeedWork(Work[TrackedFeed]):
             key, TrackedFeed(key, value, now, RetryState(now, FEED_RETRY_POLICY))
         )
         tracked.value, tracked.certified_at = value, now
-        if not tracked.is_due and (tracked.needs_update or now >= tracked.read_at + FEED_REFRESH_INTERVAL_S):
+        is_wanted = tracked.needs_update and now >= tracked.paid_from
+        if not tracked.is_due and (is_wanted or now >= tracked.read_at + FEED_REFRESH_INTERVAL_S):
             tracked.is_due, tracked.progress.since = True, now
         if tracked.is_due:
             self.wakeup.set()
@@ -149,9 +157,10 @@ class StreamFeedWork(Work[TrackedFeed]):
             tracked.consumer is not None
             and tracked.needs_update
             and should_update
+            and self.now >= tracked.paid_from
             and not self.stopping.is_set()
         ):
-            await self._send_feed_update(tracked, tracked.consumer)
+            declined = await self._send_feed_update(tracked, tracked.consumer)
         tracked.is_due = False
         if declined and declined != tracked.progress.error:
             log.warning("a feed is not updated", detail=declined, **self.log_fields(tracked))
@@ -166,9 +175,12 @@ class StreamFeedWork(Work[TrackedFeed]):
         """
         workflow_id, phase_index, payload_hash = tracked.key
         tracked.consumer, known, declined = await self.consumer_of(workflow_id, phase_index), None, ""
-        if tracked.consumer is not None and tracked.value.creator not in self.creators:
-            declined = f"{Reason.FEED_UNPAID.summary} Its workflow's creator is {tracked.value.creator}."
-        elif tracked.consumer is not None:
+        if tracked.consumer is not None:
+            tracked.offer = await self.reimbursements.offer(tracked.value.creator, tracked.consumer.account)
+            if tracked.value.creator not in self.creators:
+                tracked.paid_from = self.now + tracked.offer.wait_s
+                declined = _unpaid_text(tracked, tracked.offer.refusal)
+        if tracked.consumer is not None and not declined:
             found = await read_feed(self.chain, tracked.consumer.account)
             if found.payload_hash == payload_hash:
                 known = found.latest
@@ -177,7 +189,8 @@ class StreamFeedWork(Work[TrackedFeed]):
         tracked.on_chain_answer, tracked.read_at = known, self.now
         return declined
 
-    async def _send_feed_update(self, tracked: TrackedFeed, feed: Consumer) -> None:
+    async def _send_feed_update(self, tracked: TrackedFeed, feed: Consumer) -> str:
+        """Send the latest value. Return the reason why nobody would pay for it, or "" once it is mined."""
         proof, certificate_gas = tracked.value.proof, tracked.value.certificate_gas
         call = build_update_call(feed.account, proof)
         gas = await self.chain.estimate_gas(call, self.sender)
@@ -189,9 +202,17 @@ class StreamFeedWork(Work[TrackedFeed]):
                 f"take {certificate_gas:,} more. Raise `gas_limit` and register the workflow again."
             )
             raise ChainError(Reason.CONSUMER_FAILED, detail)
+        is_allowlisted = tracked.value.creator in self.creators
+        paid = build_call("updateFeed", tracked.value.creator, feed.account, proof.encode())
+        if not (refusal := await self.reimbursements.refusal(tracked.offer, paid)):
+            call = ReimbursedFeedUpdate(paid.to, paid.data, is_allowlisted=is_allowlisted)
+        elif not is_allowlisted:
+            tracked.on_chain_answer = None
+            return _unpaid_text(tracked, refusal)
         receipt = await self.send(call)
         tracked.on_chain_answer = decode_price(proof.signed)
         log.info("updated a feed", gas_used=receipt.gas_used, **self.log_fields(tracked))
+        return ""
 
     def log_fields(self, tracked: TrackedFeed) -> dict[str, object]:
         """Return the log fields that identify the feed."""
@@ -227,3 +248,11 @@ class StreamFeedWork(Work[TrackedFeed]):
             if self.now <= tracked.certified_at + tracked.value.interval_s + MAX_VALUE_AGE_S
         )
         return Counter(tracked.state for tracked in running if tracked.consumer is not None)
+
+
+def _unpaid_text(tracked: TrackedFeed, refusal: str) -> str:
+    """Explain why the creator's feed is not updated, or return "" if there is no refusal."""
+    return (
+        refusal
+        and f"{Reason.FEED_UNPAID.summary} Its workflow's creator is {tracked.value.creator}. {refusal}"
+    )

@@ -1,0 +1,71 @@
+"""Reads the `GasDeposits` contract on any chain, and builds the calls of its sponsors."""
+
+from dataclasses import dataclass
+from typing import Any
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.codec import load_contract
+from hourglass.chain.port import Block, Chain
+from hourglass.workflow.identifiers import Address
+
+CONTRACT = "GasDeposits"
+GAS_DEPOSITS = Address.parse("0x3Ea97787f6Ee9B6879D026a67Ad88923C3C1fa3D")
+"""The contract's CREATE2 address, which is the same on every chain."""
+MAX_RELAYERS = 16
+WHOLE_BALANCE = 2**256 - 1
+"""The amount with which `withdraw` pays out the whole balance."""
+
+
+@dataclass(frozen=True, slots=True)
+class GasAccount:
+    """A sponsor's deposit and terms. Amounts are in wei."""
+
+    balance: int = 0
+    available: int = 0
+    """The amount that the sponsor can still pay today: the balance, capped by the rest of the daily limit."""
+    per_day: int = 0
+    max_gas_price: int = 0
+    relayers: tuple[Address, ...] = ()
+    """The only accounts that are paid. If the tuple is empty, any account is paid."""
+
+
+@dataclass(frozen=True, slots=True)
+class GasTarget:
+    """A sponsor's settings for one feed or `RemoteDeliveries` contract."""
+
+    max_gas: int = 0
+    """The most gas that one call may use, or 0 if the sponsor does not pay for this contract."""
+    interval_s: int = 0
+    paid_at: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class GasDeposits:
+    """Reads the contract at one block. A chain without the contract has no deposits. Reads may raise ChainError."""
+
+    chain: Chain
+    block: Block
+
+    async def account(self, sponsor: Address) -> GasAccount:
+        """Return a sponsor's deposit and terms."""
+        found = await self._read("accountOf", sponsor)
+        return GasAccount(found[0], found[1], found[2], found[3], tuple(found[4])) if found else GasAccount()
+
+    async def target(self, sponsor: Address, target: Address) -> GasTarget:
+        """Return a sponsor's settings for a contract."""
+        return GasTarget(*(await self._read("targetOf", sponsor, target))[:3])
+
+    async def targets(self, sponsor: Address) -> dict[Address, GasTarget]:
+        """Return the contracts that a sponsor pays for."""
+        (listed,) = await self._read("targetsOf", sponsor) or ((),)
+        found = {address: await self.target(sponsor, address) for address in listed}
+        return {address: target for address, target in found.items() if target.max_gas}
+
+    async def _read(self, function: str, *arguments: Address) -> tuple[Any, ...]:
+        raw = await self.chain.call_at_block(GAS_DEPOSITS, build_call(function, *arguments).data, self.block)
+        return load_contract(CONTRACT).decode_result(function, raw) if raw else ()
+
+
+def build_call(function: str, *arguments: object, value_wei: int = 0) -> CallContract:
+    """Encode a call to one of the contract's functions."""
+    return CallContract(GAS_DEPOSITS, load_contract(CONTRACT).encode_call(function, *arguments), value_wei)

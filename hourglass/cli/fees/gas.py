@@ -1,0 +1,223 @@
+"""`hourglass gas`: manages the deposit that reimburses feed updates and destination-chain deliveries."""
+
+import math
+from typing import Annotated, Any
+
+import typer
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.fees.gas_deposits import CONTRACT, MAX_RELAYERS, WHOLE_BALANCE, GasDeposits, build_call
+from hourglass.chain.fees.tokens import ETHER
+from hourglass.cli.common.arguments import parse_address_argument
+from hourglass.cli.common.context import AccountContext, Context
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.progress import show_progress
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.fees.app import parse_ether_to_wei
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules import parse_uint32_seconds
+
+app = typer.Typer()
+
+ChainOption = Annotated[
+    int | None,
+    typer.Option(help="The ID of a destination chain in the network file. Default: the source chain."),
+]
+WEI_PER_GWEI = 10**9
+DEFAULT_GAS_PRICE_GWEI = 20
+DEFAULT_MAX_GAS = 1_000_000
+DEFAULT_FEED_INTERVAL_S = 60
+DELIVERIES = "deliveries"
+"""The TARGET argument that stands for a destination chain's RemoteDeliveries contract."""
+
+
+@app.command()
+async def deposit(
+    context: AccountContext,
+    amount: Annotated[str, typer.Argument(help="The amount in ether, such as 0.5.")],
+    to: Annotated[
+        str | None,
+        typer.Option(help="The workflow creator whose deposit grows. Only that account can withdraw it."),
+    ] = None,
+    chain: ChainOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Add ether to a workflow creator's gas deposit, by default to your own.
+
+    Nothing is paid out until the creator has run `hourglass gas limit` and `hourglass gas cover`.
+    """
+    sponsor, wei = context.address(to), parse_ether_to_wei(amount)
+    payer = await _payer(context, chain)
+    await _send(payer, "deposit", sponsor, value_wei=wei)
+    await _show(payer.chain, sponsor, output)
+
+
+@app.command()
+async def limit(
+    context: AccountContext,
+    per_day: Annotated[
+        str,
+        typer.Argument(metavar="PER_DAY", help="The limit in ether, such as 0.01. Use 0 to stop payments."),
+    ],
+    max_gas_price: Annotated[
+        float | None,
+        typer.Option(
+            min=1e-9,
+            max=1e9,
+            help=f"The highest gas price to pay, in gwei. Initially {DEFAULT_GAS_PRICE_GWEI}.",
+        ),
+    ] = None,
+    relayer: Annotated[
+        list[str] | None,
+        typer.Option(
+            help="Pay only this account; may be repeated. Use `anyone`, the initial setting, to pay all."
+        ),
+    ] = None,
+    chain: ChainOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Set the most that your gas deposit pays per day (UTC). Options that you omit keep their current values."""
+    wei = parse_ether_to_wei(per_day)
+    relayers = [] if relayer == ["anyone"] else [parse_address_argument(text) for text in relayer or ()]
+    if len(relayers) > MAX_RELAYERS:
+        raise invalid_config_error(f"--relayer is given {len(relayers)} times: list at most {MAX_RELAYERS}.")
+    if math.isnan(max_gas_price or 0):
+        raise invalid_config_error("--max-gas-price is not a number: pass a price in gwei, such as 20.")
+    payer = await _payer(context, chain)
+    before = await (await _deposits(payer.chain)).account(payer.address)
+    price = round((max_gas_price or 0) * WEI_PER_GWEI) or before.max_gas_price
+    terms = wei, price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI, relayers if relayer else before.relayers
+    await _send(payer, "setTerms", *terms)
+    await _show(payer.chain, payer.address, output)
+
+
+@app.command()
+async def cover(
+    context: AccountContext,
+    target: Annotated[
+        str, typer.Argument(help="A feed's address, or `deliveries` for your results on a destination chain.")
+    ],
+    interval: Annotated[
+        str | None,
+        typer.Option(
+            help="The minimum time between paid calls. Initially 1m for a feed, and 0 for deliveries."
+        ),
+    ] = None,
+    max_gas: Annotated[
+        int | None,
+        typer.Option(
+            min=0,
+            max=2**32 - 1,
+            help=f"The most gas that one call may use. Initially {DEFAULT_MAX_GAS:,}. Use 0 to stop paying.",
+        ),
+    ] = None,
+    chain: ChainOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Pay for a feed's updates, or for deliveries on a destination chain, from your gas deposit."""
+    interval_s = None if interval is None else parse_uint32_seconds(interval, "--interval")
+    destination = next((other for other in context.network.chains if other.chain_id == chain), None)
+    deliveries = None if destination is None else Address.parse(destination.deliveries)
+    address = deliveries if target == DELIVERIES else parse_address_argument(target)
+    if address is None:
+        raise invalid_config_error(
+            "`deliveries` needs --chain with the ID of a destination chain in the network file. For deliveries on "
+            "the source chain, use `hourglass fees allow`."
+        )
+    payer = await _payer(context, chain)
+    if not await payer.chain.has_code(address):
+        raise invalid_config_error(
+            f"Chain {payer.chain.chain_id} has no contract at {address}: check --chain."
+        )
+    before = await (await _deposits(payer.chain)).target(payer.address, address)
+    if interval_s is None:
+        interval_s = before.interval_s if before.max_gas or address == deliveries else DEFAULT_FEED_INTERVAL_S
+    gas = (before.max_gas or DEFAULT_MAX_GAS) if max_gas is None else max_gas
+    await _send(payer, "setTarget", address, gas, interval_s)
+    await _show(payer.chain, payer.address, output)
+
+
+@app.command()
+async def show(
+    context: Context,
+    address: Annotated[
+        str | None, typer.Argument(help="The workflow creator. Default: the account in the network file.")
+    ] = None,
+    chain: ChainOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Show a gas deposit's balance, limits and covered contracts."""
+    sponsor = context.address(address)
+    if chain is None or chain == context.network.chain.chain_id:
+        await _show(await context.chain(), sponsor, output)
+        return
+    remote = await context.connect_remote_deliveries(chain)
+    await remote.read_config()
+    await _show(remote.chain, sponsor, output)
+
+
+@app.command()
+async def withdraw(
+    context: AccountContext,
+    amount: Annotated[str | None, typer.Argument(help="The amount in ether. Default: everything.")] = None,
+    to: Annotated[
+        str | None, typer.Option(help="The recipient's address. Default: the sending account.")
+    ] = None,
+    chain: ChainOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Withdraw ether from your gas deposit.
+
+    Exits with 1 if the deposit is empty.
+    """
+    recipient, wei = context.address(to), WHOLE_BALANCE if amount is None else parse_ether_to_wei(amount)
+    payer = await _payer(context, chain)
+    balance = (await (await _deposits(payer.chain)).account(payer.address)).balance
+    if not balance:
+        print_note(f"{payer.address} has no gas deposit on chain {payer.chain.chain_id}.")
+        raise typer.Exit(Exit.FAILED)
+    if balance < wei < WHOLE_BALANCE:
+        raise invalid_config_error(f"The deposit holds only {ETHER.format_amount(balance)}: withdraw less.")
+    await _send(payer, "withdraw", wei, recipient)
+    await _show(payer.chain, payer.address, output)
+
+
+async def _payer(context: Context, chain: int | None) -> Payer:
+    return await context.payer(None if chain == context.network.chain.chain_id else chain)
+
+
+async def _deposits(chain: EvmChain) -> GasDeposits:
+    return GasDeposits(chain, await chain.head())
+
+
+async def _send(payer: Payer, function: str, *arguments: object, value_wei: int = 0) -> None:
+    """Call the contract, and first deploy it if this chain lacks it. Ether sent to an empty address would be lost."""
+    await payer.deploy(CONTRACT, load_contract(CONTRACT).bytecode)
+    await payer.send(build_call(function, *arguments, value_wei=value_wei))
+
+
+async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
+    with show_progress("Reading the gas deposit"):
+        deposits = await _deposits(chain)
+        account, targets = await deposits.account(sponsor), await deposits.targets(sponsor)
+    fields: dict[str, Any] = {
+        "chain id": chain.chain_id,
+        "account": str(sponsor),
+        "balance": ETHER.format_amount(account.balance),
+        "daily limit": ETHER.format_amount(account.per_day),
+        "available today": ETHER.format_amount(account.available),
+        "max gas price": f"{account.max_gas_price / WEI_PER_GWEI:g} gwei",
+        "relayers": ", ".join(map(str, account.relayers)) or "anyone",
+        "covers": [
+            f"{address}: up to {target.max_gas:,} gas, at least {target.interval_s} s apart"
+            for address, target in targets.items()
+        ],
+    }
+    show_record(output, fields)
+    steps = {"deposit": account.balance, "limit": account.per_day, "cover": len(targets)}
+    if missing := [f"`hourglass gas {command}`" for command, is_done in steps.items() if not is_done]:
+        print_note(f"→ This deposit pays for nothing until you run {' and '.join(missing)}.")

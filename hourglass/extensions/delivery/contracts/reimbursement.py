@@ -1,0 +1,92 @@
+"""Routes feed updates and cross-chain deliveries through `GasDeposits` when the creator's deposit covers them."""
+
+from dataclasses import dataclass, field
+
+from hourglass.chain.calls import CallContract, FeeQuote
+from hourglass.chain.fees.gas_deposits import GasAccount, GasDeposits, GasTarget
+from hourglass.chain.port import Chain
+from hourglass.chain.transactions.pricing import cap_tip_to_refund
+from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
+from hourglass.workflow.identifiers import Address
+
+COST_MARGIN_PERCENT = 25
+"""The reserve that a deposit needs on top of a call's estimated cost, for a rising base fee and L1 data fees."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReimbursedFeedUpdate(CallContract):
+    """A `GasDeposits.updateFeed` call."""
+
+    is_single_use = True
+    is_reimbursable = True
+
+    is_allowlisted: bool = field(default=False, compare=False)
+    """True if the aggregator would also pay for this update itself, because `feeds_of` lists the creator."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReimbursedReport(DeliverReport):
+    """A `GasDeposits.deliverReport` call."""
+
+    is_reimbursable = True
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """A sponsor's offer to one relayer for the next call to one contract."""
+
+    refusal: str
+    """The reason why the sponsor does not pay, or "" if it does."""
+    wait_s: int = 0
+    """The rest of the sponsor's interval between paid calls."""
+    max_gas: int = 0
+    """The most gas that the deposit and the remaining daily limit cover at the current gas price."""
+
+
+def evaluate_terms(
+    account: GasAccount, target: GasTarget, relayer: Address, quote: FeeQuote, now: int
+) -> Offer:
+    """Apply the contract's rules to the next call. A simulation cannot do that, because it has no gas price."""
+    price = quote.base_fee_wei + cap_tip_to_refund(quote).priority_fee_wei
+    if account.relayers and relayer not in account.relayers:
+        return Offer(f"The gas deposit does not pay the relayer {relayer}.")
+    if not account.available:
+        return Offer("The gas deposit is empty, or its daily limit is reached.")
+    if price > account.max_gas_price:
+        cap = account.max_gas_price / 10**9
+        return Offer(f"Gas costs {price / 10**9:g} gwei, above the gas deposit's cap of {cap:g} gwei.")
+    max_gas = account.available * 100 // (max(price, 1) * (100 + COST_MARGIN_PERCENT))
+    return Offer("", max(0, target.paid_at + target.interval_s - now), max_gas)
+
+
+@dataclass(frozen=True, slots=True)
+class Reimbursements:
+    """Checks which calls of one relayer are reimbursed on one chain. Every method may raise ChainError."""
+
+    chain: Chain
+    relayer: Address
+
+    async def offer(self, sponsor: Address, target: Address) -> Offer:
+        """Read the sponsor's terms for the next call to `target`."""
+        head = await self.chain.head()
+        deposits = GasDeposits(self.chain, head)
+        settings = await deposits.target(sponsor, target)
+        if not settings.max_gas:
+            return Offer(f"No gas deposit on chain {self.chain.chain_id} covers {target}.")
+        account, quote = await deposits.account(sponsor), await self.chain.fees()
+        return evaluate_terms(account, settings, self.relayer, quote, head.timestamp)
+
+    async def refusal(self, offer: Offer, call: CallContract) -> str:
+        """Simulate a call to `GasDeposits`. Return the reason why it would not be paid, or ""."""
+        if offer.refusal or offer.wait_s:
+            return offer.refusal or f"The gas deposit pays for the next call in {offer.wait_s} s."
+        try:
+            gas = await self.chain.estimate_gas(call, self.relayer)
+        except RevertedError as error:
+            return f"The gas deposit rejects the call: {error.detail}"
+        if gas > offer.max_gas:
+            return (
+                f"The call needs {gas:,} gas, but the gas deposit covers only {offer.max_gas:,} more today."
+            )
+        return ""
