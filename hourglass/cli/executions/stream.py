@@ -109,7 +109,9 @@ async def stream(
         except DefinitionError as error:
             raise invalid_config_error(error.detail) from error
         rule = UpdateRule(moved, parse_duration_option(heartbeat, "--heartbeat"))
-        updates = FeedUpdater(await context.payer(on_chain), parse_address_argument(feed), rule)
+        updates = FeedUpdater(
+            await context.payer(on_chain), parse_address_argument(feed), rule, parse_payload(payload), once
+        )
         await updates.check()
 
     async def follow() -> None:

@@ -18,6 +18,7 @@ from hourglass.cli.common.screen import err, out, parse_markup
 from hourglass.cli.project.changes import review_contracts
 from hourglass.cli.project.settings import unknown_contracts
 from hourglass.cli.release.local_source import definition_on_network
+from hourglass.cli.workflow.feed_review import review_feed_kinds
 from hourglass.cli.workflow.network_checks import Costs, PlannedRegistration, RegistrationReview
 from hourglass.cli.workflow.serving_operators import check_serving_operators
 from hourglass.errors import ConfigError, DefinitionError
@@ -121,6 +122,7 @@ async def _review_on_network(
         contracts = await review_contracts(chain, definition, creator, deliveries)
         others = (*missing, *contracts, *await _check_hash_storage(chain, definition))
         others += await _check_destination_chains(chain, definition, network)
+        others += (*await review_feed_kinds(chain, definition, network),)
         others += (*await check_serving_operators(chain, network, definition, creator),)
         return replace(network_review, findings=(*network_review.findings, *others))
 
@@ -316,7 +318,7 @@ def print_review(report: WorkflowReview) -> None:
             )
             if phase.is_stream and (phase.consumer or phase.remote_consumers):
                 lines.append(
-                    "[dim]Its feeds are updated by aggregators whose `feeds_of` lists the workflow's creator[/dim]"
+                    "[dim]Aggregators update its feeds if a gas deposit covers them: see `hourglass gas`[/dim]"
                 )
             elif phase.consumer is not None:
                 consumer_gas = f"up to {phase.consumer.gas_limit:,} for {phase.consumer.account}"

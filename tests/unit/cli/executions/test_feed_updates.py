@@ -7,7 +7,7 @@ import pytest
 from stream_feeds import FeedChain
 
 from hourglass.cli.executions.feed_updates import FeedUpdater
-from hourglass.errors import ChainError, ConfigError
+from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.feed_updates import TimedPrice, UpdateRule
 from hourglass.workflow.identifiers import Address, BasisPoints
@@ -63,3 +63,24 @@ async def test_an_address_without_a_feed_is_named_with_its_chain() -> None:
     payer = cast("Any", SimpleNamespace(chain=FeedChain(chain_id=7, has_feed=False)))
     with pytest.raises(ConfigError, match="Chain 7 has no StreamFeed at 0x0101"):
         await FeedUpdater(payer, FEED, RULE).check()
+
+
+@pytest.mark.parametrize(
+    ("accepted", "given", "words"),
+    [(b"", b"ETH", "an empty payload"), (b"ETH", b"", "the payload whose hash")],
+)
+async def test_a_feed_for_another_payload_is_refused(accepted: bytes, given: bytes, words: str) -> None:
+    payer = cast("Any", SimpleNamespace(chain=FeedChain(payload=accepted)))
+    await FeedUpdater(payer, FEED, RULE, accepted).check()
+    with pytest.raises(ConfigError, match=words):
+        await FeedUpdater(payer, FEED, RULE, given).check()
+
+
+async def test_a_failure_that_no_later_value_can_repair_ends_the_command() -> None:
+    chain = FeedChain(failure=ChainError(Reason.INSUFFICIENT_FUNDS, "It has no ether."))
+    payer = cast("Any", SimpleNamespace(chain=chain, send=chain.send))
+    with pytest.raises(ChainError, match="no ether"):
+        await FeedUpdater(payer, FEED, RULE, is_single_run=True).update_if_due(proof(1, 1))
+    chain.failure = RevertedError(Reason.CALL_REFUSED, "OtherStream", "OtherStream(…)")
+    with pytest.raises(ConfigError, match="is for another workflow"):
+        await FeedUpdater(payer, FEED, RULE).update_if_due(proof(1, 1))
