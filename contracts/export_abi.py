@@ -5,17 +5,15 @@ The script needs only the standard library, forge and solc (`npm ci` in this fol
 
 import json
 import os
-import re
 import subprocess
 import sys
-from os.path import dirname, normpath
 from pathlib import Path
 from typing import Any
 
 CONTRACTS = Path(__file__).resolve().parent
 PACKAGE_DATA = CONTRACTS.parent / "hourglass" / "chain" / "abi"
 FOR_PROJECTS = CONTRACTS.parent / "hourglass" / "templates" / "contracts"
-"""Sources that `hourglass new` puts into projects."""
+"""Artifacts that `hourglass new` puts into projects."""
 EXPORTED = (
     "WorkflowStateMachine",
     "WorkflowRegistry",
@@ -77,10 +75,9 @@ CONTRACTS_FOR_PROJECTS = (
     "services/local/InterestVault",
     "services/local/Vault",
 )
-"""The contracts that generated projects deploy. Each is exported with its source and all of its imports."""
+"""The contracts that generated projects deploy. Their sources ship through the link hourglass/solidity."""
 DENSE = ("Schedules",)
 """The contracts that are optimized for size, because they embed the bytecode of contracts that they create."""
-IMPORT = re.compile(r'^import .*"(\.{1,2}/[^"]+)";', re.MULTILINE)
 CALLED_THROUGH = {"WorkflowStateMachine": ("WorkflowRegistry",)}
 """Delegate-call targets by contract. Their functions, events and errors are merged into the contract's ABI."""
 ERRORS_THROUGH = {
@@ -145,23 +142,13 @@ def exported(name: str) -> str:
 
 
 def for_projects() -> dict[str, str]:
-    """Return the Solidity sources and compiled artifacts that `hourglass new` copies into projects, by path."""
+    """Return the compiled artifacts that `hourglass new` copies into projects, by path."""
     files: dict[str, str] = {}
     for name in CONTRACTS_FOR_PROJECTS:
-        _add_source(f"{name}.sol", files)
         artifact = _artifact(Path(name).name)
         compiled = {"abi": artifact["abi"], "bytecode": {"object": artifact["bytecode"]["object"]}}
         files[f"{name}.json"] = json.dumps(compiled, indent=1) + "\n"
     return files
-
-
-def _add_source(path: str, files: dict[str, str]) -> None:
-    """Add a source file to `files`, along with its transitive imports."""
-    if path in files:
-        return
-    files[path] = (CONTRACTS / "src" / path).read_text("utf-8")
-    for imported in IMPORT.findall(files[path]):
-        _add_source(normpath(f"{dirname(path)}/{imported}"), files)
 
 
 def _artifact(name: str) -> dict[str, Any]:

@@ -42,6 +42,7 @@ RUN python3 -m venv /opt/hourglass \
  && mv mclbn256/__pycache__/mclbn256.*.pyc mclbn256/mclbn256.pyc && rm mclbn256/mclbn256.py
 COPY pyproject.toml README.md LICENSE ./
 COPY examples examples
+COPY contracts/src contracts/src
 COPY hourglass hourglass
 COPY agent agent
 COPY aggregator aggregator

@@ -33,6 +33,10 @@ SECTIONS = {
             "hourglass.cli.project.new:new",
             "Create a project with a workflow, contracts, tests, and a schedule or trigger.",
         ),
+        "solidity": CommandEntry(
+            "hourglass.cli.project.solidity:solidity",
+            "Install or update the Solidity library in a Foundry project's lib/hourglass.",
+        ),
         "dev": CommandEntry(
             "hourglass.cli.local.dev:dev",
             "Run a local network until Ctrl-C: chain, message bus, contracts, operators and aggregator.",

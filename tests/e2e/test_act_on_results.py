@@ -75,7 +75,6 @@ def commands() -> list[str]:
 @pytest.fixture(scope="module")
 def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
     folder = tmp_path_factory.mktemp("empty")
-    (folder / "hourglass-workflow").symlink_to(ROOT)
     for block in (*blocks(GUIDE, "python"), *blocks(GUIDE, "solidity")):
         named = NAMED.match(block)
         assert named is not None, f"a reader does not know where to save this:\n{block}"
