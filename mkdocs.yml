@@ -80,6 +80,7 @@ nav:
           - developers/act-on-results.md
           - developers/streams.md
           - developers/other-chains.md
+          - developers/pay-for-gas.md
           - developers/approvals.md
           - developers/replay.md
           - developers/performers.md

@@ -76,6 +76,7 @@ SECTIONS = (
     Section("TimedSchedule", ("schedules/TimedSchedule.sol", "schedules/ScheduleAccount.sol")),
     Section("EventSchedule", ("schedules/EventSchedule.sol", "schedules/ScheduleAccount.sol")),
     Section("Releases", ("Releases.sol",)),
+    Section("GasDeposits", ("GasDeposits.sol",)),
     Section("ExecutionCover", ("adapters/ExecutionCover.sol",)),
     Section("CoverAccount", ("adapters/CoverAccount.sol",)),
     Section("WorkflowAVSRegistrar", ("interfaces/IAVSRegistrar.sol",)),

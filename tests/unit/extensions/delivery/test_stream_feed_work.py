@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -13,12 +14,19 @@ from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams import ProvenStreamValue
 from hourglass import Consumer, moved_by
 from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.chain.calls import FeeQuote, Receipt
 from hourglass.chain.codec import load_contract
+from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasAccount, GasTarget
+from hourglass.chain.transactions.nonces import NonceTracker
+from hourglass.chain.transactions.spending import Budget, SpendingLimits
 from hourglass.common.keccak import keccak
-from hourglass.errors import RevertedError
+from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
+from hourglass.extensions.delivery.contracts.reimbursement import Offer, ReimbursedFeedUpdate, evaluate_terms
 from hourglass.extensions.delivery.jobs.stream_feeds import MAX_VALUE_AGE_S, StreamFeedWork
 from hourglass.extensions.delivery.metrics import feed_metric_families
+from hourglass.extensions.delivery.sponsorship import classify_delivery_sponsor
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order
@@ -44,9 +52,22 @@ class Scene:
     """The turn of whoever sent each, and the second that its value is of."""
     second: int = 0
     certificate_gas: int = 0
+    interval_s: int | None = None
+    """The interval of the creator's gas deposit, or None if there is no deposit."""
+    rejection: str = ""
+    reimbursed: list[bool] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         self.works = [self._work(turn) for turn in range(2)]
+
+    async def offer(self, *_: object) -> Offer:
+        if self.interval_s is None:
+            return Offer("No deposit.")
+        paid = [time for (_, time), is_paid in zip(self.updates, self.reimbursed, strict=True) if is_paid]
+        return Offer("", max(0, paid[-1] + self.interval_s - self.second) if paid else 0)
+
+    async def refusal(self, offer: Offer, _call: object) -> str:
+        return offer.refusal or ("Too early." if offer.wait_s else self.rejection)
 
     def _work(self, turn: int) -> StreamFeedWork:
         async def consumer_of(*_: object) -> Consumer | None:
@@ -54,7 +75,9 @@ class Scene:
 
         async def send(call: Any) -> Any:
             receipt = await self.chain.send(call)
-            (proof,) = load_contract("StreamFeed").decode_arguments("update", call.data)
+            self.reimbursed.append(isinstance(call, ReimbursedFeedUpdate))
+            contract = load_contract("GasDeposits" if self.reimbursed[-1] else "StreamFeed")
+            proof = contract.decode_call(call.data)[1][-1]
             self.chain.latest = decode_price(StreamProof.decode(proof).signed)
             self.updates.append((turn, self.chain.latest.time))
             return receipt
@@ -66,6 +89,7 @@ class Scene:
             send=send,
             sender=ORDER[turn],
             creators=frozenset({CREATOR}),
+            reimbursements=cast("Any", self),
         )
 
     async def stream(self, *prices: int) -> None:
@@ -199,3 +223,64 @@ def test_a_feed_that_is_named_later_gets_the_next_value() -> None:
 
     play(scene, story)
     assert scene.updates == [(0, 4)]
+
+
+def test_a_deposit_gets_updates_without_the_allowlist_but_only_at_its_interval() -> None:
+    scene = Scene(creator=STRANGER, interval_s=10)
+    play(scene, lambda: scene.stream(*range(100_000, 135_000, 1_000)))
+    assert scene.updates == [(0, 1), (0, 11), (0, 21), (0, 31)]
+    assert all(scene.reimbursed)
+
+
+def test_an_allowlisted_creator_also_gets_the_updates_that_its_deposit_does_not_pay() -> None:
+    scene = Scene(interval_s=10)
+    play(scene, lambda: scene.stream(*range(100_000, 115_000, 1_000)))
+    assert (len(scene.updates), sum(scene.reimbursed)) == (15, 2)
+
+
+def test_an_update_that_the_deposit_rejects_is_not_sent() -> None:
+    scene = Scene(creator=STRANGER, interval_s=0, rejection="GasAboveCap")
+    play(scene, lambda: scene.stream(1, 2, 3))
+    assert not scene.updates
+    assert scene.told["state"] == "declined"
+    assert "GasAboveCap" in scene.told["error"]
+
+
+@pytest.mark.parametrize(
+    ("changes", "words"),
+    [
+        ({"relayers": (CREATOR,)}, "the relayer"),
+        ({"available": 0}, "is empty"),
+        ({"max_gas_price": 10}, "cap of"),
+    ],
+)
+def test_each_term_of_a_deposit_can_refuse_a_call(changes: Any, words: str) -> None:
+    account, rest = (
+        GasAccount(1_375, 1_375, 1_375, 11),
+        (GasTarget(9, 60, 100), STRANGER, FeeQuote(10, 1), 150),
+    )
+    assert evaluate_terms(account, *rest) == Offer("", wait_s=10, max_gas=100)
+    assert words in evaluate_terms(replace(account, **changes), *rest).refusal
+
+
+def test_the_bytecode_of_gas_deposits_still_has_the_address_that_holds_the_deposits() -> None:
+    assert compute_create2_address(load_contract("GasDeposits").bytecode) == GAS_DEPOSITS
+
+
+async def test_losses_on_a_deposit_count_against_the_third_party_limit() -> None:
+    limits, quote = SpendingLimits(third_party_budget=Budget(1_000)), FeeQuote(1, 1)
+    call = ReimbursedFeedUpdate(GAS_DEPOSITS, b"")
+    cause = await classify_delivery_sponsor(cast("Any", None), None, call)
+    assert cause is not None
+
+    def mine(nonce: int, credited_wei: int) -> None:
+        limits.require_budget_for_new_transaction(call, cause, quote, 400, NonceTracker())
+        receipt = Receipt(b"", 1, bool(credited_wei), 400, 1, (), credited_wei=credited_wei)
+        tracked = SimpleNamespace(nonce=nonce, cause=cause, is_counted=False)
+        limits.record_cost(cast("Any", tracked), cast("Any", SimpleNamespace(call=call)), receipt)
+
+    for nonce, credited_wei in enumerate((390, 390, 390, 0, 0)):
+        mine(nonce, credited_wei)
+    assert limits.third_party_wei == 830
+    with pytest.raises(ChainError, match="third-party"):
+        mine(5, 390)
