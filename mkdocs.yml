@@ -82,6 +82,7 @@ nav:
           - developers/other-chains.md
           - developers/pay-for-gas.md
           - developers/approvals.md
+          - developers/safe-and-guardian.md
           - developers/replay.md
           - developers/performers.md
           - developers/slashing-and-rewards.md

@@ -32,9 +32,9 @@ AccountArgument = Annotated[str, typer.Argument(metavar="ADDRESS", help="The acc
 
 @app.command()
 async def pause(context: AccountContext, yes: YesOption = False, output: Output = Format.table) -> None:
-    """Pause the state machine, which then refuses registrations, executions and triggers. Needs the pauser role.
+    """Pause the state machine's registrations, executions, triggers and results. Needs the pauser role.
 
-    Running phases still complete, and their results are delivered. To stop those, use `hourglass guardian stop`.
+    Deadlines keep running. To stop feeds and the delivery of existing results, use `hourglass guardian stop`.
     """
     show_record(output, await _set_paused(await context.payer(), True, yes))
 

@@ -16,6 +16,11 @@ _CAVEATS = {
         "A schedule's address and first run were computed from today's state. Execute this batch before the Safe "
         "creates another schedule, and check the result with `hourglass schedule list`."
     ),
+    ("executeWorkflow", "startNow", "startOnly"): (
+        "An execution's ID depends on the number of earlier executions, so the real ID may differ from the simulated "
+        "one. `hourglass status` lists it."
+    ),
+    ("propose",): "The trust policy's delay starts when the Safe executes this batch.",
     ("deploy",): (
         "Anyone can deploy the same contract first. The batch then reverts: run the command again for the rest."
     ),

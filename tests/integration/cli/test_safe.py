@@ -4,6 +4,8 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
+from faulty_endpoint import faulty_endpoint
+from fee_vaults import open_vault
 from real_safe import RealSafe
 from safe_commands import SafeUser, functions
 from shared_chain import SharedChain
@@ -11,8 +13,10 @@ from shared_chain import SharedChain
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.safe import MULTI_SEND_ADDRESSES
+from hourglass.cli.project.new import write_project
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.project.contract_addresses import read_addresses
 from hourglass.testing.deployment import DeploymentScript
 from hourglass.workflow.identifiers import PhaseIndex
 
@@ -77,6 +81,11 @@ async def test_a_safe_registers_schedules_and_executes_a_workflow(user: SafeUser
     assert ran.stdout.startswith("Expected once the Safe has executed")
     assert "Nothing was sent" in ran.stdout
     assert "has started" not in ran.output
+    await user.safe.execute_file(next(line for line in ran.stdout.split() if line.endswith(".json")))
+    for creator, count in ((user.safe.address, 1), (user.safe.owners[0].address, 0)):
+        listed = await user.ask("status", "--workflow", "shop", "--creator", str(creator))
+        assert sum("execution" in row for row in listed) == count
+    assert await user.ask("logs", "--workflow", "shop", "--creator", str(user.safe.address))
 
 
 async def test_nothing_is_written_for_calls_that_would_fail(user: SafeUser) -> None:
@@ -97,3 +106,50 @@ async def test_nothing_is_written_for_calls_that_would_fail(user: SafeUser) -> N
     with pytest.raises(ConfigError, match=r"cannot execute them as one transaction: .*GS013"):
         await user.propose(*register)
     assert not list(user.folder.rglob("safe-*"))
+
+
+async def test_a_release_with_fees_is_published_through_a_restrictive_provider(user: SafeUser) -> None:
+    anvil, config = user.safe.chain, ChainConfig(**user.settings["chain"])
+    (user.folder / "hourglass.yaml").write_text("workflows: [w.py:shop]")
+    async with EvmChain.connect(config) as chain, faulty_endpoint(anvil.rpc_url) as provider:
+        await open_vault(chain, anvil.accounts[0])
+        provider.most_blocks, user.settings["chain"]["rpc_url"] = 5, provider.url
+        # No agent runs, so nothing requests the mirror.
+        publish = "release", "publish", "--force", "--mirror", anvil.rpc_url.replace("http", "https")
+        answer = await user.do(*publish, "--deposit", "1")
+        assert functions(answer["batches"][0])[:2] == ["announce", "registerWorkflow"]
+        assert "The Safe must hold the ether" in answer["batches"][0]["caveats"][-1]
+        assert not any(method.startswith(("eth_send", "anvil_", "evm_")) for method in provider.asked)
+        assert (await user.propose(*publish, "--deposit", "1"))["batches"] == []
+        with pytest.raises(ConfigError, match=r"has .* left on chain"):
+            await user.propose("fees", "deposit", "100")
+
+
+async def test_addresses_are_recorded_only_after_the_safe_has_deployed(
+    user: SafeUser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    project, chain_id = user.folder / "monitor", user.safe.chain.chain_id
+    write_project(project, "security-monitor")
+    (project / "hourglass.yaml").write_text(
+        "contracts: {Feed: [PriceFeed, $deliveries, $creator, prices, 2, ETH]}"
+    )
+    monkeypatch.chdir(project)
+    before = read_addresses(project, chain_id)
+    (expected,) = (await user.do("deploy", "contracts"))["expected"]
+    assert read_addresses(project, chain_id) == before
+    assert (await user.propose("deploy", "contracts"))["batches"] == []
+    assert str(read_addresses(project, chain_id)["Feed"]) == expected["address"]
+
+
+async def test_calls_beyond_one_transaction_are_split_into_parts(
+    user: SafeUser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("hourglass.chain.safe.MAX_BATCH_GAS", 1)
+    batches = (await user.do("workflow", "register", "w.py:shop"))["batches"]
+    assert [functions(batch) for batch in batches] == [
+        ["registerWorkflow"],
+        ["storeHashesOnly"],
+        ["setConsumer"],
+    ]
+    assert "part 2 of 3" in batches[1]["caveats"][-1]
+    assert (await user.propose("workflow", "register", "w.py:shop"))["batches"] == []
