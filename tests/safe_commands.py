@@ -12,6 +12,7 @@ from typer.testing import CliRunner, Result
 
 from hourglass.chain.calls import Account
 from hourglass.cli.app import app
+from hourglass.cli.common.safe_mode import DEFAULT_SAFE_FOLDER
 from hourglass.testing.deployment import DeploymentScript
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
@@ -54,7 +55,7 @@ class SafeUser:
 
     @property
     def options(self) -> tuple[str, ...]:
-        return "--safe", str(self.safe.address), "--safe-dir", str(self.folder / "batches")
+        return "--safe", str(self.safe.address), "--safe-dir", str(self.folder / DEFAULT_SAFE_FOLDER)
 
     async def propose(self, *words: str, code: int = 0) -> Any:
         """Run a command with --safe, and return its JSON output."""

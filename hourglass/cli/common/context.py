@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 from hourglass.cli.common.arguments import KeyOption, KeyPassword, parse_address_argument, resolve_workflow
 from hourglass.cli.common.network import NetworkOption, find_network, load_network, load_paying_account
 from hourglass.cli.common.output import Format
-from hourglass.cli.common.safe_mode import SafeFolderOption, SafeOption
+from hourglass.cli.common.safe_mode import DEFAULT_SAFE_FOLDER, SafeFolderOption, SafeOption
 from hourglass.cli.common.usage_errors import invalid_config_error
 
 # Import the chain client lazily, because shell completion loads this module and must stay fast.
@@ -207,7 +207,9 @@ def wrap_command(command: Any) -> Any:
 
         address = parse_address_argument(safe)
         running = partial(in_context, options | {"safe": address}, given)
-        return await run_for_safe(running, address, folder or Path(), given.get("output", Format.table))
+        return await run_for_safe(
+            running, address, folder or DEFAULT_SAFE_FOLDER, given.get("output", Format.table)
+        )
 
     async def in_context(options: dict[str, Any], given: dict[str, Any]) -> Any:
         assert kind is not None

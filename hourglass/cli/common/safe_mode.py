@@ -7,6 +7,9 @@ from typing import Annotated
 
 import typer
 
+DEFAULT_SAFE_FOLDER = Path(".hourglass/batches")
+"""Releases never bundle `.hourglass`. A bundled batch would change the digest between two runs of `release publish`."""
+
 SafeOption = Annotated[
     str | None,
     typer.Option(
@@ -18,7 +21,10 @@ SafeOption = Annotated[
 ]
 SafeFolderOption = Annotated[
     Path | None,
-    typer.Option("--safe-dir", help="Folder for the files of --safe. Default: the current directory."),
+    typer.Option(
+        "--safe-dir",
+        help=f"Folder for the files of --safe. Default: {DEFAULT_SAFE_FOLDER}. Choose one that releases do not bundle.",
+    ),
 ]
 
 simulated_chains: ContextVar[Sized | None] = ContextVar("simulated_chains", default=None)
