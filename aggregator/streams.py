@@ -26,6 +26,7 @@ from hourglass.workflow.keyed.keys import parse_chosen_keys
 from hourglass.workflow.keyed.tree import KeyedTree, values_to_json
 from hourglass.workflow.series import decode_continuous_metadata
 from hourglass.workflow.streams import StreamValue
+from messages.types import Attestation
 
 MAX_STREAMS = 4_096
 """Maximum number of streams that are kept in memory. When the limit is reached, the oldest stream is dropped."""
@@ -126,6 +127,10 @@ class Streams:
     """True once the node is shutting down and subscribers should exit."""
     certified: Signal[[StreamKey, ProvenStreamValue]] = field(default_factory=Signal)
     """A signal that is emitted for each newly certified stream value."""
+    attested: Signal[[AttemptContext, Attestation]] = field(default_factory=Signal)
+    """A signal that is emitted for each unverified attestation of a stream's tick, also after its certificate."""
+    decided: Signal[[AttemptContext, Decision]] = field(default_factory=Signal)
+    """A signal that is emitted for each certified tick of any stream, even if its value is not published."""
     _starts: BoundedCache[ExecutionId, _ExecutionStart] = field(
         default_factory=lambda: BoundedCache(MAX_STREAMS)
     )
@@ -133,6 +138,7 @@ class Streams:
 
     async def publish(self, terms: AttemptContext, decision: Decision, tree: KeyedTree | None = None) -> None:
         """Build the proof for a certified value and publish it. The value is skipped if a required chain read fails."""
+        self.decided.emit(terms, decision)
         if self.get_execution_number is None or terms.phase.dependencies:
             return
         try:

@@ -63,18 +63,21 @@ contract StreamMeter is StreamBills {
     }
 
     /// @inheritdoc IStreamMeter
-    function settle(StreamId calldata id, SignedTick calldata signed, Absence[] calldata absences)
+    function settle(StreamId calldata id, uint32 firstTick, SignedTick calldata signed, Absence[] calldata absences)
         external
         reimbursed(id.executionId)
     {
         Period memory period = _charge(id, signed);
+        if (period.firstTick != firstTick) revert OtherPeriod(period.firstTick);
         period.absences = absences;
         Stream storage stream = _stream(id);
         for (uint256 i = 0; i < absences.length; ++i) {
             Absence memory absence = period.absences[i];
-            if (i != 0 && absence.operatorIndex <= period.absences[i - 1].operatorIndex) {
-                revert AbsencesNotSorted(absence.operatorIndex);
-            }
+            // Without the upper limit, a settler could pad the list until no transaction can correct it.
+            if (
+                absence.operatorIndex >= stream.progress.operators
+                    || (i != 0 && absence.operatorIndex <= period.absences[i - 1].operatorIndex)
+            ) revert InvalidAbsence(absence.operatorIndex);
             absence.ticks = uint32(Math.min(absence.ticks, period.ticks));
             stream.missed[absence.operatorIndex] += absence.ticks;
         }
@@ -154,7 +157,10 @@ contract StreamMeter is StreamBills {
         Bill storage bill = _bills[id.executionId];
         uint256 price = uint256(bill.rate.perSecond) * interval;
         uint256 perTick = price - price * _scheduleOf(bill).protocolBps / BASIS_POINTS;
-        _stream(id).progress = Progress(phase.referenceTimestamp, interval, 0, 0, 0, uint128(perTick));
+        Progress storage progress = _stream(id).progress;
+        progress.referenceTimestamp = phase.referenceTimestamp;
+        progress.operators = uint32(TickCertificates.operatorCount(machine, phase));
+        (progress.interval, progress.perTick) = (interval, uint128(perTick));
     }
 
     /// @dev Returns the number of ticks due so far. Even a dishonest quorum cannot charge for more.

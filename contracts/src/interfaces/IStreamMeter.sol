@@ -65,12 +65,14 @@ interface IStreamMeter {
     }
 
     /// @notice The settled part of a stream. All fields are zero before the first settlement.
+    /// @param operators The number of operators in the stream's table.
     /// @param lastTick The tick with which the latest period ended.
     /// @param count The signed count of certified values at `lastTick`.
     /// @param ticks The number of ticks charged so far.
     /// @param perTick The amount per tick that the operators share, after the protocol's share.
     struct Progress {
         uint32 referenceTimestamp;
+        uint32 operators;
         uint32 interval;
         uint32 lastTick;
         uint32 count;
@@ -141,12 +143,12 @@ interface IStreamMeter {
     /// @notice This aggregator has already corrected or settled the period, or settled the stream's end. Leave it to
     /// another aggregator.
     error AlreadyReportedBy(address aggregator);
-    /// @notice The period differs from the recorded one. Pass the period from its latest PeriodReported event.
-    error OtherPeriod(uint32 lastTick);
+    /// @notice The period differs from the meter's record, because another aggregator was faster. Read it again.
+    error OtherPeriod(uint32 tick);
     /// @notice The correction does not lower any count. Pass one count for each absence, with at least one lower.
     error NothingCorrected();
-    /// @notice The absences are not in strictly ascending order of operator index. Sort them.
-    error AbsencesNotSorted(uint16 operatorIndex);
+    /// @notice An operator index is repeated, out of order or outside the table. List table indices in ascending order.
+    error InvalidAbsence(uint16 operatorIndex);
     /// @notice The bill cannot be closed until the execution has ended and the window has passed. Try again at
     /// `closesAt`, which is 0 while the execution runs.
     error BillNotDue(uint256 closesAt);
@@ -173,10 +175,13 @@ interface IStreamMeter {
     /// @notice Charges the ticks that were certified since the previous period, and reimburses the caller's gas.
     /// Requirements: the caller is a listed aggregator (OnlyAggregators); the bill is open (NoOpenBill); the attempt is
     /// a stream's latest (NotACurrentStream); a quorum signed the tick (TickNotCertified); its count has changed
-    /// (NoNewTicks); the absences are sorted (AbsencesNotSorted); the period has its full length (PeriodTooShort),
-    /// except that each aggregator may settle once at the stream's end (AlreadyReportedBy).
+    /// (NoNewTicks); the period starts at `firstTick` (OtherPeriod); the absences are sorted and within the table
+    /// (InvalidAbsence); the period has its full length (PeriodTooShort), except that each aggregator may settle once
+    /// at the stream's end (AlreadyReportedBy).
+    /// @param firstTick The tick after the previous period, from which the caller counted the absences.
     /// @param absences The ticks that operators missed. A count above the period's ticks is lowered to that number.
-    function settle(StreamId calldata id, SignedTick calldata signed, Absence[] calldata absences) external;
+    function settle(StreamId calldata id, uint32 firstTick, SignedTick calldata signed, Absence[] calldata absences)
+        external;
 
     /// @notice Lowers the missed ticks of a settled period, and reimburses the caller's gas.
     /// Requirements: the caller is a listed aggregator (OnlyAggregators) that has not reported on this period

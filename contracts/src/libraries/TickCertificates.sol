@@ -48,6 +48,15 @@ library TickCertificates {
         return ICertificateVerifier(verifier).getTotalStakeWeights(operatorSetOf(phase), phase.referenceTimestamp);
     }
 
+    function operatorCount(IWorkflowStateMachine machine, Types.PhaseView memory phase)
+        internal
+        view
+        returns (uint256)
+    {
+        return ICertificateVerifier(verifierOf(machine, phase))
+            .getOperatorCount(operatorSetOf(phase), phase.referenceTimestamp);
+    }
+
     /// @dev The verifier leaves the checks of the message and the table to its caller.
     function _verify(
         address verifier,

@@ -256,6 +256,16 @@ contract ExecutionCoverTest is Flows {
         cover.offer(endless, 1, 1);
     }
 
+    function test_aStreamIsNotCoveredButASeriesIs() external {
+        Types.PhaseDefinition[] memory phases = list(immediate("first"), continuous("price", 60, 1));
+        phases[1].metadata = abi.encode(60, 1, "median");
+        cover.offer(_registered(phases, plain(2)), 1, 1);
+        phases[1].metadata = abi.encode(60, 1, "keep=latest median");
+        bytes32 id = _registered(phases, plain(2));
+        vm.expectRevert(abi.encodeWithSelector(ExecutionCover.StreamNotCovered.selector, id, 1));
+        cover.offerFor(id, EMPTY, 1, 1);
+    }
+
     function _offeredWith(bytes memory condition, bool skips, Types.TriggerMode mode) private returns (bool offered) {
         Types.PhaseDefinition[] memory phases = list(immediate("first"), after_(conditional("second", condition), 0));
         Types.PhaseOptions[] memory options = plain(2);

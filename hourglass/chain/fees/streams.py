@@ -95,6 +95,7 @@ class Progress:
     """The settled part of a stream. All fields are 0 before the first settlement."""
 
     reference_timestamp: ReferenceTimestamp
+    operators: int
     interval_s: int
     last_tick: int
     """The tick with which the latest period ended."""
@@ -196,14 +197,18 @@ class StreamMeter(DeployedContract):
     # ── Calls ─────────────────────────────────────────────────────────────────────────────────────────
 
     def build_settle_call(
-        self, stream: StreamId, signed: tuple[int, int, bytes, bytes], missed: Mapping[int, int]
+        self,
+        stream: StreamId,
+        first_tick: int,
+        signed: tuple[int, int, bytes, bytes],
+        missed: Mapping[int, int],
     ) -> CallContract:
-        """Build a call that settles a period. Only listed aggregators may send it.
+        """Build a call that settles the period from `first_tick` on. Only listed aggregators may send it.
 
         `signed` holds a tick, its round, its signed value and its certificate. `missed` maps operators' table indices
         to the number of ticks that they missed.
         """
-        return self.build_call("settle", astuple(stream), signed, sorted(missed.items()))
+        return self.build_call("settle", astuple(stream), first_tick, signed, sorted(missed.items()))
 
     def build_correct_call(self, stream: StreamId, period: Period, missed: Mapping[int, int]) -> CallContract:
         """Build a call that lowers a period's missed ticks to `missed`. Only listed aggregators may send it."""

@@ -120,6 +120,7 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
             payers=initiators,
             schedules=schedules,
             schedule_creations=None if schedules is None else schedules.creation_tracker,
+            fee_chain=chain,
         )
         await run_aggregator(config, chain, bus, account, ready, contracts, stop.requested, extensions)
 

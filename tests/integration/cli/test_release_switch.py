@@ -404,16 +404,19 @@ async def test_commands_keep_insurance_away_from_streams_and_events(
     async with author_on(shared_chain, tmp_path) as author:
         workflow_id = (await author.publishing(1, "ticker")()).registrations["ticker"].workflow_id
         await author.run("deploy", "execution-cover")
-        cover = await EvmCover.find(author.payer.chain)
+        # Only earlier versions of the contract accept such an offer.
+        code = second_version_contract().encode_creation_code(author.payer.chain.state_machine)
+        address, _ = await author.payer.deploy("ExecutionCover", code)
+        cover, earlier = await EvmCover.find(author.payer.chain, address), ("--contract", str(address))
         await author.payer.send(cover.build_call("offerFor", workflow_id, bytes(32), 1, 200, value_wei=10))
-        for command in (("offer", f"0x{workflow_id.hex()}", "5", "--premium", "2"), ("renew", "0")):
+        for command in (("offer", f"0x{workflow_id.hex()}", "5", "--premium", "2"), ("renew", "0", *earlier)):
             assert "has a stream" in await author.run("cover", *command, is_refused=True)
         event = encode_event_payload(StartingEvent(SOURCE_ACCOUNT, bytes(32), 0, (), b""))
         offer = "cover", "offer", "audit", "5", "--premium", "2", "--input", f"0x{event.hex()}"
         assert "refers to an event" in await author.run(*offer, is_refused=True)
-        assert "Offer 0 insures a stream" in await author.run("cover", "list")
+        assert "Offer 0 insures a stream" in await author.run("cover", "list", *earlier)
         await author.run("cover", "withdraw")
-        assert "insures a stream" not in await author.run("cover", "list")
+        assert "insures a stream" not in await author.run("cover", "list", *earlier)
 
 
 @pytest.mark.parametrize(
