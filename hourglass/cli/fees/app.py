@@ -6,6 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.chain.client import EvmChain
+from hourglass.chain.fees.streams import StreamMeter
 from hourglass.chain.fees.tokens import ETHER, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.arguments import (
@@ -22,6 +23,7 @@ from hourglass.cli.common.progress import await_with_progress, show_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.fees.claims import FeeClaimer
+from hourglass.cli.fees.stream_bills import StreamBill
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, PhaseIndex
@@ -41,6 +43,7 @@ NO_TOKEN = "ether"
 MAX_AMOUNT_WEI = 2**96 - 1
 """The largest allowance that the fee vault can store: about 79 billion ether."""
 WEI_PER_GWEI = 10**9
+DAY_S = 86_400
 
 
 @app.command(name="show")
@@ -80,7 +83,7 @@ async def claim(
     vault: VaultOption = None,
     output: Output = Format.table,
 ) -> None:
-    """Claim an operator's fee shares of completed phases, and add them to the operator's credit.
+    """Claim an operator's pay for completed phases and settled stream ticks, and add it to the operator's credit.
 
     Anyone may claim on behalf of any operator. Exits with 1 if there was nothing to claim.
     """
@@ -89,12 +92,62 @@ async def claim(
     claims = FeeClaimer(payer, await _find_vault(payer.chain, vault), execution_id, operator_address)
     definition = (await fetch_execution_workflow(payer.chain, execution_id)).definition
     all_phases = map(PhaseIndex, range(len(definition.phases)))
-    rows = []
+    streams, rows = await StreamBill.find(claims.vault, execution_id), []
     for index in all_phases if phase is None else [resolve_phase(definition, phase)]:
         claim = await await_with_progress("Claiming", claims.claim(index))
         rows.append({"phase": index, "name": definition.phases[index].name, **asdict(claim)})
+        for stream in () if streams is None else streams.streams:
+            if streams is not None and stream.id.phase == index:
+                claim = await await_with_progress("Claiming", streams.claim(payer, stream, operator_address))
+                rows.append({"phase": index, "name": stream.name, **asdict(claim)})
     print_rows(output, f"Shares of {operator_address}", rows)
     raise typer.Exit(Exit.FINE if any(row["claimed"] for row in rows) else Exit.FAILED)
+
+
+@app.command()
+async def bill(
+    context: Context, execution: ExecutionArgument, vault: VaultOption = None, output: Output = Format.table
+) -> None:
+    """Show what an execution's streams have cost so far, and what is left of its deposit."""
+    execution_id = parse_execution_id(execution)
+    with show_progress("Querying the stream meter"):
+        found = await StreamBill.find_or_raise(await _find_vault(await context.chain(), vault), execution_id)
+        fields = await found.summary()
+    show_record(output, fields)
+
+
+@app.command()
+async def ticks(
+    context: Context, execution: ExecutionArgument, vault: VaultOption = None, output: Output = Format.table
+) -> None:
+    """Show how many settled ticks of an execution's streams each operator signed and missed, and what it earned."""
+    execution_id = parse_execution_id(execution)
+    with show_progress("Querying the stream meter"):
+        found = await StreamBill.find_or_raise(await _find_vault(await context.chain(), vault), execution_id)
+        rows = await found.operator_rows()
+    print_rows(output, "Settled ticks", rows)
+
+
+@app.command()
+async def refund(
+    context: AccountContext,
+    execution: ExecutionArgument,
+    vault: VaultOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Credit an ended execution's payer with its unused stream deposit, and with the ticks that operators missed.
+
+    Anyone may do this for any payer. It takes one transaction for each operator that missed ticks. Exits with 1 if
+    there was nothing to refund.
+    """
+    execution_id, payer = parse_execution_id(execution), await context.payer()
+    with show_progress("Querying the stream meter"):
+        found = await StreamBill.find_or_raise(await _find_vault(payer.chain, vault), execution_id)
+    rows = await found.refund(payer)
+    if not rows:
+        print_note("Everything has been refunded. The payer collects it with `hourglass fees withdraw`.")
+    print_rows(output, "Credited to the payer", rows)
+    raise typer.Exit(Exit.FINE if rows else Exit.FAILED)
 
 
 @app.command()
@@ -207,11 +260,20 @@ async def _price_fields(vault: FeeVault) -> dict[str, Any]:
     schedule = await vault.fee_schedule()
     currency = await read_currency(vault.chain, schedule.token)
     execution = currency.format_amount(schedule.phase_fee)
+    meter, streams = await StreamMeter.of_vault(vault), {}
+    if meter is not None:
+        rate = await meter.rate(schedule.token)
+        streams = {
+            "to stream, by the day": currency.format_amount(rate.per_second * DAY_S),
+            "streams are settled every": f"{rate.period_s:,} s",
+            "gas for a settlement, at most": currency.format_amount(rate.gas_allowance),
+        }
     return {
         "vault": str(vault.address),
         "fees are in": str(schedule.token or NO_TOKEN),
         "to register a workflow": currency.format_amount(schedule.workflow_fee),
         "to execute, by the phase": f"as {schedule.pricer} says" if schedule.pricer else execution,
+        **streams,
         "of it the protocol's": f"{schedule.protocol_bps / BPS_PER_PERCENT:g} %",
         "for submitting a result": currency.format_amount(schedule.submitter_bounty),
         "gas is paid back at up to": f"{schedule.max_gas_price_wei / WEI_PER_GWEI:g} gwei",

@@ -7,6 +7,7 @@ from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_set_checks import check_operator_sets
 from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow, StoreHashesOnly
 from hourglass.chain.client import EvmChain
+from hourglass.chain.fees.streams import StreamMeter
 from hourglass.chain.fees.tokens import Currency, balance_of, build_approval_calls, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.registration import NO_WORKFLOW
@@ -229,7 +230,11 @@ class _Simulation:
         phases = len(self.registration.definition.phases)
         quoted = await self.vault.quote(workflow, self.creator, EMPTY_PAYLOAD, phases)
         currency = await read_currency(self.registration.chain, schedule.token)
-        return Prices(currency, schedule.workflow_fee, quoted.amount)
+        # The vault cannot price the streams of a version that is not registered yet.
+        meter = await StreamMeter.of_vault(self.vault)
+        rate = None if meter is None else await meter.rate(schedule.token)
+        deposit = 0 if rate is None else rate.deposit_for(self.registration.definition)
+        return Prices(currency, schedule.workflow_fee, quoted.amount + deposit)
 
     async def _estimate_costs(
         self, register: Call, hashes: int, consumers: int, prices: Prices | None

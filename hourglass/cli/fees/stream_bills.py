@@ -1,0 +1,164 @@
+"""Reads an execution's stream bill, and sends its claims and its refund."""
+
+from dataclasses import dataclass
+
+from hourglass.certificate.certification import AnyTable
+from hourglass.chain.fees.streams import Bill, Progress, StreamId, StreamMeter
+from hourglass.chain.fees.tokens import Currency, read_currency
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.cli.common.arguments import fetch_execution_workflow
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.fees.claims import ClaimResult
+from hourglass.workflow.identifiers import Address, Attempt, ExecutionId, PhaseIndex
+
+
+@dataclass(frozen=True, slots=True)
+class SettledStream:
+    """An attempt of a stream with at least one settled period."""
+
+    id: StreamId
+    name: str
+    progress: Progress
+    table: AnyTable
+
+    @property
+    def operators(self) -> list[Address]:
+        """The operators' addresses, in table order."""
+        return [self.table.operators[index].address for index in range(self.progress.operators)]
+
+    def share_of(self, index: int, ticks: int) -> int:
+        """Return the pay of the operator at this table index for a number of ticks."""
+        weight = self.table.operators[index].weights[0]
+        return ticks * self.progress.per_tick * weight // self.table.total_weights[0]
+
+
+@dataclass(frozen=True, slots=True)
+class StreamBill:
+    """An execution's bill and its settled streams."""
+
+    execution: ExecutionId
+    meter: StreamMeter
+    bill: Bill
+    currency: Currency
+    streams: tuple[SettledStream, ...]
+
+    @classmethod
+    async def find(cls, vault: FeeVault, execution: ExecutionId) -> "StreamBill | None":
+        """Read an execution's bill, or return None if the execution paid this vault for no stream."""
+        meter, chain = await StreamMeter.of_vault(vault), vault.chain
+        bill = None if meter is None else await meter.bill(execution)
+        if meter is None or bill is None:
+            return None
+        streams = []
+        for index, phase in enumerate((await fetch_execution_workflow(chain, execution)).definition.phases):
+            view = await chain.phase(execution, PhaseIndex(index)) if phase.is_stream else None
+            if view is None:
+                continue
+            for attempt in range(1, view.attempt + 1):
+                stream = StreamId(execution, PhaseIndex(index), Attempt(attempt))
+                progress = await meter.progress(stream)
+                if progress.ticks:
+                    table = await chain.operator_table(view.operator_set, progress.reference_timestamp)
+                    streams.append(SettledStream(stream, phase.name, progress, table))
+        return cls(
+            execution, meter, bill, await read_currency(chain, await meter.token(bill)), tuple(streams)
+        )
+
+    @classmethod
+    async def find_or_raise(cls, vault: FeeVault, execution: ExecutionId) -> "StreamBill":
+        """Read an execution's bill. Raises ConfigError if the execution paid this vault for no stream."""
+        found = await cls.find(vault, execution)
+        if found is None:
+            raise invalid_config_error(
+                f"Execution 0x{execution.hex()} paid the fee vault {vault.address} for no stream. If it used an "
+                "earlier vault, pass --vault."
+            )
+        return found
+
+    async def summary(self) -> dict[str, object]:
+        """Return the bill's totals, as display fields."""
+        amount, rate = self.currency.format_amount, self.bill.rate
+        deposit = await self.meter.deposit(self.execution, self.bill)
+        seconds = sum(stream.progress.ticks * stream.progress.interval_s for stream in self.streams)
+        state = "refunded" if self.bill.is_closed else "settling" if deposit.ended_at else "running"
+        return {
+            "state": state,
+            "price per second": amount(rate.per_second),
+            "seconds settled": seconds,
+            "price of those seconds": amount(seconds * rate.per_second),
+            "not yet claimed": amount(self.bill.reserved),
+            "deposit left": amount(deposit.amount - self.bill.reserved),
+            "refund from": deposit.ended_at + rate.window_s if deposit.ended_at else None,
+        }
+
+    async def operator_rows(self) -> list[dict[str, object]]:
+        """Return each operator's settled ticks and pay, as display rows."""
+        rows: list[dict[str, object]] = []
+        for stream in self.streams:
+            for index, operator in enumerate(stream.operators):
+                missed, claimed = await self.meter.operator_ticks(stream.id, index)
+                signed = stream.progress.ticks - missed
+                earned = stream.share_of(index, signed)
+                unclaimed = earned - stream.share_of(index, min(claimed, signed))
+                rows.append(
+                    {
+                        "phase": stream.name,
+                        "attempt": stream.id.attempt,
+                        "operator": str(operator),
+                        "signed": signed,
+                        "missed": missed,
+                        "earned": self.currency.format_amount(earned),
+                        "unclaimed": self.currency.format_amount(unclaimed),
+                    }
+                )
+        return rows
+
+    async def claim(self, payer: Payer, stream: SettledStream, operator: Address) -> ClaimResult:
+        """Claim an operator's pay for the ticks of a stream that are settled so far."""
+        index = stream.table.index_of(operator)
+        if index is None:
+            return ClaimResult(False, "", f"ticks: the operator was not in {stream.table.operator_set} then")
+        missed, claimed = await self.meter.operator_ticks(stream.id, index)
+        signed = stream.progress.ticks - missed
+        ticks = f"{signed:,} of {stream.progress.ticks:,} ticks"
+        share = stream.share_of(index, signed) - stream.share_of(index, claimed)
+        if share <= 0:
+            return ClaimResult(False, "", f"{ticks}: nothing more to claim")
+        await payer.send(self.meter.build_claim_call(stream.id, stream.table, index))
+        return ClaimResult(True, self.currency.format_amount(share), f"{ticks}: claimed")
+
+    async def refund(self, payer: Payer) -> list[dict[str, object]]:
+        """Credit the execution's payer with the unused deposit and the missed ticks. Return a row for each credit.
+
+        Raises ConfigError if the bill cannot be closed yet.
+        """
+        amount, rows = self.currency.format_amount, list[dict[str, object]]()
+        if not self.bill.is_closed:
+            deposit = await self.meter.deposit(self.execution, self.bill)
+            await self._require_due(deposit.ended_at)
+            await payer.send(self.meter.build_close_call(self.execution), "Refunding the deposit")
+            rows.append({"for": "unused time and gas", "refund": amount(deposit.amount - self.bill.reserved)})
+        for stream in self.streams:
+            for index, operator in enumerate(stream.operators):
+                missed, claimed = await self.meter.operator_ticks(stream.id, index)
+                if missed and claimed < (ticks := stream.progress.ticks):
+                    call = self.meter.build_claim_call(stream.id, stream.table, index)
+                    await payer.send(call, "Refunding missed ticks")
+                    returned = stream.share_of(index, ticks) - stream.share_of(index, ticks - missed)
+                    what = f"{missed:,} ticks of {stream.name} that {operator} missed"
+                    rows.append({"for": what, "refund": amount(returned)})
+        return rows
+
+    async def _require_due(self, ended_at: int) -> None:
+        if not ended_at:
+            raise invalid_config_error(
+                f"Execution 0x{self.execution.hex()} is still running. To stop paying for its stream, cancel it "
+                "with `hourglass workflow cancel`."
+            )
+        left_s = ended_at + self.bill.rate.window_s - (await self.meter.chain.head()).timestamp
+        if left_s > 0:
+            raise invalid_config_error(
+                f"Aggregators may settle the last ticks of execution 0x{self.execution.hex()} for another "
+                f"{left_s:,} seconds. Run the command again after that."
+            )
