@@ -200,6 +200,10 @@ class SessionDriver:
         if not isinstance(event, ResponseEvent) or self._has_inbox_capacity(event):
             self._inbox.append(event)
             self._wake_runner()
+            if isinstance(event, AttestationReceived) and event.message.slot.tick and self.edges.streams:
+                terms = self.session.terms
+                if terms.phase.is_stream:
+                    self.edges.streams.attested.emit(terms, event.message)
 
     def advance_chain_time(self, chain_time: ChainTime) -> None:
         """Pass a new chain time to the session, queuing an event only if the session must act on it."""

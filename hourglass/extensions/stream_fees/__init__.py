@@ -1,0 +1,1 @@
+"""Settles paid streams in periods, and refunds the unused part of their deposits."""

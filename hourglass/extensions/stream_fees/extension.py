@@ -1,0 +1,48 @@
+"""The aggregator extension that settles paid streams."""
+
+from collections.abc import Mapping, Sequence
+
+from aggregator.extension import Extension, Job, NodeCore
+from hourglass.chain.calls import Call
+from hourglass.chain.client import EvmChain
+from hourglass.chain.transactions.pricing import TransactionCause
+from hourglass.extensions.stream_fees.calls import CloseBill, CorrectPeriod, MeterCall, SettlePeriod
+from hourglass.extensions.stream_fees.refunds import RefundWork
+from hourglass.extensions.stream_fees.settlements import SettlementWork
+
+
+class StreamFeesExtension(Extension):
+    """Aggregator extension for stream fees. It finds the meter through the state machine's fee vault.
+
+    Args:
+        chain: The node's chain, or None for a chain in memory, which has no fee vault.
+    """
+
+    def __init__(self, chain: EvmChain | None, core: NodeCore) -> None:
+        self._causes = core.source.causes
+        self._jobs: Sequence[Job] = ()
+        if chain is None:
+            return
+        send = core.order.send_deferred
+        refunds = RefundWork(turns=core.turns, stopping=core.stopping, chain=chain, send=send)
+        settlements = SettlementWork(
+            turns=core.turns, stopping=core.stopping, refunds=refunds, edges=core.edges, send=send
+        )
+        core.streams.attested.connect(settlements.add_attestation)
+        core.streams.decided.connect(settlements.add_decision)
+        self._jobs = settlements, refunds
+
+    def jobs(self) -> Sequence[Job]:
+        """Return the settlement job and the refund job."""
+        return self._jobs
+
+    def transaction_labels(self) -> Mapping[type[Call], str]:
+        """Return the labels of the meter's transactions."""
+        return {SettlePeriod: "settle_stream", CorrectPeriod: "correct_stream", CloseBill: "refund_stream"}
+
+    async def classify_sponsor(self, call: Call) -> TransactionCause | None:
+        """Return the sponsor category of the execution that a meter call belongs to, or None for any other call."""
+        if not isinstance(call, MeterCall):
+            return None
+        started = await self._causes.sponsorship_of(call.execution)
+        return TransactionCause.STRANGER if started is None else started.cause

@@ -1,0 +1,239 @@
+"""The aggregator job that settles paid streams in periods, and corrects the periods that other aggregators settle.
+
+The latest certified tick proves the whole charge, so a restart loses no payment. While ticks arrive and no period is
+due, the job does not read the chain.
+"""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+import structlog
+
+from aggregator.attempt.events import Decision
+from aggregator.attempt.terms import AttemptContext
+from aggregator.leader_rotation import RetryState
+from aggregator.session_driver import SendCall, SessionDependencies
+from aggregator.work.base import Work
+from hourglass.certificate.certification import BadSignatures, read_signature
+from hourglass.certificate.digests import phase_message_hash
+from hourglass.certificate.slots import ObservationSlot
+from hourglass.chain.fees.streams import Period, Progress, StreamMeter, StreamRate
+from hourglass.chain.watcher import HeadAdvanced
+from hourglass.errors import ChainError, PointError, RevertedError
+from hourglass.extensions.stream_fees.calls import CorrectPeriod, SettlePeriod
+from hourglass.extensions.stream_fees.paid_stream import PaidStream
+from hourglass.extensions.stream_fees.refunds import RETRY_POLICY, RefundWork
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address, BlockNumber
+from messages.types import Attestation
+
+MAX_POLL_INTERVAL_S = 10.0
+"""Maximum seconds between two reads while a settlement is due. It leaves time to settle in a stream's last minute."""
+FREE_STREAM_S = 600.0
+"""Seconds without a tick after which a stream that pays nothing is forgotten."""
+REREAD_BLOCKS = 64
+"""The number of blocks whose events are read again, in case a reorg has moved a settlement."""
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True)
+class Metering:
+    """A stream's meter, and how far this node has checked its periods."""
+
+    meter: StreamMeter
+    rate: StreamRate
+    checked_tick: int
+    checked_block: BlockNumber
+
+    @property
+    def poll_interval_s(self) -> float:
+        """Seconds between two reads while a settlement is due."""
+        return min(MAX_POLL_INTERVAL_S, self.rate.period_s / 4)
+
+
+@dataclass(slots=True, eq=False)
+class StreamAccount:
+    """A stream that this node serves, with the job's state."""
+
+    stream: PaidStream
+    progress: RetryState
+    metering: Metering | None = None
+    is_free: bool = False
+    read_at: float = 0.0
+    """The time of the next chain read. Failures delay it, but not the recording of signatures."""
+    due_since: float | None = None
+    """The time at which this node first found the pending settlement."""
+
+
+@dataclass(eq=False, kw_only=True)
+class SettlementWork(Work[StreamAccount]):
+    """Records who signs each tick, and reports it to the stream meter. Each account is processed once per second."""
+
+    name: str = "settlements"
+    refunds: RefundWork
+    edges: SessionDependencies
+    send: SendCall
+    accounts: dict[ObservationSlot, StreamAccount] = field(default_factory=dict)
+    _chain_time: int = 0
+
+    def add_attestation(self, terms: AttemptContext, message: Attestation) -> None:
+        """Keep an attestation of a stream's tick."""
+        account = self.accounts.get(terms.slot)
+        if account is None:
+            account = StreamAccount(PaidStream(terms, self.now), RetryState(self.now, RETRY_POLICY))
+            self.accounts[terms.slot] = account
+            self.wakeup.set()
+        if not account.is_free:
+            account.stream.attendance.add_attestation(message)
+
+    def add_decision(self, terms: AttemptContext, decision: Decision) -> None:
+        """Keep a certified tick."""
+        if (account := self.accounts.get(terms.slot)) is not None:
+            account.stream.active_at = self.now
+            if not account.is_free:
+                account.stream.attendance.add_decision(decision, self.now)
+
+    def on_block(self, head: HeadAdvanced) -> None:
+        """Note the chain's time."""
+        self._chain_time = head.now
+
+    def pending_items(self) -> Iterable[StreamAccount]:
+        """Return the streams that are running or have unsettled ticks."""
+        return self.accounts.values()
+
+    def log_fields(self, item: StreamAccount) -> dict[str, object]:
+        """Return the fields that identify the stream in logs."""
+        return {"execution": item.stream.id.execution.hex(), "phase": item.stream.id.phase}
+
+    async def process_item(self, item: StreamAccount) -> None:
+        """Record the finished ticks, then correct and settle whatever is due."""
+        stream = item.stream
+        if item.is_free:
+            if self.now - stream.active_at > FREE_STREAM_S:
+                del self.accounts[stream.terms.slot]
+            item.progress.next_try = self.now + FREE_STREAM_S
+            return
+        await self._record_signers(stream)
+        if self.now < item.read_at:
+            return
+        try:
+            await self._reconcile(item)
+        except ChainError as error:
+            before = item.progress.next_try
+            self.schedule_retry(item, error)
+            item.read_at, item.progress.next_try = item.progress.next_try, before
+
+    # ── Signatures ────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _record_signers(self, stream: PaidStream) -> None:
+        while (decision := stream.attendance.pop_finished(self.now)) is not None:
+            late = await self._verified_late_signers(stream, decision)
+            stream.attendance.record(decision.slot.tick, (*decision.signers, *late))
+            if stream.latest is None or decision.slot.tick > stream.latest.slot.tick:
+                stream.latest = decision
+
+    async def _verified_late_signers(self, stream: PaidStream, decision: Decision) -> set[Address]:
+        terms, valid = stream.terms, set[Address]()
+        for round_, encoded in stream.attendance.late_signatures(decision).items():
+            signatures = {}
+            for operator, data in encoded.items():
+                with suppress(PointError):
+                    signatures[operator] = read_signature(terms.table, data)
+            if not signatures:
+                continue
+            slot = decision.slot.observation_slot.in_round(round_)
+            signed = phase_message_hash(slot, terms.operator_set, terms.inputs_hash, decision.result)
+            outcome = await self.edges.checks.certify(terms.table, signed, signatures, self.edges.backend)
+            invalid = (outcome.operators or signatures) if isinstance(outcome, BadSignatures) else ()
+            valid |= signatures.keys() - set(invalid)
+        return valid
+
+    # ── The meter ─────────────────────────────────────────────────────────────────────────────────────────
+
+    async def _reconcile(self, item: StreamAccount) -> None:
+        stream = item.stream
+        metering = item.metering = item.metering or await self._find_metering(stream)
+        if metering is None:
+            item.is_free = True
+            return
+        is_quiet = stream.is_quiet(self.now)
+        if not is_quiet and not stream.has_full_period(
+            metering.checked_tick, metering.rate, self._chain_time
+        ):
+            return
+        item.read_at = self.now + metering.poll_interval_s
+        view = await metering.meter.chain.phase(stream.id.execution, stream.id.phase)
+        settled = await metering.meter.progress(stream.id)
+        if stream.id.execution not in self.refunds.bills:
+            del self.accounts[stream.terms.slot]
+            return
+        if settled.last_tick != metering.checked_tick:
+            item.due_since = None
+            await self._check_periods(stream, metering, settled)
+        is_replaced = view is None or view.attempt != stream.id.attempt
+        is_over = view is not None and is_quiet and stream.is_over(view, self._chain_time)
+        if is_replaced or not stream.has_unsettled_ticks(settled):
+            if (is_replaced or is_over) and settled.last_tick == metering.checked_tick:
+                del self.accounts[stream.terms.slot]
+        elif is_over or stream.has_full_period(settled.last_tick, metering.rate, self._chain_time):
+            await self._settle_in_turn(item, metering, settled)
+
+    async def _find_metering(self, stream: PaidStream) -> Metering | None:
+        found = await self.refunds.find_bill(stream.id.execution)
+        if found is None:
+            return None
+        meter, bill = found
+        head = await meter.chain.head()
+        return Metering(meter, bill.rate, (await meter.progress(stream.id)).last_tick, head.number)
+
+    async def _settle_in_turn(self, item: StreamAccount, metering: Metering, settled: Progress) -> None:
+        stream, latest = item.stream, item.stream.latest
+        if latest is None or self.turns.me not in self.turns.allowlist:
+            return
+        item.due_since = item.due_since or self.now
+        position = len(self.turns.predecessors(stream.id.execution, stream.id.phase))
+        if self.now < item.due_since + position * (self.turns.leader_turn_s + metering.poll_interval_s):
+            return
+        signed = latest.slot.tick, latest.slot.round, latest.result, latest.certificate.encode()
+        call = metering.meter.build_settle_call(
+            stream.id, settled.last_tick + 1, signed, stream.missed_since(settled)
+        )
+        await self.send(SettlePeriod.of(call, stream.id.execution))
+        item.progress.reset(self.now)
+        log.info("settled a period of a stream", tick=latest.slot.tick, **self.log_fields(item))
+
+    async def _check_periods(self, stream: PaidStream, metering: Metering, settled: Progress) -> None:
+        head = await metering.meter.chain.head()
+        first = BlockNumber(max(0, metering.checked_block - REREAD_BLOCKS))
+        periods = await metering.meter.periods(stream.id, first, head.number)
+        for period in periods:
+            if period.settler != self.turns.me:
+                await self._correct(stream, metering.meter, period)
+        # An endpoint that lags may not have the latest period's event yet.
+        latest = next((period for period in periods if period.last_tick == settled.last_tick), None)
+        if latest is not None or settled.last_tick < metering.checked_tick:
+            metering.checked_tick, metering.checked_block = settled.last_tick, head.number
+        if latest is not None:
+            # Keep the latest period, which a reorg could reopen.
+            stream.attendance.forget_before(latest.first_tick)
+
+    async def _correct(self, stream: PaidStream, meter: StreamMeter, period: Period) -> None:
+        missed = stream.attendance.correction(period)
+        if missed is None or self.turns.me not in self.turns.allowlist:
+            return
+        try:
+            await self.send(
+                CorrectPeriod.of(meter.build_correct_call(stream.id, period, missed), stream.id.execution)
+            )
+        except RevertedError as error:
+            if error.reason is not Reason.ALREADY_DECIDED:
+                raise
+        else:
+            log.warning(
+                "corrected a period in which another aggregator overstated missed ticks",
+                aggregator=str(period.settler),
+                execution=stream.id.execution.hex(),
+                tick=period.last_tick,
+            )

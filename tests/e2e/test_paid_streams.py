@@ -1,0 +1,197 @@
+"""A stream is paid by the tick: two aggregators, an absent operator and a cancellation, with real processes."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from decimal import Decimal
+from typing import Any
+
+import pytest
+from aiohttp import ClientSession
+from effort import PATIENCE
+from fee_vaults import PRICES, RECIPIENT
+from local_network_driver import WORKFLOWS
+from typer.testing import CliRunner
+
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.create2 import deploy_if_missing
+from hourglass.chain.fees.deployment import vault_deployment
+from hourglass.chain.fees.streams import Period, StreamId, StreamMeter, StreamRate
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.app import app
+from hourglass.cli.common.network import load_network
+from hourglass.errors import ConfigError
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.workflow.identifiers import Address, Attempt, BlockNumber, ExecutionId, PhaseIndex
+
+SPEC = f"{WORKFLOWS / 'paid_ticker.py'}:paid"
+STAKES = (500, 250, 150, 100)
+"""The first two operators are a quorum. The last one is absent."""
+RATE = StreamRate(per_second=10**13, gas_allowance=10**16, period_s=5, window_s=600)
+PER_TICK = RATE.per_second * 9 // 10
+SCHEDULE = replace(PRICES, max_gas_price_wei=10**11, gas_rate=10**18)
+
+
+@dataclass
+class Service:
+    network: LocalNetwork
+    chain: EvmChain
+    vault: FeeVault
+    meter: StreamMeter
+
+    async def run(self, *arguments: str) -> Any:
+        """Return a command's JSON output, or raise its error."""
+        command = [*arguments, "-n", str(self.network.network_file), "-o", "json"]
+        result = await asyncio.to_thread(CliRunner().invoke, app, command)
+        if isinstance(result.exception, ConfigError):
+            raise result.exception
+        assert result.exit_code == 0, (result.output, result.exception)
+        return json.loads(result.stdout)
+
+    async def start(self) -> StreamId:
+        await self.run("workflow", "register", SPEC)
+        started = await self.run("workflow", "execute", "paid", "--no-wait")
+        return StreamId(ExecutionId(bytes.fromhex(started["execution"][2:])), PhaseIndex(0), Attempt(1))
+
+    async def periods(self, stream: StreamId) -> tuple[Period, ...]:
+        return await self.meter.periods(stream, BlockNumber(0), (await self.chain.head()).number)
+
+    async def latest_proof(self, stream: StreamId) -> StreamProof | None:
+        """Return the latest value that the first aggregator serves."""
+        view = await self.chain.execution(stream.execution)
+        assert view is not None
+        url = f"{self.network.api_url}/streams/0x{view.workflow_id.hex()}/latest"
+        async with ClientSession() as session, session.get(url) as response:
+            found = (await response.json()).get("proof")
+        return None if found is None else StreamProof.decode(bytes.fromhex(found[2:]))
+
+    async def balance(self, account: Address) -> int:
+        return int(await self.chain.rpc.request("eth_getBalance", str(account), "latest"), 16)
+
+
+@asynccontextmanager
+async def paid_service(is_ecdsa: bool) -> AsyncIterator[Service]:
+    """Start a network, and install the vault while its nodes are running."""
+    plan = NetworkPlan(
+        tuple(OperatorPlan(f"operator-{number}", stake, (SPEC,)) for number, stake in enumerate(STAKES)),
+        operator_sets=(1,),
+        ecdsa_sets=(1,) if is_ecdsa else (),
+        aggregators=2,
+        block_s=0.5,
+        pace={"solicit_s": 0.5, "turn_s": 1.0},
+    )
+    async with (
+        start_local(plan) as network,
+        EvmChain.connect(load_network(network.network_file).chain) as chain,
+    ):
+        await network.agents[-1].process.kill()
+        sender = TransactionSender(chain, network.deployment.admin)
+        (registrar,) = await chain.view(
+            load_contract("EquivocationJudge"), network.deployment.judge, "keyRegistrar"
+        )
+        fees = vault_deployment(chain.state_machine, registrar)
+        for code in (fees.meter_code, fees.vault_code):
+            await deploy_if_missing(chain, sender, code)
+        await sender.send(fees.build_set_schedule_call(SCHEDULE))
+        await sender.send(fees.build_set_rate_call(None, RATE))
+        await sender.send(fees.build_set_vault_call())
+        try:
+            async with asyncio.timeout(20 + 20 * PATIENCE):
+                yield Service(network, chain, FeeVault(chain, fees.vault), StreamMeter(chain, fees.meter))
+        except Exception as error:
+            for node in network.aggregators:
+                error.add_note(node.process.log.read_text("utf-8")[-2_000:])
+            raise
+
+
+def wei(amount: str) -> int:
+    return int(Decimal(amount.removesuffix(" ETH").replace(",", "")) * 10**18)
+
+
+async def test_a_cancelled_stream_pays_the_operators_that_signed() -> None:
+    async with paid_service(is_ecdsa=False) as service:
+        network, vault, meter = service.network, service.vault, service.meter
+        aggregators = [node.account.address for node in network.aggregators]
+        balances = [await service.balance(address) for address in aggregators]
+        quoted = int((await service.run("workflow", "validate", SPEC))["costs"]["fees"]["execute"])
+        stream = await service.start()
+        execution = "0x" + stream.execution.hex()
+        assert (
+            wei((await service.run("fees", "bill", execution))["deposit left"]) + PRICES.phase_fee == quoted
+        )
+
+        while len(await service.periods(stream)) < 2:
+            await asyncio.sleep(0.5)
+        with pytest.raises(ConfigError, match="still running"):
+            await service.run("fees", "refund", execution)
+        await service.run("workflow", "cancel", execution)
+        await asyncio.sleep(3)
+        last = await service.latest_proof(stream)
+        assert last is not None
+        while (ticks := (await meter.progress(stream)).ticks) < last.signed.count:
+            await asyncio.sleep(0.5)
+        assert ticks <= last.tick, "only certified ticks are charged"
+        with pytest.raises(ConfigError, match="may settle the last ticks"):
+            await service.run("fees", "refund", execution)
+
+        rows = {row["operator"]: row for row in await service.run("fees", "ticks", execution)}
+        *present, absent = (str(node.account.address) for node in network.agents)
+        assert (rows[absent]["signed"], rows[absent]["missed"]) == (0, ticks)
+        assert rows[present[0]]["missed"] == 0, "there is no quorum without the first operator"
+        earned = 0
+        for operator, stake in zip(present, STAKES, strict=False):
+            assert rows[operator]["signed"] > ticks / 2
+            _phase, claim = await service.run("fees", "claim", execution, "--operator", operator)
+            credit = await vault.credit(None, Address.parse(operator))
+            assert credit == wei(claim["share"]) == rows[operator]["signed"] * PER_TICK * stake // sum(STAKES)
+            earned += credit
+
+        # An aggregator that starts after the end still finds the bill and closes it.
+        await network.aggregators[1].process.kill()
+        await network.aggregators[0].process.kill()
+        await network.anvil.increase_time(RATE.window_s)
+        await network.aggregators[0].process.start()
+        while (await service.run("fees", "bill", execution))["state"] != "refunded":
+            await asyncio.sleep(0.5)
+        refunds = {row["for"]: wei(row["refund"]) for row in await service.run("fees", "refund", execution)}
+        assert refunds[f"{ticks} ticks of price that {absent} missed"] == ticks * PER_TICK // 10
+
+        repaid = sum([await vault.credit(None, address) for address in aggregators])
+        spent = sum(balances) - sum([await service.balance(address) for address in aggregators])
+        assert 0.9 * spent <= repaid <= spent
+        protocol = await vault.credit(None, RECIPIENT) - PRICES.workflow_fee
+        assert protocol == ticks * RATE.per_second // 10
+        assert (
+            await vault.credit(None, network.deployment.admin.address) == quoted - earned - protocol - repaid
+        )
+
+
+@pytest.mark.soak
+async def test_an_honest_aggregator_pays_the_operators_that_another_leaves_out() -> None:
+    """An ECDSA certificate holds a bare quorum, so the honest aggregator must also count late signatures."""
+    async with paid_service(is_ecdsa=True) as service:
+        liar = service.network.aggregators[1]
+        await liar.process.kill()
+        stream = await service.start()
+        while (proof := await service.latest_proof(stream)) is None or proof.tick < RATE.period_s:
+            await asyncio.sleep(0.05)
+        signed = proof.tick, proof.round, proof.signed.encode(), proof.certificate
+        everybody = dict.fromkeys(range(len(STAKES)), proof.tick)
+        call = service.meter.build_settle_call(stream, 1, signed, everybody)
+        await TransactionSender(service.chain, liar.account).send(call)
+
+        while len(periods := await service.periods(stream)) < 3:
+            await asyncio.sleep(0.5)
+        assert [period.settler == liar.account.address for period in periods[:3]] == [True, False, False]
+        execution = "0x" + stream.execution.hex()
+        rows = {row["operator"]: row for row in await service.run("fees", "ticks", execution)}
+        *present, absent = (rows[str(node.account.address)] for node in service.network.agents)
+        assert [row["missed"] for row in present] == [0, 0, 0]
+        assert absent["signed"] == 0
+        _phase, claim = await service.run("fees", "claim", execution, "--operator", present[2]["operator"])
+        assert wei(claim["share"]) >= present[2]["signed"] * PER_TICK * STAKES[2] // sum(STAKES) > 0
