@@ -62,6 +62,10 @@ EXPORTED = (
     "TaskMailbox",
     "FlatFeeHook",
     "LocalCore",
+    "LocalPermissionController",
+    "LocalAllocationManager",
+    "LocalKeyRegistrar",
+    "LocalCrossChainRegistry",
     "TransportedTables",
     "EquivocationJudge",
 )

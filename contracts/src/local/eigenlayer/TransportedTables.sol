@@ -27,14 +27,26 @@ contract TransportedTables is OperatorTable, IOperatorTableUpdaterReads {
         returns (uint32 referenceTimestamp)
     {
         referenceTimestamp = uint32(block.timestamp);
+        BN254OperatorSetInfo memory info = calculator.calculateOperatorTable(operatorSet);
+        store(operatorSet, info, referenceTimestamp, uint32(block.number), maxStaleness);
+    }
+
+    /// @notice Stores an operator table that was computed at a block of the stake chain, which may be another chain.
+    function store(
+        OperatorSet calldata operatorSet,
+        BN254OperatorSetInfo memory info,
+        uint32 referenceTimestamp,
+        uint32 referenceBlock,
+        uint32 maxStaleness
+    ) public onlyOwner {
         Set storage set = _sets[_keyOf(operatorSet)];
         if (referenceTimestamp <= set.latestReferenceTimestamp) revert TableUpdateStale();
         set.configured = true;
         set.maxStaleness = maxStaleness;
         set.latestReferenceTimestamp = referenceTimestamp;
-        _referenceBlocks[referenceTimestamp] = uint32(block.number);
-        _tables[_keyOf(operatorSet)][referenceTimestamp].info = calculator.calculateOperatorTable(operatorSet);
-        emit TableUpdated(operatorSet, referenceTimestamp, _tables[_keyOf(operatorSet)][referenceTimestamp].info);
+        _referenceBlocks[referenceTimestamp] = referenceBlock;
+        _tables[_keyOf(operatorSet)][referenceTimestamp].info = info;
+        emit TableUpdated(operatorSet, referenceTimestamp, info);
     }
 
     /// @notice Disables the table root with this reference timestamp, so that certificates under it are rejected.

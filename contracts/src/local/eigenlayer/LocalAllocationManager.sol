@@ -1,0 +1,289 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+import {EnumerableSet} from "@openzeppelin/contracts/utils/structs/EnumerableSet.sol";
+
+import {IAVSRegistrar} from "../../interfaces/IAVSRegistrar.sol";
+import {OperatorSet} from "../../interfaces/ICertificateVerifier.sol";
+import {IPermissionController} from "../../interfaces/IPermissionController.sol";
+import {IAllocationManagerMembership, IAllocationManagerReads} from "./ILocalCore.sol";
+import {LocalPermissions} from "./LocalPermissionController.sol";
+
+/// @title Stand-in for EigenLayer's AllocationManager and DelegationManager, for rehearsing a launch
+/// @notice There are no stakers and no slashing. Every operator has OPERATOR_SHARES in every strategy, and any address
+/// counts as a strategy.
+contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMembership, LocalPermissions {
+    using EnumerableSet for EnumerableSet.AddressSet;
+
+    struct NewSet {
+        uint32 operatorSetId;
+        address[] strategies;
+    }
+
+    struct AllocateParams {
+        OperatorSet operatorSet;
+        address[] strategies;
+        uint64[] newMagnitudes;
+    }
+
+    struct Allocation {
+        uint64 currentMagnitude;
+        int128 pendingDiff;
+        uint32 effectBlock;
+    }
+
+    struct Set {
+        bool exists;
+        EnumerableSet.AddressSet strategies;
+        EnumerableSet.AddressSet members;
+        mapping(address operator => uint256 lastBlock) slashableUntil;
+        mapping(address operator => mapping(address strategy => Allocation)) allocations;
+    }
+
+    /// @inheritdoc IAllocationManagerMembership
+    uint32 public constant DEALLOCATION_DELAY = 50;
+    /// @notice The shares that each operator has in each strategy.
+    uint256 public constant OPERATOR_SHARES = 100 ether;
+    uint64 private constant FULL_MAGNITUDE = 1e18;
+
+    /// @notice True for an account that has called `registerAsOperator`.
+    mapping(address operator => bool) public isOperator;
+    mapping(address operator => uint32 blocks) private _delays;
+    /// @dev A deallocation frees its magnitude at once, earlier than in EigenLayer.
+    mapping(address operator => mapping(address strategy => uint64)) private _promised;
+    mapping(address avs => bool) private _described;
+    mapping(address avs => address) private _registrars;
+    mapping(address avs => mapping(uint32 id => Set)) private _sets;
+
+    /// @notice An AVS has published its description.
+    event AVSMetadataURIUpdated(address indexed avs, string metadataURI);
+
+    /// @notice The AVS must call `updateAVSMetadataURI` first.
+    error NonexistentAVSMetadata();
+    /// @notice The registrar does not serve this AVS.
+    error InvalidAVSRegistrar();
+    /// @notice The operator set does not exist, or already exists.
+    error InvalidOperatorSet();
+    /// @notice The operator set already has the strategy.
+    error StrategyAlreadyInOperatorSet();
+    /// @notice The operator set lacks the strategy.
+    error StrategyNotInOperatorSet();
+    /// @notice The account is already an operator.
+    error ActivelyDelegated();
+    /// @notice The account is not an operator.
+    error InvalidOperator();
+    /// @notice The operator is not in the operator set.
+    error NotMemberOfSet();
+    /// @notice An earlier change of this allocation has not taken effect.
+    error ModificationAlreadyPending();
+    /// @notice The allocation already has this magnitude.
+    error SameMagnitude();
+    /// @notice The operator has allocated too much of the strategy elsewhere.
+    error InsufficientMagnitude();
+
+    constructor(IPermissionController controller) LocalPermissions(controller) {}
+
+    // ── AVS functions ────────────────────────────────────────────────────────────────────────────────
+
+    /// @notice Publishes the AVS's description, which must precede its first operator set.
+    function updateAVSMetadataURI(address avs, string calldata metadataURI) external actsFor(avs) {
+        _described[avs] = true;
+        emit AVSMetadataURIUpdated(avs, metadataURI);
+    }
+
+    /// @notice Sets the contract that approves registrations.
+    function setAVSRegistrar(address avs, address registrar) external actsFor(avs) {
+        if (!IAVSRegistrar(registrar).supportsAVS(avs)) revert InvalidAVSRegistrar();
+        _registrars[avs] = registrar;
+    }
+
+    /// @notice Creates operator sets.
+    function createOperatorSets(address avs, NewSet[] calldata sets) external actsFor(avs) {
+        if (!_described[avs]) revert NonexistentAVSMetadata();
+        for (uint256 i = 0; i < sets.length; ++i) {
+            Set storage set = _sets[avs][sets[i].operatorSetId];
+            if (set.exists) revert InvalidOperatorSet();
+            set.exists = true;
+            _addStrategies(set, sets[i].strategies);
+        }
+    }
+
+    /// @notice Adds strategies to an operator set.
+    function addStrategiesToOperatorSet(address avs, uint32 id, address[] calldata strategies) external actsFor(avs) {
+        _addStrategies(_existing(avs, id), strategies);
+    }
+
+    /// @notice Removes strategies from an operator set.
+    function removeStrategiesFromOperatorSet(address avs, uint32 id, address[] calldata strategies)
+        external
+        actsFor(avs)
+    {
+        for (uint256 i = 0; i < strategies.length; ++i) {
+            if (!_existing(avs, id).strategies.remove(strategies[i])) revert StrategyNotInOperatorSet();
+        }
+    }
+
+    // ── Operator functions ───────────────────────────────────────────────────────────────────────────
+
+    /// @notice Makes the caller an operator whose allocations take effect after `allocationDelay` blocks.
+    function registerAsOperator(address, uint32 allocationDelay, string calldata) external {
+        if (isOperator[msg.sender]) revert ActivelyDelegated();
+        isOperator[msg.sender] = true;
+        _delays[msg.sender] = allocationDelay;
+    }
+
+    /// @notice Changes the shares of the operator's stake that back operator sets.
+    function modifyAllocations(address operator, AllocateParams[] calldata changes) external actsFor(operator) {
+        if (!isOperator[operator]) revert InvalidOperator();
+        for (uint256 i = 0; i < changes.length; ++i) {
+            for (uint256 j = 0; j < changes[i].strategies.length; ++j) {
+                _allocate(operator, changes[i].operatorSet, changes[i].strategies[j], changes[i].newMagnitudes[j]);
+            }
+        }
+    }
+
+    /// @inheritdoc IAllocationManagerMembership
+    function registerForOperatorSets(address operator, RegisterParams calldata params) external actsFor(operator) {
+        if (!isOperator[operator]) revert InvalidOperator();
+        for (uint256 i = 0; i < params.operatorSetIds.length; ++i) {
+            uint32 id = params.operatorSetIds[i];
+            if (isOperatorSlashable(operator, OperatorSet(params.avs, id))) revert AlreadyMemberOfSet();
+            _existing(params.avs, id).members.add(operator);
+        }
+        IAVSRegistrar(getAVSRegistrar(params.avs))
+            .registerOperator(operator, params.avs, params.operatorSetIds, params.data);
+    }
+
+    /// @inheritdoc IAllocationManagerMembership
+    function deregisterFromOperatorSets(DeregisterParams calldata params) external {
+        if (!_mayActFor(params.operator) && !_mayActFor(params.avs)) revert InvalidPermissions();
+        for (uint256 i = 0; i < params.operatorSetIds.length; ++i) {
+            Set storage set = _existing(params.avs, params.operatorSetIds[i]);
+            if (!set.members.remove(params.operator)) revert NotMemberOfSet();
+            set.slashableUntil[params.operator] = block.number + DEALLOCATION_DELAY;
+            emit OperatorRemovedFromOperatorSet(params.operator, OperatorSet(params.avs, params.operatorSetIds[i]));
+        }
+        IAVSRegistrar(getAVSRegistrar(params.avs))
+            .deregisterOperator(params.operator, params.avs, params.operatorSetIds);
+    }
+
+    // ── Views ────────────────────────────────────────────────────────────────────────────────────────
+
+    /// @notice Returns true if the operator set exists.
+    function isOperatorSet(OperatorSet calldata set) external view returns (bool) {
+        return _sets[set.avs][set.id].exists;
+    }
+
+    /// @notice Returns the strategies whose stake counts in the operator set.
+    function getStrategiesInOperatorSet(OperatorSet calldata set) external view returns (address[] memory) {
+        return _sets[set.avs][set.id].strategies.values();
+    }
+
+    /// @inheritdoc IAllocationManagerReads
+    function getMembers(OperatorSet calldata set) external view returns (address[] memory) {
+        return _sets[set.avs][set.id].members.values();
+    }
+
+    /// @notice Returns the number of blocks after which the operator's allocations take effect.
+    function getAllocationDelay(address operator) external view returns (bool isSet, uint32 delay) {
+        return (isOperator[operator], _delays[operator]);
+    }
+
+    /// @notice Returns the magnitude that stands for all of an operator's stake in a strategy.
+    function getMaxMagnitude(address, address) external pure returns (uint64) {
+        return FULL_MAGNITUDE;
+    }
+
+    /// @notice Returns the magnitude that the operator has not allocated.
+    function getAllocatableMagnitude(address operator, address strategy) external view returns (uint64) {
+        return FULL_MAGNITUDE - _promised[operator][strategy];
+    }
+
+    /// @notice Returns the shares that are delegated to the operator in each strategy.
+    function getOperatorShares(address operator, address[] calldata strategies)
+        external
+        view
+        returns (uint256[] memory shares)
+    {
+        shares = new uint256[](strategies.length);
+        for (uint256 i = 0; isOperator[operator] && i < shares.length; ++i) {
+            shares[i] = OPERATOR_SHARES;
+        }
+    }
+
+    /// @notice Returns the shares, by operator and strategy, that the set can slash now and until `futureBlock`.
+    function getMinimumSlashableStake(
+        OperatorSet calldata set,
+        address[] calldata operators,
+        address[] calldata strategies,
+        uint32 futureBlock
+    ) external view returns (uint256[][] memory stakes) {
+        stakes = new uint256[][](operators.length);
+        for (uint256 i = 0; i < operators.length; ++i) {
+            stakes[i] = new uint256[](strategies.length);
+            if (!isOperatorSlashable(operators[i], set)) continue;
+            for (uint256 j = 0; j < strategies.length; ++j) {
+                Allocation memory allocation = getAllocation(operators[i], set, strategies[j]);
+                bool shrinks = allocation.pendingDiff < 0 && allocation.effectBlock <= futureBlock;
+                uint256 magnitude = shrinks ? _target(allocation) : allocation.currentMagnitude;
+                stakes[i][j] = OPERATOR_SHARES * magnitude / FULL_MAGNITUDE;
+            }
+        }
+    }
+
+    /// @notice Returns an allocation, with its pending change applied if that is due.
+    function getAllocation(address operator, OperatorSet memory set, address strategy)
+        public
+        view
+        returns (Allocation memory allocation)
+    {
+        allocation = _sets[set.avs][set.id].allocations[operator][strategy];
+        if (block.number >= allocation.effectBlock) allocation = Allocation(_target(allocation), 0, 0);
+    }
+
+    /// @inheritdoc IAllocationManagerMembership
+    function getAVSRegistrar(address avs) public view returns (address) {
+        return _registrars[avs] == address(0) ? avs : _registrars[avs];
+    }
+
+    /// @inheritdoc IAllocationManagerMembership
+    function isMemberOfOperatorSet(address operator, OperatorSet memory set) public view returns (bool) {
+        return _sets[set.avs][set.id].members.contains(operator);
+    }
+
+    /// @inheritdoc IAllocationManagerMembership
+    function isOperatorSlashable(address operator, OperatorSet memory set) public view returns (bool) {
+        return isMemberOfOperatorSet(operator, set) || block.number <= _sets[set.avs][set.id].slashableUntil[operator];
+    }
+
+    // ── Internals ────────────────────────────────────────────────────────────────────────────────────
+
+    function _allocate(address operator, OperatorSet calldata set, address strategy, uint64 magnitude) private {
+        Allocation memory allocation = getAllocation(operator, set, strategy);
+        uint64 current = allocation.currentMagnitude;
+        if (allocation.effectBlock != 0) revert ModificationAlreadyPending();
+        if (magnitude == current) revert SameMagnitude();
+        uint64 promised = _promised[operator][strategy] - current + magnitude;
+        if (promised > FULL_MAGNITUDE) revert InsufficientMagnitude();
+        _promised[operator][strategy] = promised;
+        allocation.pendingDiff = int128(uint128(magnitude)) - int128(uint128(current));
+        allocation.effectBlock =
+            uint32(block.number) + (magnitude > current ? _delays[operator] : DEALLOCATION_DELAY + 1);
+        _existing(set.avs, set.id).allocations[operator][strategy] = allocation;
+    }
+
+    function _addStrategies(Set storage set, address[] calldata strategies) private {
+        for (uint256 i = 0; i < strategies.length; ++i) {
+            if (!set.strategies.add(strategies[i])) revert StrategyAlreadyInOperatorSet();
+        }
+    }
+
+    function _existing(address avs, uint32 id) private view returns (Set storage set) {
+        set = _sets[avs][id];
+        if (!set.exists) revert InvalidOperatorSet();
+    }
+
+    function _target(Allocation memory allocation) private pure returns (uint64) {
+        return uint64(uint128(int128(uint128(allocation.currentMagnitude)) + allocation.pendingDiff));
+    }
+}
