@@ -8,6 +8,7 @@ therefore creates exactly the contract that `apply` would have created.
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 from hourglass.avs.config import AvsChain, AvsConfig, Contracts, DestinationChain
@@ -15,14 +16,18 @@ from hourglass.avs.record import ChainRecord, Record
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import SALT, compute_create2_address
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.view_calls import ContractCalls
 from hourglass.common.keccak import keccak
-from hourglass.errors import ConfigError
+from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainId
 
-MACHINE, TIMELOCK = "WorkflowStateMachine", "TimelockController"
+MACHINE, TIMELOCK, REGISTRAR = "WorkflowStateMachine", "TimelockController", "WorkflowAVSRegistrar"
+MANAGER, PERMISSIONS = "LocalAllocationManager", "LocalPermissionController"
+KEYS, TABLE_REGISTRY = "LocalKeyRegistrar", "LocalCrossChainRegistry"
+"""The stand-ins have the function signatures of EigenLayer's contracts, so their ABIs serve for both."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +83,26 @@ class Site:
         if not await self.chain.has_code(at):
             return default
         return (await self.chain.view(load_contract(contract), at, function, *arguments))[0]
+
+    async def read_if_supported(self, contract: str, at: Address, function: str, *arguments: Any) -> Any:
+        """Like `read`, but also return None if the contract is of a kind or version that lacks the function."""
+        try:
+            return await self.read(contract, at, function, *arguments)
+        except ChainError as error:
+            if isinstance(error, RevertedError) or error.reason is Reason.CONTRACT_MISSING:
+                return None
+            raise
+
+    async def events(self, contract: str, at: Address, event: str, *topics: bytes) -> list[dict[str, Any]]:
+        """Return the fields of a contract's events since the record's first block, oldest first."""
+        if self.record.first_block is None:
+            return []
+        abi = load_contract(contract)
+        read = partial(self.chain.logs_matching, at, (abi.event_topic(event), *topics))
+        blocks = BlockNumber(self.record.first_block), (await self.chain.head()).number
+        ranges = read_in_ranges(read, *blocks, size=sparse_search_range_size())
+        decoded = [abi.event(list(log.topics), log.data) async for _, logs in ranges for log in logs]
+        return [fields for _, fields in filter(None, decoded)]
 
     def place(self, role: str, contract: str, *arguments: Any, salt: bytes | None = None) -> str:
         """Return the address for a role. If none is known, plan a new contract with these constructor arguments."""
@@ -142,8 +167,7 @@ async def find_deployment(
     deployment = AvsDeployment(config, await _find_avs(config, record, source) or stake.timelock, sites)
     await _place_on_source(deployment)
     if config.operator_sets:
-        manager = str(stake.eigenlayer("allocation_manager"))
-        stake.place("registrar", "WorkflowAVSRegistrar", manager, str(deployment.avs))
+        await _place_registrar(deployment)
     for destination in config.chains:
         _place_on_destination(deployment, destination)
     return deployment
@@ -184,31 +208,52 @@ async def _place_on_source(deployment: AvsDeployment) -> None:
         conditions = site.place("trigger_conditions", "TriggerConditions")
         implementation = site.place("implementation", MACHINE, registry, conditions)
         verifier = str(site.eigenlayer("bn254_verifier"))
+        # The aggregators are set later, so that editing them does not change the address.
         initialize = load_contract(MACHINE).encode_call(
-            "initialize", str(site.timelock), verifier, str(deployment.avs), list(config.aggregators)
+            "initialize", str(site.timelock), verifier, str(deployment.avs), [str(site.timelock)]
         )
         site.place("state_machine", "ERC1967Proxy", implementation, initialize)
     machine = site.addresses["state_machine"]
-    site.place("guard", "Guard", str(site.timelock), str(site.guardian))
-    deliveries = site.place("deliveries", "Deliveries", str(machine))
+    guard = site.place("guard", "Guard", str(site.timelock), str(site.guardian))
+    deliveries = site.place("deliveries", "GuardedDeliveries", str(machine), guard)
     site.place("schedules", "Schedules", str(machine))
     site.place("releases", "Releases")
-    site.place("gas_deposits", "GasDeposits")
+    site.place("gas_deposits", "GasDeposits", salt=SALT)
     if config.chains:
         site.place("reports", "Reports", str(machine), deliveries)
     if config.fees:
-        vault = await site.read(MACHINE, machine, "feeVault", default=ZERO_ADDRESS)
-        if vault != ZERO_ADDRESS:
-            site.addresses.setdefault("fee_vault", vault)
-        site.place("fee_vault", "FeeVault", str(machine), str(site.eigenlayer("key_registrar")))
+        await _place_fee_vault(site, machine)
+
+
+async def _place_fee_vault(site: Site, machine: Address) -> None:
+    vault = await site.read(MACHINE, machine, "feeVault", default=ZERO_ADDRESS)
+    if vault != ZERO_ADDRESS:
+        site.addresses.setdefault("fee_vault", vault)
+    if "fee_vault" not in site.addresses:
+        keys = str(site.eigenlayer("key_registrar"))
+        meter = site.place("stream_meter", "StreamMeter", str(machine), keys)
+        site.place("fee_vault", "StreamFeeVault", str(machine), keys, meter)
+    elif adopted := await site.read_if_supported("StreamFeeVault", site.addresses["fee_vault"], "meter"):
+        site.addresses["stream_meter"] = adopted
+
+
+async def _place_registrar(deployment: AvsDeployment) -> None:
+    site, avs = deployment.stake, deployment.avs
+    manager = site.eigenlayer("allocation_manager")
+    current = await site.read(MANAGER, manager, "getAVSRegistrar", avs, default=avs)
+    # EigenLayer returns the AVS itself if no registrar is set.
+    if current == avs:
+        site.place("registrar", REGISTRAR, str(manager), str(avs))
+    elif await site.read_if_supported(REGISTRAR, current, "isOpen") is not None:
+        site.addresses.setdefault("registrar", current)
 
 
 def _place_on_destination(deployment: AvsDeployment, entry: DestinationChain) -> None:
     site, operator_set = deployment.sites[entry.chain_id], deployment.config.operator_set(entry.operator_set)
-    site.place("guard", "Guard", str(site.timelock), str(site.guardian))
+    guard = site.place("guard", "Guard", str(site.timelock), str(site.guardian))
     site.place(
         "deliveries",
-        "RemoteDeliveriesWithLimits",
+        "GuardedRemoteDeliveries",
         deployment.source.chain_id,
         str(deployment.source.addresses["reports"]),
         str(site.eigenlayer(f"{operator_set.curve}_verifier")),
@@ -216,5 +261,6 @@ def _place_on_destination(deployment: AvsDeployment, entry: DestinationChain) ->
         (str(deployment.avs), operator_set.id),
         entry.threshold,
         (operator_set.min_stake, entry.max_table_age_s),
+        guard,
     )
-    site.place("gas_deposits", "GasDeposits")
+    site.place("gas_deposits", "GasDeposits", salt=SALT)

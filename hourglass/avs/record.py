@@ -19,11 +19,9 @@ class ChainRecord(StrictModel):
 
     contracts: Contracts = Contracts()
     owners: AddressList = ()
-    """The accounts that have controlled the timelock. A timelock cannot list its proposers."""
-    admitted: AddressList = ()
-    """The operators that the AVS file has listed. A registrar cannot list them."""
-    metadata_uri: str | None = None
-    """The last metadata URI that was set. EigenLayer only emits it in an event."""
+    """The timelock's proposers at the last `apply`. A timelock cannot list them."""
+    first_block: int | None = Field(default=None, ge=0)
+    """The block from which events are searched for state that contracts cannot list, such as admitted operators."""
 
 
 class Record(StrictModel):

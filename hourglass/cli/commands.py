@@ -85,6 +85,7 @@ SECTIONS = {
         ),
     },
     "Owners and guardians": {
+        "avs": CommandEntry("hourglass.cli.avs.app:app", "Launch an AVS from one file, and change it later."),
         "admin": CommandEntry(
             "hourglass.cli.admin.app:app",
             "Pause the state machine, and manage roles, trusted starters and timelock operations.",

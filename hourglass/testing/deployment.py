@@ -6,9 +6,15 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
+from hourglass.avs.changes import Change
+from hourglass.avs.config import FeesConfig
+from hourglass.avs.deployment import MACHINE
+from hourglass.avs.direct import DirectSetup, plan_direct
+from hourglass.avs.networks import EigenLayerAddresses
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.digests import key_registration_digest
 from hourglass.chain.calls import Account
+from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.transactions.encoding import compute_create_address, signed_transaction
 from hourglass.chain.transactions.plan import Transaction, TransactionPlan
@@ -17,7 +23,14 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.development_chain import DevelopmentChain
-from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, ChainId, OperatorSetId
+from hourglass.workflow.identifiers import (
+    ADDRESS_BYTES,
+    WORD_BYTES,
+    ZERO_ADDRESS,
+    Address,
+    ChainId,
+    OperatorSetId,
+)
 
 LOCAL_AVS = Address(keccak(b"hourglass local avs")[-ADDRESS_BYTES:])
 """The AVS address on local networks. No contract is deployed there, since nothing calls the AVS."""
@@ -40,6 +53,18 @@ PUSH1, PUSH32, MSTORE, LOG0, RETURN = 0x60, 0x7F, 0x52, 0xA0, 0xF3
 RECEIPT_TIMEOUT_S = 120.0
 RECEIPT_POLL_S = 0.003
 RESEND_INTERVAL_S = 1.0
+FREE = FeesConfig(max_gas_price=0, gas_rate=0)
+"""The schedule of a new fee vault."""
+LOCAL_FEES = FeesConfig(
+    phase_fee=10**16,
+    protocol_bps=1_000,
+    submitter_bounty=10**14,
+    stream_fee_per_second=10**12,
+    stream_gas_allowance=2 * 10**15,
+    stream_period_s=60,
+    stream_window_s=60,
+)
+"""The schedule of `hourglass dev --fees`. Streams are settled every minute, so that earnings appear quickly."""
 
 
 OperatorSetRef = int | OperatorSetId
@@ -87,6 +112,8 @@ class Deployment:
     admin: Account
     releases: Address
     """The `Releases` contract, in which creators announce their bundles."""
+    guard: Address | None = None
+    """The `Guard` of the `Deliveries` contract. The admin is its owner and its guardian."""
 
     def settings(self, rpc_url: str, chain_id: int) -> dict[str, Any]:
         """Return the `chain` settings for connecting to this deployment through the given RPC endpoint."""
@@ -97,7 +124,7 @@ class Deployment:
             "deliveries": str(self.deliveries),
             "schedules": str(self.schedules),
             "releases": str(self.releases),
-        }
+        } | ({"guard": str(self.guard)} if self.guard else {})
 
     def operator_set_id(self, operator_set_ref: OperatorSetRef) -> OperatorSetId:
         """Resolve an operator set number to a full `OperatorSetId`."""
@@ -113,59 +140,57 @@ async def deploy_local(
     registrations: Sequence[OperatorRegistration],
     aggregators: Sequence[Address],
     max_staleness_s: int = 0,
-    with_fees: bool = False,
+    with_fees: bool | FeesConfig = False,
 ) -> Deployment:
     """Deploy the contracts, register operators, publish one table per operator set, and fund all accounts.
 
-    The chain's first account becomes the admin, with every role, and owns the operator table. `with_fees` also deploys
-    a fee vault, which charges nothing until its `setSchedule` function is called. Raises
+    The chain's first account becomes the admin, with every role, and the guardian. It also owns the operator table.
+    `with_fees` deploys a fee vault with the given schedule, or, if it is True, one that charges nothing yet. Raises
     ChainError(TRANSACTION_REVERTED), naming the failed step.
     """
     admin = chain.accounts[0]
     script = await DeploymentScript.for_account(chain, admin)
 
     table = script.deploy("OperatorTable", str(admin.address))
-    conditions, registry = script.deploy("TriggerConditions"), script.deploy("WorkflowRegistry")
-    implementation = script.deploy("WorkflowStateMachine", str(registry), str(conditions))
-    initialize = load_contract("WorkflowStateMachine").encode_call(
-        "initialize",
-        str(admin.address),
-        str(table),
-        str(LOCAL_AVS),
-        [str(registration) for registration in aggregators],
-    )
-    machine = script.deploy("ERC1967Proxy", str(implementation), initialize)
     ecdsa_table = script.deploy("EcdsaOperatorTable", str(admin.address))
-    script.call("WorkflowStateMachine", machine, SETUP_GAS, "setEcdsaVerifier", str(ecdsa_table))
-    # Disable table expiry, because no transporter refreshes the operator tables on a local network.
-    script.call("WorkflowStateMachine", machine, SETUP_GAS, "setMaxTableAge", 0)
     registrar = script.deploy("KeyRegistrar", str(table), str(ecdsa_table))
-    judge = script.deploy("EquivocationJudge", str(machine), str(registrar), str(table))
+    setup = DirectSetup(
+        admin.address,
+        LOCAL_AVS,
+        EigenLayerAddresses(
+            bn254_verifier=str(table), ecdsa_verifier=str(ecdsa_table), key_registrar=str(registrar)
+        ),
+        aggregators,
+        # No transporter refreshes the operator tables on a local network.
+        max_table_age_s=0,
+        fees=FREE if with_fees is True else with_fees or None,
+    )
+    client = EvmChain(chain.rpc, ChainId(chain.chain_id), ZERO_ADDRESS, load_contract(MACHINE))
+    # The table's address is new each time, so several deployments can share a chain.
+    site, changes = await plan_direct(client, setup, salt=keccak(bytes(table)))
+    for change in changes:
+        script.add(change)
+    found = site.addresses
+    judge = script.deploy("EquivocationJudge", str(found["state_machine"]), str(registrar), str(table))
     script.call(TABLE, table, SETUP_GAS, "setJudge", str(judge))
-    vault = None
-    if with_fees:
-        vault = script.deploy("FeeVault", str(machine), str(registrar))
-        script.call("WorkflowStateMachine", machine, SETUP_GAS, "setFeeVault", str(vault))
-    deliveries = script.deploy("Deliveries", str(machine))
-    schedules = script.deploy("Schedules", str(machine))
     _publish_tables(script, table, registrations, max_staleness_s)
     _publish_ecdsa_tables(script, ecdsa_table, registrations, max_staleness_s)
-    releases = script.deploy("Releases")
 
     funded = {*aggregators, *(registration.address for registration in registrations)}
     await asyncio.gather(script.run(), *(chain.fund(address, BALANCE_WEI) for address in funded))
     return Deployment(
-        machine,
-        implementation,
+        found["state_machine"],
+        found["implementation"],
         table,
         ecdsa_table,
         judge,
-        vault,
-        deliveries,
-        schedules,
+        found.get("fee_vault"),
+        found["deliveries"],
+        found["schedules"],
         LOCAL_AVS,
         admin,
-        releases,
+        found["releases"],
+        found["guard"],
     )
 
 
@@ -353,6 +378,12 @@ class DeploymentScript:
         """Queue a contract call. `gas` assumes standard storage prices and is adjusted for the chain."""
         data = load_contract(contract).encode_call(function, *arguments)
         self._queue_transaction(function, data, self.prices.adjust_gas_limit(gas), to)
+
+    def add(self, change: Change) -> None:
+        """Queue the call of a deployment step."""
+        data = change.call.data
+        gas = self.prices.adjust_gas_limit(SETUP_GAS, len(data) if change.creates else 0)
+        self._queue_transaction(change.description, data, gas, change.call.to)
 
     def _queue_transaction(self, name: str, data: bytes, gas: int, to: Address | None) -> None:
         plan = TransactionPlan(self.nonce, gas, FEE_WEI, 0)

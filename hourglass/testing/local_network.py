@@ -14,7 +14,13 @@ from typing import Any, Literal
 
 from hourglass.chain.calls import Account
 from hourglass.testing.anvil import DEFAULT_CHAIN_ID, Anvil
-from hourglass.testing.deployment import Deployment, OperatorSetRef, deploy_local, local_operator_set_id
+from hourglass.testing.deployment import (
+    LOCAL_FEES,
+    Deployment,
+    OperatorSetRef,
+    deploy_local,
+    local_operator_set_id,
+)
 from hourglass.testing.development_chain import keep_mining
 from hourglass.testing.forked_nodes import preload
 from hourglass.testing.handler_access import HandlerAccess
@@ -101,6 +107,8 @@ class NetworkPlan:
     """The transport over which nodes connect to the chain."""
     sandbox: Mapping[str, Any] | None = None
     """The agents' `sandbox` setting, which confines the operators' workflow files."""
+    fees: bool = False
+    """If True, executions pay the fees in `LOCAL_FEES`."""
 
 
 @dataclass(slots=True)
@@ -207,6 +215,7 @@ async def start_local(
                 anvil,
                 [keys.registration for keys in operator_secrets],
                 [account.address for account in aggregators],
+                with_fees=LOCAL_FEES if plan.fees else False,
             ),
             agents=[],
             aggregators=[],

@@ -8,10 +8,13 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
+from hourglass.chain.codec import load_contract
 from hourglass.chain.destination_config import OtherChainConfig, WatchedChainConfig
+from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S, default_min_stake
+from hourglass.chain.view_calls import ContractCalls
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import Deployment, DeploymentScript, OperatorSetRef
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, ChainId
 
 THRESHOLD = 6_667
 """The share of stake that must sign a cross-chain report: two thirds, in basis points."""
@@ -26,6 +29,8 @@ class SecondChain:
     """The address of the `Reports` contract on the source chain."""
     deliveries: Address
     """The address of the `RemoteDeliveries` contract on the destination chain."""
+    guard: Address | None = None
+    """The address of the `Guard` on the destination chain."""
 
     def settings(self) -> dict[str, Any]:
         """Return the `chains` entry with which aggregators and CLI commands connect to the destination chain."""
@@ -33,6 +38,7 @@ class SecondChain:
             chain_id=self.anvil.chain_id,
             rpc_url=self.anvil.rpc_url,
             deliveries=str(self.deliveries),
+            guard=str(self.guard) if self.guard else None,
             # Local ether is worth nothing.
             budget_ether_per_day=100.0,
         )
@@ -64,6 +70,22 @@ async def start_destination_chain(
         verifier = deployment.ecdsa_table if is_ecdsa else deployment.operator_table
         verifier_arguments = str(verifier), is_ecdsa, (str(avs), number), THRESHOLD
         script = await DeploymentScript.for_account(anvil, deployment.admin)
-        deliveries = script.deploy("RemoteDeliveries", first.chain_id, str(reports), *verifier_arguments)
+        limits = await _default_min_stake(anvil, verifier, (avs, number)), DEFAULT_TABLE_AGE_S
+        deliveries = script.deploy(
+            "GuardedRemoteDeliveries",
+            first.chain_id,
+            str(reports),
+            *verifier_arguments,
+            limits,
+            deployment.guard,
+        )
         await script.run()
-        yield SecondChain(anvil, reports, deliveries)
+        yield SecondChain(anvil, reports, deliveries, deployment.guard)
+
+
+async def _default_min_stake(anvil: Anvil, verifier: Address, operator_set: tuple[Address, int]) -> int:
+    table = load_contract("OperatorTable")
+    calls = ContractCalls(anvil.rpc, ChainId(anvil.chain_id), verifier, table)
+    (timestamp,) = await calls.read("latestReferenceTimestamp", operator_set)
+    (totals,) = await calls.read("getTotalStakeWeights", operator_set, timestamp)
+    return default_min_stake(totals[0])

@@ -137,6 +137,18 @@ class TransactionSender:
             )
             raise ChainError(Reason.TRANSACTION_FAILED, detail.rstrip()) from error
 
+    async def finish_previous_run(self) -> None:
+        """Wait until the account's pending transactions are mined or cancelled. Raises ChainError."""
+        try:
+            async with asyncio.timeout(self.timeout_s):
+                async with self._lock:
+                    await self._monitor.read_nonces()
+                if self.nonces.nonce_after_previous_run:
+                    await self._monitor.wait_for_previous_run_transactions()
+        except TimeoutError as error:
+            detail = f"Earlier transactions of {self.account.address} are still pending after {self.timeout_s:.0f} s."
+            raise ChainError(Reason.TRANSACTION_FAILED, detail) from error
+
     async def _send(self, call: Call, cause: TransactionCause) -> Receipt:
         while True:
             self.spending.require_third_party_cap_not_reached(cause)

@@ -1,17 +1,22 @@
 """Deploys a DevKit project's contracts: the registrar on L1, and the state machine and its extensions on L2."""
 
+import secrets
 from importlib import resources
 from pathlib import Path
 from typing import Any, Literal
 
+from hourglass.avs.direct import DirectSetup, plan_direct
+from hourglass.avs.networks import EigenLayerAddresses
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.digests import key_registration_digest
 from hourglass.certificate.ecdsa import address_of
-from hourglass.chain.codec import load_contract
+from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.devkit.context import (
     DELIVERIES,
+    GUARD,
+    RELEASES,
     SCHEDULES,
     STATE_MACHINE,
     TASK_MAILBOX,
@@ -21,7 +26,7 @@ from hourglass.cli.devkit.context import (
 from hourglass.cli.devkit.keystores import decrypt_bls_key, decrypt_ecdsa_key
 from hourglass.cli.devkit.mailbox import configure_eigenlayer_mailbox, deploy_local_mailbox
 from hourglass.cli.devkit.wallet import Wallet, parse_private_key, reject_anvil_accounts
-from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId
 
 ABI_FOLDER = Path("contracts/abi")
 """The folder from which DevKit reads contract ABIs."""
@@ -29,6 +34,17 @@ MACHINE, TABLE, ECDSA_TABLE = "WorkflowStateMachine", "OperatorTable", "EcdsaOpe
 REGISTRAR, REGISTRAR_NAME = "WorkflowAVSRegistrar", "workflowAVSRegistrar"
 """DevKit identifies the registrar as the deployed contract whose name contains "avsregistrar"."""
 NO_STALENESS_LIMIT = 0
+CONTEXT_ENTRIES = {
+    "state_machine": (STATE_MACHINE, MACHINE),
+    "implementation": (f"{STATE_MACHINE}Implementation", MACHINE),
+    "registry": ("workflowRegistry", "WorkflowRegistry"),
+    "trigger_conditions": ("triggerConditions", "TriggerConditions"),
+    "deliveries": (DELIVERIES, "GuardedDeliveries"),
+    "schedules": (SCHEDULES, "Schedules"),
+    "guard": (GUARD, "Guard"),
+    "releases": (RELEASES, "Releases"),
+}
+"""The name in DevKit's context and the ABI of each deployed contract, by role."""
 
 
 async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[str, Any]:
@@ -57,27 +73,21 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
             mailbox = await configure_eigenlayer_mailbox(wallet, context, project)
         if mailbox is not None:
             deployed[TASK_MAILBOX] = "TaskMailbox", mailbox
-        conditions = await wallet.deploy("TriggerConditions")
-        registry = await wallet.deploy("WorkflowRegistry")
-        implementation = await wallet.deploy(MACHINE, str(registry), str(conditions))
-        initialize = load_contract(MACHINE).encode_call(
-            "initialize", str(wallet.address), str(verifier), context.avs.address, [*map(str, aggregators)]
+        setup = DirectSetup(
+            wallet.address,
+            Address.parse(context.avs.address),
+            EigenLayerAddresses(bn254_verifier=str(verifier), ecdsa_verifier=str(ecdsa)),
+            aggregators,
+            creators=[app],
+            # No transporter renews local operator tables.
+            max_table_age_s=0 if project.workflow.verifier == "local" else MAX_TABLE_AGE_S,
         )
-        proxy = await wallet.deploy("ERC1967Proxy", str(implementation), initialize)
-        await wallet.call(MACHINE, proxy, "setEcdsaVerifier", str(ecdsa))
-        if project.workflow.verifier == "local":
-            # Disable the age limit, because no transporter renews local operator tables.
-            await wallet.call(MACHINE, proxy, "setMaxTableAge", 0)
-        if app != wallet.address:
-            await wallet.call(MACHINE, proxy, "authorizeWorkflowCreator", str(app), True)
-        deliveries = await wallet.deploy("Deliveries", str(proxy))
-        schedules = await wallet.deploy("Schedules", str(proxy))
-    deployed[STATE_MACHINE] = MACHINE, proxy
-    deployed[f"{STATE_MACHINE}Implementation"] = MACHINE, implementation
-    deployed["workflowRegistry"] = "WorkflowRegistry", registry
-    deployed["triggerConditions"] = "TriggerConditions", conditions
-    deployed[DELIVERIES] = "Deliveries", deliveries
-    deployed[SCHEDULES] = "Schedules", schedules
+        # Use a random salt, so that an earlier deployment, with its old state, is not reused.
+        site, changes = await plan_direct(wallet.chain, setup, secrets.token_bytes(WORD_BYTES))
+        for change in changes:
+            print_note(f"On chain {change.chain_id}: {change.description}")
+            await wallet.sender.send(change.call)
+    deployed |= {name: (contract, site.addresses[role]) for role, (name, contract) in CONTEXT_ENTRIES.items()}
     return {
         "deployed_l2_contracts": [
             write_deployed_contract_entry(name, *deployment) for name, deployment in deployed.items()

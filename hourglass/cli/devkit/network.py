@@ -7,7 +7,14 @@ from typing import Any
 import yaml
 
 from hourglass.cli.common.network import DEFAULT_NETWORK_FILE
-from hourglass.cli.devkit.context import DELIVERIES, SCHEDULES, TASK_MAILBOX, DevkitContext, ProjectSettings
+from hourglass.cli.devkit.context import (
+    DELIVERIES,
+    GUARD,
+    SCHEDULES,
+    TASK_MAILBOX,
+    DevkitContext,
+    ProjectSettings,
+)
 from hourglass.cli.devkit.wallet import parse_private_key
 from hourglass.errors import ConfigError
 from hourglass.project.trusted_files import trust
@@ -17,7 +24,12 @@ from hourglass.workflow.identifiers import Address
 RUN_FOLDER = Path(".hourglass/run")
 """The folder for running nodes' settings, keys, journals and logs. Never included in a release."""
 DEVNET_POLL_S = 0.2
-EXTENSION_CONTRACTS = {"task_mailbox": TASK_MAILBOX, "deliveries": DELIVERIES, "schedules": SCHEDULES}
+EXTENSION_CONTRACTS = {
+    "task_mailbox": TASK_MAILBOX,
+    "deliveries": DELIVERIES,
+    "schedules": SCHEDULES,
+    "guard": GUARD,
+}
 """Maps keys of the `chain` settings, such as `deliveries`, to the names of those contracts in DevKit's context."""
 EIGENLAYER_CONTRACTS = ("key_registrar", "cross_chain_registry")
 """The names of the EigenLayer contracts from which nodes read operator tables.

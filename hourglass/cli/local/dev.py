@@ -142,6 +142,14 @@ def dev(
             help="The URL of an OTLP/HTTP trace collector, such as a local Jaeger at http://127.0.0.1:4318.",
         ),
     ] = None,
+    fees: Annotated[
+        bool,
+        typer.Option(
+            "--fees",
+            help="Charge 0.01 ether per phase and 0.000001 ether per second of a stream, and pay the operators and "
+            "the aggregator. See `hourglass fees`.",
+        ),
+    ] = False,
 ) -> None:
     """Run a local network until Ctrl-C: chain, message bus, contracts, operators and aggregator.
 
@@ -185,7 +193,12 @@ def dev(
         accepting = (replace(operator, releases={"index": index}) for operator in resolved_plan.operators)
         resolved_plan = replace(resolved_plan, operators=tuple(accepting))
         resolved_plan = replace(
-            resolved_plan, chain_port=chain_port, bus_port=bus_port, block_s=block_time, chains=chains
+            resolved_plan,
+            chain_port=chain_port,
+            bus_port=bus_port,
+            block_s=block_time,
+            chains=chains,
+            fees=fees,
         )
         return replace(resolved_plan, ecdsa_sets=tuple(ecdsa_sets or ()), collector=collector, reload=True)
 
@@ -286,6 +299,9 @@ def _print_network_summary(network: "LocalNetwork", served: tuple[str, ...], is_
     out.print(f"  state machine    {network.deployment.state_machine}")
     out.print(f"  operator table   {network.deployment.operator_table}")
     out.print(f"  deliveries       {network.deployment.deliveries}")
+    out.print(f"  guard            {network.deployment.guard}")
+    if network.deployment.fee_vault is not None:
+        out.print(f"  fee vault        {network.deployment.fee_vault}")
     if network.second is not None:
         second_chain = network.second.anvil
         out.print(f"  second chain     {second_chain.rpc_url} (id {second_chain.chain_id})")

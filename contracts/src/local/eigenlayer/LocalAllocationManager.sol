@@ -34,6 +34,7 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
 
     struct Set {
         bool exists;
+        address slasher;
         EnumerableSet.AddressSet strategies;
         EnumerableSet.AddressSet members;
         mapping(address operator => uint256 lastBlock) slashableUntil;
@@ -103,7 +104,7 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
         for (uint256 i = 0; i < sets.length; ++i) {
             Set storage set = _sets[avs][sets[i].operatorSetId];
             if (set.exists) revert InvalidOperatorSet();
-            set.exists = true;
+            (set.exists, set.slasher) = (true, avs);
             _addStrategies(set, sets[i].strategies);
         }
     }
@@ -121,6 +122,11 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
         for (uint256 i = 0; i < strategies.length; ++i) {
             if (!_existing(avs, id).strategies.remove(strategies[i])) revert StrategyNotInOperatorSet();
         }
+    }
+
+    /// @notice Replaces an operator set's slasher. Unlike in EigenLayer, the change takes effect at once.
+    function updateSlasher(OperatorSet calldata set, address slasher) external actsFor(set.avs) {
+        _existing(set.avs, set.id).slasher = slasher;
     }
 
     // ── Operator functions ───────────────────────────────────────────────────────────────────────────
@@ -172,6 +178,16 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
     /// @notice Returns true if the operator set exists.
     function isOperatorSet(OperatorSet calldata set) external view returns (bool) {
         return _sets[set.avs][set.id].exists;
+    }
+
+    /// @notice Returns the account that may slash the operator set.
+    function getSlasher(OperatorSet calldata set) external view returns (address) {
+        return _sets[set.avs][set.id].slasher;
+    }
+
+    /// @notice Returns zeros, because a new slasher is never pending here.
+    function getPendingSlasher(OperatorSet calldata) external pure returns (address slasher, uint32 effectBlock) {
+        return (address(0), 0);
     }
 
     /// @notice Returns the strategies whose stake counts in the operator set.

@@ -1,0 +1,98 @@
+"""Simulates a plan on each chain, to find its gas and any call that would revert."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from hourglass.avs.changes import Change
+from hourglass.avs.deployment import (
+    KEYS,
+    MACHINE,
+    MANAGER,
+    PERMISSIONS,
+    REGISTRAR,
+    TABLE_REGISTRY,
+    TIMELOCK,
+    Site,
+)
+from hourglass.chain.codec import decode_error_from_contracts
+from hourglass.chain.decoding import format_contract_error
+from hourglass.chain.endpoints.rpc import RpcRefusedError, isolated
+from hourglass.chain.other_errors import decode_external_error
+from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
+from hourglass.chain.upgrades import GAS_OF_BYTE, GAS_OF_CREATION
+from hourglass.errors import ChainError, ConfigError
+from hourglass.reasons import Reason
+
+CALL_GAS, CALL_SLOTS = 130_000, 4
+"""A typical configuration call, for endpoints that cannot simulate."""
+CALLED_CONTRACTS = (
+    MACHINE,
+    MANAGER,
+    PERMISSIONS,
+    KEYS,
+    TABLE_REGISTRY,
+    REGISTRAR,
+    TIMELOCK,
+    "StreamMeter",
+    "Guard",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Costs:
+    """The gas of one chain's changes. It excludes the overhead of the timelock and the Safe, and rollup data fees."""
+
+    gas: tuple[int, ...]
+    gas_price_wei: int
+    is_simulated: bool
+    """False if the endpoint could not simulate the calls, so that the gas is a rough estimate."""
+
+
+async def estimate_costs(site: Site, changes: Sequence[Change]) -> Costs:
+    """Simulate the changes in order. Raises ConfigError(INVALID_CONFIG) if one would revert, or ChainError."""
+    quote = await site.chain.fees()
+    price = quote.base_fee_wei + quote.priority_fee_wei
+    if (simulated := await _simulate(site, changes)) is not None:
+        return Costs(simulated, price, is_simulated=True)
+    prices = await read_storage_prices_or_default(site.chain.rpc)
+    gas = (
+        GAS_OF_CREATION + (GAS_OF_BYTE + prices.code_byte) * len(change.call.data)
+        if change.creates
+        else prices.adjust_gas(CALL_GAS, CALL_SLOTS)
+        for change in changes
+    )
+    return Costs(tuple(gas), price, is_simulated=False)
+
+
+async def _simulate(site: Site, changes: Sequence[Change]) -> tuple[int, ...] | None:
+    """Return each call's gas, or None if the endpoint lacks `eth_simulateV1` or limits its gas."""
+    # Each call gets its own block, so that the block gas limit applies to no more than one deployment.
+    blocks = [
+        {
+            "calls": [
+                {"from": str(c.sender or site.owner), "to": str(c.call.to), "data": "0x" + c.call.data.hex()}
+            ]
+        }
+        for c in changes
+    ]
+    try:
+        answer = await isolated(site.chain.rpc).request(
+            "eth_simulateV1", {"blockStateCalls": blocks}, "latest"
+        )
+        results = [block["calls"][0] for block in answer]
+        for change, result in zip(changes, results, strict=True):
+            if int(result["status"], 16) != 1:
+                _raise_if_refused(change, result.get("error", {}).get("data") or result["returnData"])
+                return None
+        return tuple(int(result["gasUsed"], 16) for result in results)
+    except (RpcRefusedError, ChainError, LookupError, TypeError, ValueError):
+        return None
+
+
+def _raise_if_refused(change: Change, revert_data: str) -> None:
+    # A failure without data may only mean that the endpoint's gas limit for simulations was reached.
+    if data := bytes.fromhex(revert_data[2:]):
+        name, fields = decode_error_from_contracts(CALLED_CONTRACTS, data) or decode_external_error(data)
+        error = format_contract_error(name or revert_data[:10], fields)
+        detail = f"On chain {change.chain_id}, the call to {change.description} would revert with {error}."
+        raise ConfigError(Reason.INVALID_CONFIG, detail)

@@ -1,0 +1,118 @@
+"""Refuses an AVS file that cannot be applied, before any gas is spent."""
+
+from hourglass.avs.config import CORE_NAMES, DestinationChain
+from hourglass.avs.deployment import MACHINE, TABLE_REGISTRY, TIMELOCK, AvsDeployment, Site
+from hourglass.avs.steps.ownership import proposers
+from hourglass.chain.create2 import FACTORY
+from hourglass.chain.timelock import Timelock
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address
+
+
+async def check_applicable(deployment: AvsDeployment) -> None:
+    """Raise ConfigError(INVALID_CONFIG) if the chains contradict the file or its record. May raise ChainError."""
+    for site in deployment.sites.values():
+        await _check_contracts(site, _needed_from_eigenlayer(deployment, site))
+    await _check_state_machine(deployment)
+    if deployment.config.operator_sets:
+        await _check_table_transport(deployment)
+    for entry in deployment.config.chains:
+        await _check_destination(deployment, entry)
+
+
+def _refuse(detail: str) -> ConfigError:
+    return ConfigError(Reason.INVALID_CONFIG, detail)
+
+
+def _needed_from_eigenlayer(deployment: AvsDeployment, site: Site) -> dict[str, str | None]:
+    config, addresses = deployment.config, site.config.eigenlayer_addresses
+    names = ["bn254_verifier", "ecdsa_verifier"]
+    if site is deployment.source and config.fees:
+        names.append("key_registrar")
+    calculators = {}
+    if site is deployment.stake and config.operator_sets:
+        names += CORE_NAMES
+        calculators = {
+            f"table calculator of set {s.id}": config.table_calculator(s) for s in config.operator_sets
+        }
+    return {name: getattr(addresses, name) for name in names} | calculators
+
+
+async def _check_contracts(site: Site, eigenlayer: dict[str, str | None]) -> None:
+    where = f"Chain {site.chain_id}"
+    for name, address in eigenlayer.items():
+        if address and not await site.chain.has_code(Address.parse(address)):
+            raise _refuse(f"{where} has no contract at EigenLayer's {name}, {address}: correct the address.")
+    for role in sorted(site.addresses.keys() - site.creations.keys()):
+        if not await site.chain.has_code(site.addresses[role]):
+            raise _refuse(
+                f"{where} has no contract at the {role}, {site.addresses[role]}. Correct `contracts`, or, if the "
+                "chain was reset, delete the .lock file."
+            )
+    if site.creations and not await site.chain.has_code(FACTORY):
+        raise _refuse(
+            f"{where} has no contract factory at {FACTORY}. "
+            "github.com/Arachnid/deterministic-deployment-proxy explains how to deploy it."
+        )
+    if "timelock" not in site.creations and await Timelock.find(site.chain, site.timelock) is None:
+        raise _refuse(f"{where}: {site.timelock} is not a TimelockController. Correct `contracts.timelock`.")
+    if not await proposers(site):
+        raise _refuse(
+            f"{where}: {site.owner} may not propose to the timelock {site.timelock}. Set `owner` to a current "
+            "proposer, run `apply`, and change the owner afterwards."
+        )
+
+
+async def _check_state_machine(deployment: AvsDeployment) -> None:
+    site = deployment.source
+    machine = site.addresses["state_machine"]
+    if await site.chain.has_code(machine):
+        verifier, expected = await site.read(MACHINE, machine, "verifier"), site.eigenlayer("bn254_verifier")
+        if verifier != expected:
+            raise _refuse(
+                f"The state machine {machine} uses the verifier {verifier}, but the file has {expected}."
+            )
+    elif "timelock" in site.creations and await site.read(TIMELOCK, site.timelock, "getMinDelay"):
+        raise _refuse(
+            f"The timelock {site.timelock} has already launched an AVS with this name and owner, but with another "
+            "state machine. Restore the .lock file, or list the deployed contracts under `contracts`."
+        )
+
+
+async def _check_table_transport(deployment: AvsDeployment) -> None:
+    site, registry = deployment.stake, deployment.stake.eigenlayer("cross_chain_registry")
+    supported = await site.read(TABLE_REGISTRY, registry, "getSupportedChains")
+    for chain in (deployment.source, *deployment.destinations):
+        if chain.chain_id not in supported:
+            listing = ", ".join(map(str, supported)) or "none"
+            raise _refuse(
+                f"EigenLayer sends no operator tables to chain {chain.chain_id}. Its chains: {listing}."
+            )
+    interval_s = await site.read(TABLE_REGISTRY, registry, "getTableUpdateCadence")
+    for entry in deployment.config.operator_sets:
+        if 0 < entry.max_staleness_s < interval_s:
+            raise _refuse(
+                f"Operator set {entry.id} has a max_staleness_s of {entry.max_staleness_s:,}, but EigenLayer updates "
+                f"tables only every {interval_s:,} s. Use at least that value."
+            )
+
+
+async def _check_destination(deployment: AvsDeployment, entry: DestinationChain) -> None:
+    site = deployment.sites[entry.chain_id]
+    address = site.addresses["deliveries"]
+    fixed = {
+        "operator_set": ("operatorSetId", entry.operator_set),
+        "threshold": ("threshold", entry.threshold),
+        "min_stake": ("minStake", deployment.config.operator_set(entry.operator_set).min_stake),
+        "max_table_age_s": ("maxTableAge", entry.max_table_age_s),
+        "reports": ("reports", deployment.source.addresses["reports"]),
+    }
+    for setting, (function, wanted) in fixed.items():
+        found = await site.read_if_supported("GuardedRemoteDeliveries", address, function)
+        if found not in (None, wanted):
+            raise _refuse(
+                f"On chain {site.chain_id}, the deliveries contract {address} has {found} as its {setting}, not "
+                f"{wanted}, and cannot change. Use its value in the file. Or remove its address from the .lock file "
+                "and `contracts` to deploy another one, which needs new consumers."
+            )

@@ -1,0 +1,43 @@
+"""The ordered list of deployment steps, which `hourglass avs`, local networks and DevKit share."""
+
+from dataclasses import dataclass
+
+from hourglass.avs.changes import Change, Note, Step
+from hourglass.avs.deployment import AvsDeployment
+from hourglass.avs.steps import contracts, eigenlayer, fees, ownership
+
+STEPS: tuple[Step, ...] = (
+    contracts.deploy_contracts,
+    ownership.assign_roles,
+    ownership.take_over_guards,
+    ownership.take_over_avs,
+    contracts.configure_state_machine,
+    fees.configure_fees,
+    eigenlayer.publish_metadata,
+    eigenlayer.create_operator_sets,
+    eigenlayer.admit_operators,
+    eigenlayer.request_tables,
+    ownership.configure_timelocks,
+    eigenlayer.await_tables,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The difference between an AVS file and the chains."""
+
+    changes: tuple[Change, ...]
+    notes: tuple[Note, ...]
+
+    def changes_on(self, chain_id: int) -> list[Change]:
+        """Return one chain's changes, in order."""
+        return [change for change in self.changes if change.chain_id == chain_id]
+
+
+async def make_plan(deployment: AvsDeployment) -> Plan:
+    """Run every step. Sends nothing. Raises ChainError, or ConfigError if the file asks for something impossible."""
+    findings = [finding for step in STEPS async for finding in step(deployment)]
+    changes = [finding for finding in findings if isinstance(finding, Change)]
+    # A timelock runs its calls as one operation, after the deployments and the handovers by former admins.
+    changes.sort(key=lambda change: change.sender == deployment.sites[change.chain_id].timelock)
+    return Plan(tuple(changes), tuple(finding for finding in findings if isinstance(finding, Note)))

@@ -1,0 +1,45 @@
+"""Steps that deploy the contracts and configure the state machine."""
+
+from hourglass.avs.changes import Change, Findings, Note, Target
+from hourglass.avs.deployment import MACHINE, AvsDeployment
+from hourglass.chain.calls import CallContract
+from hourglass.chain.create2 import FACTORY
+from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+
+
+def state_machine(deployment: AvsDeployment) -> Target:
+    """Return the state machine as the target of calls."""
+    return Target(deployment.source, MACHINE, deployment.source.addresses["state_machine"])
+
+
+async def deploy_contracts(deployment: AvsDeployment) -> Findings:
+    """Deploy each contract that has no code yet."""
+    for site in deployment.sites.values():
+        for role, creation in site.creations.items():
+            if not await site.chain.has_code(creation.address):
+                description = f"deploy {role.replace('_', ' ')} ({creation.contract}) at {creation.address}"
+                call = CallContract(FACTORY, creation.salt + creation.code)
+                yield Change(site.chain_id, description, call, None, creation.address)
+
+
+async def configure_state_machine(deployment: AvsDeployment) -> Findings:
+    """Set the aggregators, the ECDSA verifier and the maximum table age."""
+    config, site, machine = deployment.config, deployment.source, state_machine(deployment)
+    aggregators = [Address.parse(address) for address in config.aggregators]
+    if list(await machine.read("aggregators", default=())) != aggregators:
+        yield machine.change(
+            f"set the aggregators to {', '.join(config.aggregators)}", "setAggregators", aggregators
+        )
+    verifier = site.config.eigenlayer_addresses.ecdsa_verifier
+    if verifier and await machine.read("ecdsaVerifier", default=ZERO_ADDRESS) == ZERO_ADDRESS:
+        yield machine.change(f"set the ECDSA verifier to {verifier}", "setEcdsaVerifier", verifier)
+    age_s: int | None = MAX_TABLE_AGE_S
+    if await site.chain.has_code(machine.address):
+        age_s = await site.read_if_supported(MACHINE, machine.address, "maxTableAge")
+    if age_s is None:
+        yield Note(
+            site.chain_id, "The state machine is too old to limit table age: run `hourglass deploy upgrade`."
+        )
+    elif age_s != (wanted_s := config.chain.max_table_age_s):
+        yield machine.change(f"set the maximum table age to {wanted_s} s", "setMaxTableAge", wanted_s)

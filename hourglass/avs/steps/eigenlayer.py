@@ -1,0 +1,170 @@
+"""Steps that set up the AVS in EigenLayer: metadata, operator sets, admission and table generation."""
+
+from hourglass.avs.changes import Findings, Note, Target
+from hourglass.avs.config import OperatorSetConfig
+from hourglass.avs.deployment import KEYS, MANAGER, REGISTRAR, TABLE_REGISTRY, AvsDeployment, Site
+from hourglass.avs.values import CURVE_TYPES
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import WORD_BYTES, Address
+
+
+def _manager(deployment: AvsDeployment) -> Target:
+    return Target(deployment.stake, MANAGER, deployment.stake.eigenlayer("allocation_manager"))
+
+
+async def publish_metadata(deployment: AvsDeployment) -> Findings:
+    """Publish the metadata URI. EigenLayer requires this call, even with an empty URI, before the first set."""
+    config, avs = deployment.config, deployment.avs
+    if not config.operator_sets:
+        return
+    manager, uri = _manager(deployment), config.metadata_uri
+    topic = bytes(avs).rjust(WORD_BYTES, b"\0")
+    published = await manager.site.events(MANAGER, manager.address, "AVSMetadataURIUpdated", topic)
+    has_sets = any([await manager.read("isOperatorSet", (avs, entry.id)) for entry in config.operator_sets])
+    # Without a URI in the file, an adopted AVS keeps the one that it has.
+    if published[-1]["metadataURI"] != uri if published else uri or not has_sets:
+        yield manager.change(f"publish the metadata URI {uri!r}", "updateAVSMetadataURI", avs, uri)
+
+
+async def create_operator_sets(deployment: AvsDeployment) -> Findings:
+    """Create each operator set, and set its strategies and its curve."""
+    avs, site = deployment.avs, deployment.stake
+    for entry in deployment.config.operator_sets:
+        manager, key, name = _manager(deployment), (avs, entry.id), f"operator set {entry.id}"
+        wanted = [Address.parse(strategy) for strategy in entry.strategies]
+        if not await manager.read("isOperatorSet", key):
+            description = f"create {name} with the strategies {_listing(wanted)}"
+            yield manager.change(description, "createOperatorSets", avs, [(entry.id, wanted)])
+        else:
+            current = await manager.read("getStrategiesInOperatorSet", key)
+            if added := [strategy for strategy in wanted if strategy not in current]:
+                description = f"add the strategies {_listing(added)} to {name}"
+                yield manager.change(description, "addStrategiesToOperatorSet", *key, added)
+            if removed := [strategy for strategy in current if strategy not in wanted]:
+                description = f"remove the strategies {_listing(removed)} from {name}"
+                yield manager.change(description, "removeStrategiesFromOperatorSet", *key, removed)
+        if await _needs_new_slasher(manager, key):
+            yield manager.change(
+                f"make the timelock the slasher of {name}", "updateSlasher", key, site.timelock
+            )
+        keys, curve = Target(site, KEYS, site.eigenlayer("key_registrar")), CURVE_TYPES[entry.curve]
+        if not (current_curve := await keys.read("getOperatorSetCurveType", key)):
+            yield keys.change(f"use {entry.curve} keys in {name}", "configureOperatorSet", key, curve)
+        elif current_curve != curve:
+            detail = f"Operator set {entry.id} does not use {entry.curve} keys, and a curve cannot change: add a set."
+            raise ConfigError(Reason.INVALID_CONFIG, detail)
+
+
+async def _needs_new_slasher(manager: Target, key: tuple[Address, int]) -> bool:
+    """Return True if the slasher is, or will be, EigenLayer's default: the AVS's address, which may be a hot key."""
+    site, (avs, _) = manager.site, key
+    if avs == site.timelock:
+        return False
+    # EigenLayer has had slashers since release 1.9.
+    slasher = await site.read_if_supported(MANAGER, manager.address, "getSlasher", key)
+    if slasher is None or (slasher != avs and await manager.read("isOperatorSet", key)):
+        return False
+    return not any(await manager.read("getPendingSlasher", key))
+
+
+async def admit_operators(deployment: AvsDeployment) -> Findings:
+    """Update the registrar's allowlist, eject operators that were removed from it, and connect the registrar."""
+    config, site, avs = deployment.config, deployment.stake, deployment.avs
+    if not config.operator_sets:
+        return
+    if "registrar" not in site.addresses:
+        yield Note(site.chain_id, "The AVS keeps its own registrar, so `operators` has no effect.")
+        return
+    manager, registrar = _manager(deployment), Target(site, REGISTRAR, site.addresses["registrar"])
+    if await registrar.read("isOpen", default=True) != config.open_registration:
+        description = (
+            "open registration to all" if config.open_registration else "require admission to register"
+        )
+        yield registrar.change(description, "setOpen", config.open_registration)
+    wanted = [Address.parse(operator) for operator in config.operators]
+    if added := [operator for operator in wanted if not await registrar.read("isAdmitted", operator)]:
+        yield registrar.change(f"admit the operators {_listing(added)}", "setAdmitted", added, True)
+    members = {entry.id: await manager.read("getMembers", (avs, entry.id)) for entry in config.operator_sets}
+    seen = [
+        fields["operator"] for fields in await site.events(REGISTRAR, registrar.address, "OperatorAdmitted")
+    ]
+    unlisted = sorted(set(seen).union(*members.values()) - set(wanted))
+    if removed := [operator for operator in unlisted if await registrar.read("isAdmitted", operator)]:
+        yield registrar.change(
+            f"stop admitting the operators {_listing(removed)}", "setAdmitted", removed, False
+        )
+    if await manager.read("getAVSRegistrar", avs) != registrar.address:
+        yield manager.change(
+            f"use the registrar {registrar.address}", "setAVSRegistrar", avs, registrar.address
+        )
+    for operator in () if config.open_registration else unlisted:
+        if not (numbers := [number for number in members if operator in members[number]]):
+            continue
+        if operator in seen or operator in removed:
+            # An operator could void an operation that also ejects it, by leaving first. Eject it in a later one.
+            if not removed:
+                description = f"eject {operator} from the operator sets {numbers}"
+                yield manager.change(description, "deregisterFromOperatorSets", (operator, avs, numbers))
+        else:
+            yield Note(
+                site.chain_id, f"{operator} joined before admission was required, and remains a member."
+            )
+
+
+async def request_tables(deployment: AvsDeployment) -> Findings:
+    """Ask EigenLayer to generate each set's operator table and to transport it to every supported chain."""
+    site = deployment.stake
+    for entry in deployment.config.operator_sets:
+        registry = Target(site, TABLE_REGISTRY, site.eigenlayer("cross_chain_registry"))
+        key, name = (deployment.avs, entry.id), f"operator set {entry.id}"
+        calculator = Address.parse(str(deployment.config.table_calculator(entry)))
+        terms = site.timelock, entry.max_staleness_s
+        if not await registry.read("hasActiveGenerationReservation", key):
+            description = f"request operator tables for {name}"
+            yield registry.change(description, "createGenerationReservation", key, calculator, terms)
+            continue
+        # An adopted set keeps its calculator unless the file names one, because another would change every weight.
+        if entry.table_calculator and await registry.read("getOperatorTableCalculator", key) != calculator:
+            description = f"use the table calculator {calculator} for {name}"
+            yield registry.change(description, "setOperatorTableCalculator", key, calculator)
+        if tuple(await registry.read("getOperatorSetConfig", key)) != terms:
+            description = (
+                f"give {name} to the timelock, with a staleness limit of {entry.max_staleness_s:,} s"
+            )
+            yield registry.change(description, "setOperatorSetConfig", key, terms)
+
+
+async def await_tables(deployment: AvsDeployment) -> Findings:
+    """Report each operator set whose table has not reached a chain that needs it, or holds too little stake."""
+    config = deployment.config
+    needed = [(deployment.source, entry) for entry in config.operator_sets]
+    needed += [
+        (deployment.sites[chain.chain_id], config.operator_set(chain.operator_set)) for chain in config.chains
+    ]
+    for site, entry in needed:
+        stake = await _stake_in_table(site, deployment.avs, entry)
+        if stake is None or stake < entry.min_stake:
+            members = len(await _manager(deployment).read("getMembers", (deployment.avs, entry.id)))
+            state = (
+                "has no table yet"
+                if stake is None
+                else f"has {stake:,} of {entry.min_stake:,} shares in its table"
+            )
+            remedy = (
+                f"{members} operators have joined. EigenLayer's next table update will include their stake."
+            )
+            yield Note(site.chain_id, f"Operator set {entry.id} {state}. {remedy}", is_wait=True)
+
+
+async def _stake_in_table(site: Site, avs: Address, entry: OperatorSetConfig) -> int | None:
+    verifier, key = site.eigenlayer(f"{entry.curve}_verifier"), (avs, entry.id)
+    if not (timestamp := await site.read("OperatorTable", verifier, "latestReferenceTimestamp", key)):
+        return None
+    # The ECDSA verifier reverts for a table without operators.
+    totals = await site.read_if_supported("OperatorTable", verifier, "getTotalStakeWeights", key, timestamp)
+    return int(totals[0]) if totals else 0
+
+
+def _listing(addresses: list[Address]) -> str:
+    return ", ".join(map(str, addresses))

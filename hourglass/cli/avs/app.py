@@ -1,0 +1,126 @@
+"""`hourglass avs`: launches and changes an AVS from one file."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from hourglass.avs.deployment import TIMELOCK, AvsDeployment, open_deployment
+from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
+from hourglass.cli.avs.init import init
+from hourglass.cli.avs.rehearse import rehearse
+from hourglass.cli.common.arguments import KeyPassword
+from hourglass.cli.common.confirmation import YesOption, require_consent
+from hourglass.cli.common.output import Format, Output, print_wrapped, show_record
+from hourglass.cli.common.progress import await_with_progress
+
+if TYPE_CHECKING:
+    from hourglass.avs.steps import Plan
+
+app = typer.Typer()
+app.command()(init)
+
+
+@app.command()
+async def plan(file: AvsFile = DEFAULT_AVS_FILE, output: Output = Format.table) -> None:
+    """Show the difference between the AVS file and the chains, with its cost. Sends nothing, and needs no key."""
+    from hourglass.cli.avs.plan_view import print_plan, review_plan
+
+    async with open_deployment(*load_avs(file)) as deployment:
+        _, fields = await await_with_progress("Reading the chains", review_plan(deployment))
+    if output is Format.json:
+        show_record(output, fields)
+    else:
+        print_plan(fields)
+
+
+@app.command()
+async def apply(
+    file: AvsFile = DEFAULT_AVS_FILE,
+    key: Annotated[
+        Path | None,
+        typer.Option(
+            help="The paying account: a keystore, or a file with 64 hexadecimal digits. Default: `key`."
+        ),
+    ] = None,
+    password_file: KeyPassword = None,
+    network_file: Annotated[
+        Path | None,
+        typer.Option(help="The network file to write. Default: network.yaml next to the AVS file."),
+    ] = None,
+    invitation: Annotated[
+        Path | None,
+        typer.Option(help="The invitation to write. Default: invitation.yaml next to the AVS file."),
+    ] = None,
+    yes: YesOption = False,
+    output: Output = Format.table,
+) -> None:
+    """Make the chains match the AVS file, and write the network file and the operators' invitation.
+
+    The account deploys the contracts, which belong to a timelock from the start. Calls that only the owner may make are
+    written to a file for the Safe's Transaction Builder. Run the command again after the owner has signed, after the
+    timelock's delay, or after an interruption: it sends only what is missing.
+    """
+    from hourglass.chain.transactions.account import load_account
+    from hourglass.chain.transactions.account_config import KeyConfig
+    from hourglass.cli.avs import outputs
+    from hourglass.cli.avs.applying import Applier
+    from hourglass.cli.avs.plan_view import print_plan, review_plan
+
+    config, record = load_avs(file)
+    key_config = KeyConfig(file=key, password_file=password_file) if key else config.key
+    account = load_account(key_config) if key_config else None
+    network_file = network_file or file.with_name("network.yaml")
+    invitation = invitation or file.with_name("invitation.yaml")
+    async with open_deployment(config, record) as deployment:
+        outputs.read_bus_certificate(config)
+        outputs.read_network_settings(network_file, deployment)
+        applier = Applier(deployment, file, account)
+        await applier.finish_previous_run()
+        planned, fields = await await_with_progress("Reading the chains", review_plan(deployment))
+        if planned.changes:
+            print_plan(fields | {"notes": [], "waiting": []}, to_stderr=True)
+            if account is not None:
+                require_consent(f"Apply these changes, paying from {account.address}?", yes)
+        remaining = await applier.run(planned)
+        written = {}
+        if await _is_launched(deployment):
+            outputs.write_network_file(network_file, deployment)
+            outputs.write_invitation(invitation, deployment)
+            written = {"network file": str(network_file), "invitation": str(invitation)}
+    result = {"avs": str(deployment.avs), "complete": not remaining.changes, **written}
+    _show_result(
+        output, result, remaining, applier.waiting, {"sent": applier.sent, "batches": applier.batches}
+    )
+
+
+async def _is_launched(deployment: AvsDeployment) -> bool:
+    """Return True if every timelock has executed its first operation, which ends by setting the delay."""
+    return all(
+        [await site.read(TIMELOCK, site.timelock, "getMinDelay") for site in deployment.sites.values()]
+    )
+
+
+def _show_result(
+    output: Format,
+    result: dict[str, Any],
+    remaining: "Plan",
+    waiting: list[dict[str, Any]],
+    details: dict[str, Any],
+) -> None:
+    from hourglass.cli.avs.plan_view import note_fields, print_notes
+
+    notes = note_fields(remaining)
+    notes["waiting"] = waiting + notes["waiting"]
+    if output is Format.json:
+        show_record(output, result | details | notes)
+        return
+    show_record(
+        output, result | {"complete": "yes" if result["complete"] else "no", "sent": len(details["sent"])}
+    )
+    print_notes(notes)
+    if waiting:
+        print_wrapped("→ Then run `hourglass avs apply` again.")
+
+
+app.command()(rehearse)

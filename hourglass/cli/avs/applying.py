@@ -1,0 +1,129 @@
+"""Sends the transactions that the command's account may send, and hands the others to their senders."""
+
+import json
+import logging
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from hourglass.avs.changes import Change
+from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.next_calls import Turn, next_turn
+from hourglass.avs.record import record_path
+from hourglass.avs.steps import Plan, make_plan
+from hourglass.chain.calls import SigningAccount
+from hourglass.chain.safe import SafeCall, builder_file
+from hourglass.chain.transactions.nonces import NonceTracker
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.chain.transactions.spending import SpendingLimits
+from hourglass.cli.avs.outputs import write_record, write_text
+from hourglass.cli.common.log_setup import set_up_lazy_logs
+from hourglass.cli.common.output import format_timestamp
+from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.errors import ChainError, RevertedError
+from hourglass.reasons import Reason
+
+
+@dataclass(slots=True)
+class Applier:
+    """One run of `hourglass avs apply`. It keeps no state between runs except the record."""
+
+    deployment: AvsDeployment
+    avs_file: Path
+    account: SigningAccount | None
+    sent: list[dict[str, Any]] = field(default_factory=list)
+    waiting: list[dict[str, Any]] = field(default_factory=list)
+    batches: list[dict[str, Any]] = field(default_factory=list)
+    """The files written for other accounts to sign."""
+    _senders: dict[int, TransactionSender] = field(default_factory=dict)
+
+    async def finish_previous_run(self) -> None:
+        """Wait for the account's pending transactions, whose effects a plan would not see. Raises ChainError."""
+        if self.account is None:
+            return
+        set_up_lazy_logs(logging.ERROR)
+        for site in self.deployment.sites.values():
+            sender = self._senders[site.chain_id] = TransactionSender(
+                site.chain,
+                self.account,
+                timeout_s=site.config.transaction_timeout_s,
+                nonces=NonceTracker(fee_bump_after_s=site.config.transaction_patience_s),
+                spending=SpendingLimits(max_fee_gwei=site.config.max_fee_gwei),
+            )
+            label = f"Waiting for pending transactions on chain {site.chain_id}"
+            await await_with_progress(label, sender.finish_previous_run())
+
+    async def run(self, plan: Plan) -> Plan:
+        """Take every chain as far as this account can, and return the remaining plan. Raises HourglassError."""
+        await write_record(record_path(self.avs_file), self.deployment)
+        # Destination chains come first, so that they are never missing a contract once the source chain is live.
+        for site in reversed(list(self.deployment.sites.values())):
+            self._batch_file(site).unlink(missing_ok=True)
+            while changes := plan.changes_on(site.chain_id):
+                turn = await next_turn(site, changes)
+                if not self._may_send(turn):
+                    await self._hand_over(site, turn, changes)
+                    break
+                for change in turn.transactions:
+                    await self._send(site, change)
+                await write_record(record_path(self.avs_file), self.deployment)
+                plan = await make_plan(self.deployment)
+        return plan
+
+    def _may_send(self, turn: Turn) -> bool:
+        if self.account is None and turn.sender is None:
+            raise invalid_config_error(
+                f"Deploying needs an account: set `key` in {self.avs_file}, or pass --key."
+            )
+        return (
+            self.account is not None
+            and bool(turn.transactions)
+            and turn.sender in (None, self.account.address)
+        )
+
+    async def _send(self, site: Site, change: Change) -> None:
+        row = {"chain": site.chain_id, "change": change.description}
+        if any(row.items() <= earlier.items() for earlier in self.sent):
+            detail = (
+                f"On chain {site.chain_id}, the call to {change.description} was mined but had no effect."
+            )
+            raise ChainError(Reason.TRANSACTION_FAILED, detail)
+        print_note(f"On chain {site.chain_id}: {change.description}")
+        try:
+            receipt = await await_with_progress("Sending", self._senders[site.chain_id].send(change.call))
+        except RevertedError:
+            # Someone else may have sent the same deployment first, which has the same result.
+            if change.creates is None or not await site.chain.has_code(change.creates):
+                raise
+            return
+        self.sent.append(row | {"gas": receipt.gas_used, "transaction": "0x" + receipt.tx_hash.hex()})
+
+    async def _hand_over(self, site: Site, turn: Turn, changes: list[Change]) -> None:
+        if turn.ready_at:
+            text = f"The timelock holds {len(changes)} changes until {format_timestamp(turn.ready_at)}."
+            self.waiting.append({"chain": site.chain_id, "for": "timelock", "detail": text})
+            return
+        assert turn.sender is not None
+        calls = [SafeCall(change.call.to, 0, change.call.data) for change in turn.transactions]
+        actions = "; ".join(change.description for change in turn.transactions)
+        held = [
+            change.description for change in changes if change.sender == changes[0].sender == site.timelock
+        ]
+        description = f"{actions}: {'; '.join(held)}" if held else actions
+        file, now = self._batch_file(site), (await site.chain.head()).timestamp
+        write_text(
+            file, json.dumps(builder_file(site.chain_id, turn.sender, calls, description, now), indent=2)
+        )
+        self.batches.append({"chain": site.chain_id, "sender": str(turn.sender), "file": str(file)})
+        if await site.chain.has_code(turn.sender):
+            how = f"Import {file} into the Safe's Transaction Builder, and execute it."
+        else:
+            how = f"Pass that account's key with --key, or send the calls in {file} from it."
+        self.waiting.append(
+            {"chain": site.chain_id, "for": "signature", "detail": f"{turn.sender} must {actions}. {how}"}
+        )
+
+    def _batch_file(self, site: Site) -> Path:
+        return self.avs_file.with_suffix(f".{site.chain_id}.safe.json")

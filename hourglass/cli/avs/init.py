@@ -1,0 +1,131 @@
+"""`hourglass avs init`: writes a new AVS file."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import Annotated
+
+import typer
+
+from hourglass.avs.networks import CHAIN_IDS
+from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile
+from hourglass.cli.common.arguments import parse_address_argument
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import ZERO_ADDRESS
+
+PLACEHOLDER = str(ZERO_ADDRESS)
+TEMPLATE = """\
+# The desired state of the AVS. Review it with `hourglass avs plan`, and launch or change it with `hourglass avs apply`.
+
+name: my-avs
+metadata_uri: https://example.org/avs.json # the description that EigenLayer's app shows
+owner: "{owner}" # controls the timelocks; use a Safe that exists on every chain
+guardian: "{guardian}" # can stop deliveries and feeds at once, and nothing else
+timelock_delay_s: {delay}
+key:
+  file: {key} # pays for the deployments, and receives no role
+
+chain: # the state machine's chain
+{source}
+chains: # destination chains
+  - operator_set: 1
+{destination}
+
+operator_sets:
+  - id: 1
+    curve: bn254
+    strategies: ["{strategy}"]
+    min_stake: 100 ether # the least total stake, in shares
+operators: {operators} # the accounts that may register
+aggregators: {aggregators}
+creators: ["{owner}"] # the accounts that may register workflows
+
+fees:
+  phase_fee: 0.01 ether
+  submitter_bounty: 0.0001 ether
+  protocol_bps: 1000
+  stream_fee_per_second: 0.000001 ether
+  stream_gas_allowance: 0.002 ether
+
+bus:
+  url: {bus}
+"""
+
+
+class Networks(Enum):
+    """The pairs of chains whose EigenLayer addresses are built in."""
+
+    testnet = "testnet"
+    mainnet = "mainnet"
+
+
+PRESETS = {
+    Networks.testnet: ("sepolia", "base-sepolia", "0x8b29d91e67b013e855EaFe0ad704aC4Ab086a574"),
+    Networks.mainnet: ("ethereum", "base", "0x93c4b944D05dfe6df7645A86cd2206016c51564D"),
+}
+"""The source chain, the destination chain, and the stETH strategy from EigenLayer's README."""
+
+
+@dataclass(frozen=True, slots=True)
+class Draft:
+    """The values of a new AVS file."""
+
+    source: Mapping[str, object]
+    destination: Mapping[str, object]
+    strategy: str
+    owner: str = PLACEHOLDER
+    guardian: str = PLACEHOLDER
+    operators: Sequence[str] = ()
+    aggregators: Sequence[str] = field(default=(PLACEHOLDER,))
+    key: str = "deployer.key"
+    delay: str = "2d"
+    bus: str = "tls://nats.example.org:4222"
+
+    def text(self) -> str:
+        """Return the file's contents."""
+        import json
+        import textwrap
+
+        import yaml
+
+        def block(values: Mapping[str, object], indent: str) -> str:
+            return textwrap.indent(yaml.safe_dump(dict(values), sort_keys=False), indent).rstrip()
+
+        return TEMPLATE.format(
+            source=block(self.source, "  "),
+            destination=block(self.destination, "    "),
+            strategy=self.strategy,
+            owner=self.owner,
+            guardian=self.guardian,
+            operators=json.dumps(list(self.operators)),
+            aggregators=json.dumps(list(self.aggregators)),
+            key=json.dumps(self.key),
+            delay=self.delay,
+            bus=self.bus,
+        )
+
+
+def init(
+    file: AvsFile = DEFAULT_AVS_FILE,
+    networks: Annotated[
+        Networks,
+        typer.Option(help="`testnet` for Sepolia and Base Sepolia, `mainnet` for Ethereum and Base."),
+    ] = Networks.testnet,
+    owner: Annotated[str, typer.Option(help="The owner's address.", show_default=False)] = PLACEHOLDER,
+    guardian: Annotated[str, typer.Option(help="The guardian's address.", show_default=False)] = PLACEHOLDER,
+) -> None:
+    """Write an AVS file to fill in."""
+    *names, strategy = PRESETS[networks]
+    source, destination = (
+        {"chain_id": CHAIN_IDS[name], "rpc_url": f"https://{name}.example.org"} for name in names
+    )
+    owner, guardian = (str(parse_address_argument(address)) for address in (owner, guardian))
+    try:
+        with file.open("x", encoding="utf-8") as opened:
+            opened.write(Draft(source, destination, strategy, owner, guardian).text())
+    except OSError as error:
+        raise invalid_config_error(f"{file} cannot be created: {error.strerror}.") from error
+    print_note(
+        f"Wrote {file}. → Replace the zero addresses and the example URLs, then run `hourglass avs plan`."
+    )

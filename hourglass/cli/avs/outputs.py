@@ -1,0 +1,134 @@
+"""Writes the files that `hourglass avs apply` produces: the record, the network file and the invitation."""
+
+from pathlib import Path
+from typing import Any
+
+import yaml
+from pydantic import ValidationError
+
+from hourglass.avs.config import AvsChain, AvsConfig, Contracts
+from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.invitation import InvitedBus, build_invitation
+from hourglass.avs.record import ChainRecord, Record
+from hourglass.avs.steps.ownership import proposers
+from hourglass.bus.server_files import write_atomically
+from hourglass.chain.config import ConnectionConfig, EigenLayerConfig, TransactionsConfig
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.config.loading import read_raw_settings
+from hourglass.workflow.identifiers import ZERO_ADDRESS
+
+RECORD_HEADER = (
+    "# Written by `hourglass avs apply`. Keep this file in version control, next to the AVS file.\n"
+)
+INVITATION_HEADER = "# An invitation to operate this AVS. It contains no secrets.\n"
+NETWORK_HEADER = (
+    "# `hourglass avs apply` updates the endpoints and addresses in this file, and keeps other settings.\n"
+)
+SOURCE_ROLES = {"state_machine", "deliveries", "schedules", "reports", "releases", "guard"}
+REORG_MARGIN_BLOCKS = 64
+
+
+async def write_record(path: Path, deployment: AvsDeployment) -> None:
+    """Record the contracts that exist. Raises ChainError or ConfigError."""
+    chains = {site.chain_id: await _chain_record(site) for site in deployment.sites.values()}
+    avs = str(deployment.avs) if chains[deployment.source.chain_id].contracts.state_machine else None
+    record = Record(avs=avs, chains=chains)
+    _write(path, RECORD_HEADER, record.model_dump(exclude_none=True, mode="json") | {"chains": _dump(chains)})
+
+
+def _dump(chains: dict[int, ChainRecord]) -> dict[int, Any]:
+    return {chain_id: entry.model_dump(exclude_none=True, mode="json") for chain_id, entry in chains.items()}
+
+
+async def _chain_record(site: Site) -> ChainRecord:
+    roles = site.contracts.model_dump(exclude_none=True)
+    existing = {
+        role: address for role, address in roles.items() if await site.chain.has_code(site.addresses[role])
+    }
+    first_block = site.record.first_block
+    if first_block is None:
+        first_block = max(0, (await site.chain.head()).number - REORG_MARGIN_BLOCKS)
+    owners = tuple(map(str, await proposers(site))) if "timelock" in existing else ()
+    site.record = ChainRecord(contracts=Contracts(**existing), owners=owners, first_block=first_block)
+    return site.record
+
+
+def read_bus_certificate(config: AvsConfig) -> str | None:
+    """Return the text of `bus.ca_file`. Raises ConfigError if it is unreadable or holds anything but certificates."""
+    if config.bus is None or config.bus.ca_file is None:
+        return None
+    try:
+        return InvitedBus(
+            url=config.bus.url, ca_certificate=config.bus.ca_file.read_text("utf-8")
+        ).ca_certificate
+    except OSError as error:
+        raise invalid_config_error(f"`bus.ca_file`, {config.bus.ca_file}: {error.strerror}.") from error
+    except (ValidationError, UnicodeError):
+        detail = f"`bus.ca_file`, {config.bus.ca_file}, must hold PEM certificates and no private key."
+        raise invalid_config_error(detail) from None
+
+
+def write_invitation(path: Path, deployment: AvsDeployment) -> None:
+    """Write the invitation. Raises ConfigError."""
+    invitation = build_invitation(deployment, read_bus_certificate(deployment.config))
+    _write(path, INVITATION_HEADER, invitation.model_dump(exclude_none=True, mode="json"))
+
+
+def read_network_settings(path: Path, deployment: AvsDeployment) -> dict[str, Any]:
+    """Return an existing network file's settings. Raises ConfigError if the file belongs to another network."""
+    settings = (read_raw_settings(path).values if path.exists() else None) or {}
+    chain = settings.get("chain", {}) if isinstance(settings, dict) else None
+    placeholder = str(ZERO_ADDRESS)
+    own = (placeholder, str(deployment.source.addresses["state_machine"]).lower())
+    if not isinstance(chain, dict) or str(chain.get("state_machine", placeholder)).lower() not in own:
+        raise invalid_config_error(
+            f"{path} belongs to another network: move it, or pass another --network-file."
+        )
+    return dict(settings)
+
+
+def write_network_file(path: Path, deployment: AvsDeployment) -> None:
+    """Write the network file, keeping the settings that the AVS file does not determine. Raises ConfigError."""
+    config, source, before = deployment.config, deployment.source, read_network_settings(path, deployment)
+    chain = before.get("chain", {}) | _connection(source.config)
+    chain |= source.contracts.model_dump(include=SOURCE_ROLES, exclude_none=True)
+    if config.operator_sets:
+        chain["eigenlayer"] = chain.get("eigenlayer", {}) | _core_access(deployment)
+    earlier = {entry.get("chain_id"): entry for entry in before.get("chains", ())}
+    chains = [
+        earlier.get(site.chain_id, {})
+        | _connection(site.config)
+        | site.contracts.model_dump(include={"deliveries", "guard"})
+        for site in deployment.destinations
+    ]
+    settings = before | {"chain": chain, "chains": chains}
+    if config.bus and "bus" not in settings:
+        tls = {"tls": {"ca_file": str(config.bus.ca_file)}} if config.bus.ca_file else {}
+        settings["bus"] = {"url": config.bus.url, **tls}
+    if settings != before:
+        # RPC URLs often contain API keys.
+        _write(path, NETWORK_HEADER, settings, is_secret=True)
+
+
+def _connection(chain: AvsChain) -> dict[str, Any]:
+    shared = ConnectionConfig.model_fields.keys() | TransactionsConfig.model_fields.keys()
+    return chain.model_dump(include=shared, exclude_defaults=True, mode="json")
+
+
+def _core_access(deployment: AvsDeployment) -> dict[str, Any]:
+    stake = deployment.stake
+    endpoints = {} if stake is deployment.source else _connection(stake.config)
+    found = endpoints | stake.config.eigenlayer_addresses.model_dump()
+    return {name: value for name, value in found.items() if name in EigenLayerConfig.model_fields}
+
+
+def _write(path: Path, header: str, values: dict[str, Any], is_secret: bool = False) -> None:
+    write_text(path, header + yaml.safe_dump(values, sort_keys=False), is_secret)
+
+
+def write_text(path: Path, text: str, is_secret: bool = False) -> None:
+    """Replace a file atomically. Raises ConfigError(INVALID_CONFIG) if it cannot be written."""
+    try:
+        write_atomically(path, text, secret=is_secret)
+    except OSError as error:
+        raise invalid_config_error(f"{path} cannot be written: {error.strerror}.") from error

@@ -1,0 +1,80 @@
+"""Describes a plan for the terminal and as JSON."""
+
+from typing import Any
+
+import typer
+
+from hourglass.avs.changes import Change
+from hourglass.avs.costs import estimate_costs
+from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.next_calls import next_turn
+from hourglass.avs.preflight import check_applicable
+from hourglass.avs.steps import Plan, make_plan
+from hourglass.cli.common.output import format_timestamp, print_wrapped, sanitize_for_terminal
+
+
+async def review_plan(deployment: AvsDeployment) -> tuple[Plan, dict[str, Any]]:
+    """Check, plan and simulate. Return the plan and its JSON fields. Raises ConfigError or ChainError."""
+    await check_applicable(deployment)
+    plan = await make_plan(deployment)
+    chains, notes = [], note_fields(plan)
+    for site in deployment.sites.values():
+        changes = plan.changes_on(site.chain_id)
+        contracts = site.contracts.model_dump(exclude_none=True)
+        chains.append({"chain": site.chain_id, "contracts": contracts} | await _cost_fields(site, changes))
+        if changes and (ready_at := (await next_turn(site, changes)).ready_at):
+            text = f"These changes are scheduled, and can be executed from {format_timestamp(ready_at)}."
+            notes["waiting"].insert(0, {"chain": site.chain_id, "for": "timelock", "detail": text})
+    return plan, {"avs": str(deployment.avs), "complete": not plan.changes, "chains": chains} | notes
+
+
+async def _cost_fields(site: Site, changes: list[Change]) -> dict[str, Any]:
+    if not changes:
+        return {"changes": [], "gas": 0, "wei": 0, "simulated": True}
+    costs = await estimate_costs(site, changes)
+    senders = {None: "anyone", site.timelock: "timelock"}
+    rows = [
+        {"change": change.description, "by": senders.get(change.sender, str(change.sender)), "gas": gas}
+        for change, gas in zip(changes, costs.gas, strict=True)
+    ]
+    total = sum(costs.gas)
+    return {
+        "changes": rows,
+        "gas": total,
+        "wei": total * costs.gas_price_wei,
+        "simulated": costs.is_simulated,
+    }
+
+
+def note_fields(plan: Plan) -> dict[str, Any]:
+    """Return a plan's notes and waits as JSON fields."""
+    return {
+        "waiting": [{"chain": n.chain_id, "for": "table", "detail": n.text} for n in plan.notes if n.is_wait],
+        "notes": [{"chain": n.chain_id, "detail": n.text} for n in plan.notes if not n.is_wait],
+    }
+
+
+def print_plan(fields: dict[str, Any], to_stderr: bool = False) -> None:
+    """Print the fields from `review_plan` as text."""
+    lines = [f"AVS {fields['avs']}"]
+    for chain in fields["chains"]:
+        if not chain["changes"]:
+            lines.append(f"\nChain {chain['chain']} matches the file.")
+            continue
+        basis = (
+            "simulated" if chain["simulated"] else "a rough estimate, because the endpoint cannot simulate"
+        )
+        price = f"{chain['wei'] / chain['gas'] / 10**9:.3g} gwei"
+        cost = f"{chain['gas']:,} gas, about {chain['wei'] / 10**18:.2g} ether at {price} ({basis})"
+        lines.append(f"\nChain {chain['chain']}: {cost}")
+        lines += [f"  {row['gas']:>10,}  {row['by']:8}  {row['change']}" for row in chain["changes"]]
+    typer.echo(sanitize_for_terminal("\n".join(lines)) + "\n", err=to_stderr)
+    print_notes(fields)
+
+
+def print_notes(fields: dict[str, Any]) -> None:
+    """Print the notes, and the things that the AVS is waiting for."""
+    for note in fields["notes"]:
+        print_wrapped(f"! Chain {note['chain']}: {note['detail']}")
+    for wait in fields["waiting"]:
+        print_wrapped(f"Waiting on chain {wait['chain']}: {wait['detail']}")

@@ -1,0 +1,161 @@
+"""Runs two local chains that have only stand-ins for EigenLayer's contracts, and transports their operator tables."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+from hourglass.avs.deployment import KEYS, MANAGER, PERMISSIONS, TABLE_REGISTRY
+from hourglass.avs.networks import EigenLayerAddresses
+from hourglass.avs.values import CURVE_TYPES
+from hourglass.chain.codec import load_contract
+from hourglass.common.keccak import keccak
+from hourglass.errors import ChainError
+from hourglass.testing.anvil import DEFAULT_CHAIN_ID, Anvil
+from hourglass.testing.deployment import ECDSA_TABLE, PUBLISH_GAS_PER_OPERATOR, SETUP_GAS, DeploymentScript
+from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
+
+STRATEGY = Address(keccak(b"hourglass local strategy")[-ADDRESS_BYTES:])
+"""A strategy's address. The stand-ins accept any address as a strategy."""
+BN254_TABLES = "TransportedTables"
+BLOCK_INTERVAL_S = 1.0
+REFRESH_INTERVAL_S = 12 * 3_600
+"""The age at which an unchanged table is transported again. It is half of the shortest staleness limit."""
+SetKey = tuple[Address, int]
+
+
+@dataclass(slots=True)
+class Rehearsal:
+    """A stake chain and a destination chain. The first account of each transports the operator tables."""
+
+    chains: tuple[Anvil, Anvil]
+    addresses: EigenLayerAddresses
+    """The stand-ins on the stake chain. The verifiers have the same addresses on the destination chain."""
+    _transported: dict[SetKey, tuple[Any, int]] = field(default_factory=dict)
+
+    def chain_settings(self, chain: Anvil) -> dict[str, Any]:
+        """Return a chain's entry for an AVS file."""
+        names = None if chain is self.chains[0] else {"bn254_verifier", "ecdsa_verifier"}
+        eigenlayer = self.addresses.model_dump(include=names)
+        return {"chain_id": chain.chain_id, "rpc_url": chain.rpc_url, "eigenlayer": eigenlayer}
+
+    async def keep_running(self, announce: Callable[[str], None]) -> None:
+        """Mine a block every second, and transport each table that has changed, until cancelled."""
+        while True:
+            await asyncio.sleep(BLOCK_INTERVAL_S)
+            await asyncio.gather(*(chain.mine() for chain in self.chains))
+            try:
+                for avs, number in await self.transport_tables():
+                    announce(f"Transported the table of operator set {number} of {avs}.")
+            except ChainError as error:
+                announce(f"A table was not transported, and will be tried again: {error}")
+
+    async def transport_tables(self) -> list[SetKey]:
+        """Send each changed or aging table to both chains, and return its operator set. Raises ChainError."""
+        updated = []
+        for key in await self._read(TABLE_REGISTRY, "getActiveGenerationReservations", block="latest"):
+            head = await self.chains[0].request("eth_getBlockByNumber", "latest", False)
+            block = head["number"]
+            is_ecdsa = (
+                await self._read(KEYS, "getOperatorSetCurveType", key, block=block) == CURVE_TYPES["ecdsa"]
+            )
+            _, staleness_s = await self._read(TABLE_REGISTRY, "getOperatorSetConfig", key, block=block)
+            table = await (self._ecdsa_table if is_ecdsa else self._bn254_table)(key, block)
+            last, sent_at = self._transported.get(key, (None, 0))
+            if not table or (
+                last == (table, staleness_s) and int(head["timestamp"], 16) < sent_at + REFRESH_INTERVAL_S
+            ):
+                continue
+            if is_ecdsa:
+                timestamp = await self._publish_ecdsa(key, table, staleness_s)
+            else:
+                timestamp = await self._publish_bn254(key, table, staleness_s, int(block, 16))
+            self._transported[key] = (table, staleness_s), timestamp
+            updated.append(key)
+        return updated
+
+    async def _bn254_table(self, key: SetKey, block: str) -> Any:
+        info = await self._read(TABLE_REGISTRY, "calculateOperatorTable", key, block=block)
+        return info if info[1] else None
+
+    async def _ecdsa_table(self, key: SetKey, block: str) -> Any:
+        members = zip(
+            *await self._read_all(TABLE_REGISTRY, "getOperatorSetWeights", key, block=block), strict=True
+        )
+        rows = [
+            (operator, await self._read(KEYS, "getECDSAAddress", key, operator, block=block), weights)
+            for operator, weights in members
+        ]
+        return [row for row in rows if any(row[1])]
+
+    async def _publish_bn254(self, key: SetKey, info: Any, staleness_s: int, block: int) -> int:
+        timestamp, verifier = await self._next_timestamp(), Address.parse(str(self.addresses.bn254_verifier))
+        for chain in self.chains:
+            script = await DeploymentScript.for_account(chain, chain.accounts[0])
+            script.call(BN254_TABLES, verifier, SETUP_GAS, "store", key, info, timestamp, block, staleness_s)
+            await chain.request("evm_setNextBlockTimestamp", timestamp)
+            await script.run()
+        return timestamp
+
+    async def _publish_ecdsa(self, key: SetKey, rows: Any, staleness_s: int) -> int:
+        verifier = Address.parse(str(self.addresses.ecdsa_verifier))
+        for chain in self.chains:
+            script = await DeploymentScript.for_account(chain, chain.accounts[0])
+            script.call(ECDSA_TABLE, verifier, SETUP_GAS, "configureOperatorSet", key, staleness_s)
+            await script.run()
+        # This verifier dates a table by its block, and both chains need the same date.
+        timestamp = await self._next_timestamp()
+        for chain in self.chains:
+            script = await DeploymentScript.for_account(chain, chain.accounts[0])
+            gas = SETUP_GAS + PUBLISH_GAS_PER_OPERATOR * len(rows)
+            script.call(ECDSA_TABLE, verifier, gas, "publishTable", key, rows)
+            await chain.request("evm_setNextBlockTimestamp", timestamp)
+            await script.run()
+        return timestamp
+
+    async def _next_timestamp(self) -> int:
+        heads = [await chain.request("eth_getBlockByNumber", "latest", False) for chain in self.chains]
+        return max(int(head["timestamp"], 16) for head in heads) + 1
+
+    async def _read(self, contract: str, function: str, *arguments: Any, block: str) -> Any:
+        return (await self._read_all(contract, function, *arguments, block=block))[0]
+
+    async def _read_all(self, contract: str, function: str, *arguments: Any, block: str) -> tuple[Any, ...]:
+        abi = load_contract(contract)
+        to = self.addresses.key_registrar if contract == KEYS else self.addresses.cross_chain_registry
+        call = {"to": to, "data": "0x" + abi.encode_call(function, *arguments).hex()}
+        return abi.decode_result(
+            function, bytes.fromhex((await self.chains[0].request("eth_call", call, block))[2:])
+        )
+
+
+@asynccontextmanager
+async def start_rehearsal(chain_id: int = DEFAULT_CHAIN_ID) -> AsyncIterator[Rehearsal]:
+    """Start chains with this ID and the next, and deploy the stand-ins. Raises ConfigError or ChainError."""
+    async with Anvil.start(chain_id=chain_id) as stake, Anvil.start(chain_id=chain_id + 1) as destination:
+        scripts = [
+            await DeploymentScript.for_account(chain, chain.accounts[0]) for chain in (stake, destination)
+        ]
+        # Both chains have the same accounts and nonces, so the verifiers get the same addresses.
+        for script in scripts:
+            bn254, ecdsa = (
+                script.deploy(name, str(script.admin.address)) for name in (BN254_TABLES, ECDSA_TABLE)
+            )
+        controller = scripts[0].deploy(PERMISSIONS)
+        manager = scripts[0].deploy(MANAGER, controller)
+        keys = scripts[0].deploy(KEYS, manager)
+        registry = str(scripts[0].deploy(TABLE_REGISTRY, keys, [stake.chain_id, destination.chain_id]))
+        await asyncio.gather(*(script.run() for script in scripts))
+        addresses = EigenLayerAddresses(
+            bn254_verifier=str(bn254),
+            ecdsa_verifier=str(ecdsa),
+            allocation_manager=str(manager),
+            delegation_manager=str(manager),
+            permission_controller=str(controller),
+            key_registrar=str(keys),
+            cross_chain_registry=registry,
+            bn254_table_calculator=registry,
+            ecdsa_table_calculator=registry,
+        )
+        yield Rehearsal((stake, destination), addresses)
