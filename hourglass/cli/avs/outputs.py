@@ -76,7 +76,7 @@ def write_invitation(path: Path, deployment: AvsDeployment) -> None:
 
 def read_network_settings(path: Path, deployment: AvsDeployment) -> dict[str, Any]:
     """Return an existing network file's settings. Raises ConfigError if the file belongs to another network."""
-    settings = (read_raw_settings(path).values if path.exists() else None) or {}
+    settings: Any = (read_raw_settings(path).values if path.exists() else None) or {}
     chain = settings.get("chain", {}) if isinstance(settings, dict) else None
     placeholder = str(ZERO_ADDRESS)
     own = (placeholder, str(deployment.source.addresses["state_machine"]).lower())
