@@ -8,6 +8,7 @@ import asyncio
 import time
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
+from functools import cached_property
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -41,12 +42,17 @@ class CpuBudget:
         self.measured_s = 0.0
         """The total that `charging` has measured. An enclosing measurement subtracts it, so nothing counts twice."""
 
+    @cached_property
+    def _now(self) -> Callable[[], float]:
+        # Looking up the running loop costs a system call, and every message from a handler is charged.
+        return asyncio.get_running_loop().time
+
     @property
     def wait_s(self) -> float:
         """The time until more work may run."""
         if self._share >= 1:
             return 0.0
-        return max(0.0, self._repaid_at - BURST_S / self._share - asyncio.get_running_loop().time())
+        return max(0.0, self._repaid_at - BURST_S / self._share - self._now())
 
     async def turn(self) -> None:
         """Let other tasks run, and wait until the budget allows more work."""
@@ -55,12 +61,12 @@ class CpuBudget:
 
     def charge(self, seconds: float) -> None:
         """Subtract CPU time from the budget. A negative time is a refund, which cannot be saved beyond the burst."""
-        self._repaid_at = max(self._repaid_at, asyncio.get_running_loop().time()) + seconds / self._share
+        self._repaid_at = max(self._repaid_at, self._now()) + seconds / self._share
 
     @contextmanager
     def charging(self) -> Iterator[None]:
         """Measure the CPU time of the `with` block and subtract it from the budget. The block must not await."""
-        now, started = asyncio.get_running_loop().time(), self._cpu_clock()
+        now, started = self._now(), self._cpu_clock()
         try:
             yield
         finally:

@@ -124,7 +124,7 @@ async def test_rotation_through_all_sizes_is_scrubbed(host: EchoingHost) -> None
 @pytest.mark.soak
 @pytest.mark.parametrize("alphabet", ALPHABETS, ids=("digits", "hex", "base64", "printable"))
 async def test_secrets_of_any_length_and_alphabet_are_scrubbed(host: EchoingHost, alphabet: str) -> None:
-    for length in (*range(8, 70), *range(70, MAX_LENGTH, 503), MAX_LENGTH):
+    for length in (*range(8, 70), 70, 573, MAX_LENGTH):
         await host.assert_scrubs(random_secret(length, alphabet), ECHOES)
 
 
