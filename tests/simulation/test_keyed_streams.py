@@ -1,11 +1,30 @@
-"""A keyed stream on the in-memory network."""
+"""A keyed stream on the in-memory network, and in the simulator."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import Any
 
 import pytest
 from simulation.test_five_types import until
 from simulation.test_replay import running
 
+from aggregator.attempt.tree_recovery import TreeRecovery
+from aggregator.streams import Streams
 from hourglass import Context, Workflow
+from hourglass.certificate import keyed_reduction
 from hourglass.cli.executions.recorder import record
+from hourglass.devtools.simulator import workflows
+from hourglass.devtools.simulator.network import SimulatedNetwork
+from hourglass.devtools.simulator.plan import (
+    NONE,
+    FaultKind,
+    Plan,
+    choose_byzantine_aggregators,
+    choose_byzantine_operators,
+    generate_stakes,
+)
+from hourglass.devtools.simulator.simulate import run_scenario, simulate, wait_until_ended
 from hourglass.replay.findings import ReplayVerdict
 from hourglass.replay.new_code import rerun
 from hourglass.testing.fakes.bus import MemoryBus
@@ -58,3 +77,78 @@ async def test_more_keys_than_declared_are_refused() -> None:
             lambda: any(b"`max_keys` is 2" in message.data for message in responses.messages),
             "an operator has refused",
         )
+
+
+# ── In the simulator ──────────────────────────────────────────────────────────────────────────────────
+
+LIES = Plan(4, 2, 3, frozenset({FaultKind.OPERATOR_LIES, FaultKind.AGGREGATOR_LIES}))
+HOSTILE_SEEDS = [
+    seed
+    for seed in range(0, 200, 4)  # these begin with the replaced workflow
+    if choose_byzantine_aggregators(LIES, seed)
+    and choose_byzantine_operators(LIES, seed, generate_stakes(LIES, seed))
+]
+
+
+@pytest.fixture
+def served(monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[bytes, set[int]]]:
+    """Make the simulator run the keyed stream. Yield the ticks for which each aggregator had a tree to serve."""
+    ticks, publish = defaultdict[bytes, set[int]](set), Streams.publish
+
+    async def note(streams: Streams, terms: Any, decision: Any, tree: Any = None) -> None:
+        assert tree.root == decision.result[-32:]
+        ticks[terms.me].add(decision.slot.tick)
+        await publish(streams, terms, decision, tree)
+
+    monkeypatch.setattr(Streams, "publish", note)
+    monkeypatch.setattr(workflows, "_all_phase_types_workflow", lambda: workflows.keyed_workflow().workflow)
+    workflows.main_workflows.cache_clear()
+    yield ticks
+    workflows.main_workflows.cache_clear()
+
+
+@pytest.mark.parametrize("derives", [True, False], ids=["from observations", "from signers"])
+def test_every_aggregator_serves_every_tick_also_after_a_restart(
+    served: dict[bytes, set[int]], monkeypatch: pytest.MonkeyPatch, derives: bool
+) -> None:
+    async def script(network: SimulatedNetwork) -> None:
+        for node in network.nodes:
+            node.start()
+        execution = await network.execute()
+        while len(served) < 2 or not all(2 in ticks for ticks in served.values()):
+            await asyncio.sleep(0.1)
+        served.clear()
+        for node in network.aggregators:
+            node.kill(1.0)
+        await wait_until_ended(network, [execution])
+
+    if not derives:
+        monkeypatch.setattr(TreeRecovery, "try_observations", lambda *_: False)
+    outcome = run_scenario(Plan(operators=4, aggregators=2, phases=1, faults=NONE), 0, script)
+    assert outcome.ok, outcome.violations
+    assert [*served.values()] == [{1, 2, 3}] * 2
+
+
+def test_keyed_ticks_withstand_the_adversary(served: dict[bytes, set[int]]) -> None:
+    for seed in HOSTILE_SEEDS[:2]:
+        served.clear()
+        assert simulate(LIES, seed).violations == ()
+        assert served
+
+
+@pytest.mark.usefixtures("served")
+@pytest.mark.parametrize(
+    ("name", "broken", "symptom"),
+    [
+        ("quorum_reached", lambda *_: True, "no quorum has observed the key"),
+        ("sorted", lambda indices, key: [max(indices, key=key)], "the range of honest observations"),
+    ],
+    ids=["no quorum per key", "maximum"],
+)
+def test_the_oracle_catches_a_broken_reduction(
+    monkeypatch: pytest.MonkeyPatch, name: str, broken: Any, symptom: str
+) -> None:
+    monkeypatch.setattr(keyed_reduction, name, broken, raising=False)
+    assert any(
+        symptom in violation for seed in HOSTILE_SEEDS for violation in simulate(LIES, seed).violations
+    )

@@ -16,6 +16,7 @@ from hourglass.cli.common.output import Format, Output, print_rows
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.local.dev import SHUTDOWN_GRACE_S
+from hourglass.workflow.observation_limits import keys_that_fit
 
 app = typer.Typer()
 
@@ -168,6 +169,13 @@ def stream(
             help="Number of ticks to simulate for the memory measurement (about 150 per second).",
         ),
     ] = 10_000,
+    keys: Annotated[
+        str | None,
+        typer.Option(
+            help="Comma-separated numbers of keys. Measures one keyed stream of each size, and nothing else."
+        ),
+    ] = None,
+    operators: Annotated[int, typer.Option(min=3, max=25, help="Number of operators.")] = 5,
     output: Output = Format.table,
 ) -> None:
     """Measure the latency and cost of streams that produce one value per second, on a local network.
@@ -177,8 +185,18 @@ def stream(
     nodes' Python objects during one long stream, simulated on virtual time.
     """
     bench = _import_benchmark("stream")
+    if keys is not None:
+        sizes, room = _parse_int_list(keys), keys_that_fit(operators)
+        if not all(1 <= size <= room for size in sizes):
+            raise typer.BadParameter(
+                f"{operators} operators have room for 1 to {room} keys.", param_hint="--keys"
+            )
+        keyed = bench.measure_keyed(sizes, seconds, block_time, operators)
+        _run_and_show(output, "Streams", "Streaming on a local network", keyed)
+        return
     rows = _run_benchmark(
-        "Streaming on a local network", bench.measure(_parse_int_list(streams), seconds, block_time)
+        "Streaming on a local network",
+        bench.measure(_parse_int_list(streams), seconds, block_time, operators),
     )
     with show_progress("Streaming on virtual time"):
         rows += bench.memory_rows(ticks)

@@ -40,7 +40,9 @@ async def start_bench_network(
         for name, text in code.items():
             (folder / f"{name}.py").write_text(text, "utf-8")
         specs = tuple(f"{folder / name}.py:{name}" for name in code)
-        plans = tuple(OperatorPlan(f"operator-{n + 1}", WEIGHTS[n], specs) for n in range(operators))
+        plans = tuple(
+            OperatorPlan(f"operator-{n + 1}", WEIGHTS[n % len(WEIGHTS)], specs) for n in range(operators)
+        )
         async with (
             start_local(NetworkPlan(plans, **plan), prepare=prepare) as network,
             open_silent_payer(load_network(network.network_file)) as payer,

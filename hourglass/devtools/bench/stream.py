@@ -30,6 +30,7 @@ from hourglass.testing.anvil import Anvil
 from hourglass.testing.local_network import LocalNetwork
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
+from hourglass.workflow.keyed.keys import parse_chosen_keys
 
 WORKFLOW = """\
 from hourglass import Context, Workflow, stake_weighted_median
@@ -46,6 +47,21 @@ async def price(ctx: Context) -> int:
 async def agree(ctx: Context) -> int:
     return 500_100
 """
+KEYED_WORKFLOW = """\
+from random import randrange
+
+from hourglass import Context, Workflow
+
+keyed = Workflow("bench-keyed")
+PRICES = {{f"T{{number:04}}/USD": 10**8 * (number + 1) for number in range({keys})}}
+
+
+@keyed.continuous(operator_set=1, threshold="66.67%", timeout=86_400, interval=1, keep="latest", max_keys={keys})
+async def prices(ctx: Context) -> dict[str, int]:
+    return {{key: price + randrange(10**5) for key, price in PRICES.items()}}
+"""
+"""A keyed stream in which the operators' values all differ, so that no sort finds them in order."""
+READ_KEY = "T0000/USD"
 WARM_UP_S = 10
 """Time allowed for nodes to load operator tables and for every stream to produce values."""
 PHASE_ROUNDS = 10
@@ -55,14 +71,28 @@ GAS_TIMEOUT_S = 60.0
 PRICE = PhaseIndex(0)
 
 
-async def measure(streams: list[int], seconds: int, block_s: int) -> list[dict[str, Any]]:
+async def measure(streams: list[int], seconds: int, block_s: int, operators: int) -> list[dict[str, Any]]:
     """Return rows for each number of concurrent streams, each kind of feed update, and each number of phases."""
-    async with _start_bench("ticker", block_s) as bench:
+    async with _start_bench("ticker", WORKFLOW, operators, block_s) as bench:
         await _sync_chain_clock(bench.network.anvil, block_s)
         rows = [await bench.measure_streams(number, seconds) for number in sorted(streams)]
         rows += await bench.measure_feed_updates()
-    async with _start_bench("single", 0) as bench:
+    async with _start_bench("single", WORKFLOW, operators, 0) as bench:
         return rows + [await bench.measure_phases(number) for number in sorted(streams)]
+
+
+async def measure_keyed(keys: list[int], seconds: int, block_s: int, operators: int) -> list[dict[str, Any]]:
+    """Return a row for one keyed stream with each number of keys."""
+    rows = []
+    for number in sorted(keys):
+        async with _start_bench("keyed", KEYED_WORKFLOW.format(keys=number), operators, block_s) as bench:
+            await _sync_chain_clock(bench.network.anvil, block_s)
+            bench.keys = number
+            rows.append(
+                await bench.measure_streams(1, seconds)
+                | {"": f"{number:,} keys a second, {operators} operators"}
+            )
+    return rows
 
 
 def memory_rows(ticks: int) -> list[dict[str, Any]]:
@@ -80,9 +110,9 @@ def memory_rows(ticks: int) -> list[dict[str, Any]]:
 
 
 @asynccontextmanager
-async def _start_bench(name: str, block_s: int) -> AsyncIterator["_Bench"]:
-    """Start a network and register the named workflow from `WORKFLOW`."""
-    async with start_bench_network({name: WORKFLOW}, block_s=block_s or None) as (network, payer):
+async def _start_bench(name: str, code: str, operators: int, block_s: int) -> AsyncIterator["_Bench"]:
+    """Start a network and register the named workflow from this code."""
+    async with start_bench_network({name: code}, operators, block_s=block_s or None) as (network, payer):
         yield _Bench(
             network, payer, await require_latest_workflow(payer.chain, payer.address, f"bench-{name}")
         )
@@ -110,6 +140,8 @@ class _Bench:
     network: LocalNetwork
     payer: Payer
     registered: RegisteredWorkflow
+    keys: int = 0
+    """The number of keys in each tick, or 0 for a stream of single values."""
     started: int = 0
     updated_at: int = 0
     """Timestamp of the feed's latest value."""
@@ -118,7 +150,10 @@ class _Bench:
         """Measure `number` concurrent streams while a client follows the first stream."""
         new = range(self.started, number)
         await asyncio.gather(
-            *(start_execution(self.payer, "bench-ticker", _stream_payload(stream)) for stream in new)
+            *(
+                start_execution(self.payer, self.registered.definition.name, _stream_payload(stream))
+                for stream in new
+            )
         )
         self.started = max(self.started, number)
         await asyncio.sleep(WARM_UP_S)
@@ -134,7 +169,7 @@ class _Bench:
             median_ms=round(statistics.median(latencies_ms)),
             p99_ms=round(statistics.quantiles(latencies_ms, n=100, method="inclusive")[98]),
             missed=_format_missed_share(certified, due),
-            **self._cpu_ms_per_value_since(used, certified),
+            **self._cpu_ms_per_value_since(used, certified * max(1, self.keys)),
         )
 
     async def measure_phases(self, number: int) -> dict[str, Any]:
@@ -160,7 +195,10 @@ class _Bench:
 
     def _cpu_ms_per_value_since(self, before: dict[str, float], values: int) -> dict[str, float]:
         """Return the mean CPU time per value of an agent and of an aggregator since `before`."""
-        return {kind: round((now - before[kind]) / max(1, values), 1) for kind, now in self._cpu_ms().items()}
+        digits = 4 if self.keys else 1
+        return {
+            kind: round((now - before[kind]) / max(1, values), digits) for kind, now in self._cpu_ms().items()
+        }
 
     async def _measure_proof_latencies(self, seconds: int) -> list[float]:
         """Return the latency from each value's timestamp to its verified proof, in milliseconds of system time."""
@@ -175,7 +213,8 @@ class _Bench:
     def _iter_verified_proofs(self) -> Any:
         sources = Sources(self.payer.network.aggregators)
         connection = Connection(self.payer.chain, None, SAMPLE_S, sources=sources)
-        return verified_proofs(connection, self.registered, PRICE, _stream_payload(0))
+        keys = parse_chosen_keys([READ_KEY]) if self.keys else None
+        return verified_proofs(connection, self.registered, PRICE, _stream_payload(0), keys=keys)
 
     async def _fetch_all_latest_values(self) -> list[dict[str, Any]]:
         return [await asyncio.to_thread(self._fetch_latest_value, stream) for stream in range(self.started)]

@@ -5,7 +5,7 @@ The oracle checks honest operators' signatures. This module checks their journal
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import message_hash
@@ -156,6 +156,8 @@ class InvariantChecker:
         """Check a message published by an honest operator."""
         self.counts.messages += 1
         message = decode(data)
+        if isinstance(message, Attestation):
+            message = replace(message, values=None)  # They are not signed.
         if isinstance(message, Observation | Attestation):
             self.check_signature(message)
         if isinstance(message, Attestation):

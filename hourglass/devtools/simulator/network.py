@@ -365,6 +365,7 @@ class SimulatedNetwork:
             )
             config = _agent_config(self.destination_chain is not None, is_committed)
             handlers = Handlers(performer, config.handler_timeout_s)
+            self.checker.oracle.attach_values[keys.account.address] = handlers.keyed_ticks.attach_values
             connections = Connections(
                 chain, bus, signer, handlers, MemoryMailbox(chain), initiators=MemoryInitiators(chain)
             )

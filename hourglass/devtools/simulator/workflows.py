@@ -103,6 +103,25 @@ def stream_workflow() -> CompiledWorkflow:
 
 
 @cache
+def keyed_workflow() -> CompiledWorkflow:
+    """Return a workflow with one short keyed stream. Operators often lack one of its keys."""
+    workflow = Workflow("board")
+
+    @workflow.continuous(
+        operator_set=ECDSA_SET,
+        threshold="66.67%",
+        timeout=STREAM_S,
+        interval=STREAM_INTERVAL_S,
+        keep="latest",
+    )
+    async def keyed(ctx: Context) -> dict[str, int]:
+        seen = noisy_observation(ctx.operator, ctx.payload)
+        return {"price": seen, "0x" + "ab" * WORD_BYTES: -seen} | ({"flaky": seen} if seen % 4 else {})
+
+    return _compile(workflow)
+
+
+@cache
 def event_triggered_workflow() -> CompiledWorkflow:
     """Return the workflow that an event triggers. Its second phase can be signed speculatively."""
     workflow = Workflow("reaction")
@@ -156,6 +175,7 @@ def all_workflows() -> tuple[CompiledWorkflow, ...]:
         scheduled_workflow(),
         insurable_workflow(),
         stream_workflow(),
+        keyed_workflow(),
         event_triggered_workflow(),
         upstream_workflow(),
         downstream_workflow(),

@@ -18,6 +18,7 @@ from hourglass.devtools.simulator.workflows import (
     CompiledWorkflow,
     downstream_workflow,
     event_triggered_workflow,
+    keyed_workflow,
     stream_workflow,
     upstream_workflow,
 )
@@ -57,6 +58,7 @@ class Workload(Enum):
     FALSE_EVENT = "an execution triggered by an event that never happened"
     AFTER = "two phases after the creator's upstream execution"
     THIRD_PARTY_AFTER = "an execution triggered by a third party's upstream execution or by a fake result"
+    KEYED_STREAM = "the creator's keyed stream"
 
 
 @dataclass(slots=True)
@@ -78,6 +80,8 @@ class Workloads:
         chosen = set(self.chosen)
         if chosen & {Workload.STREAM, Workload.THIRD_PARTY_STREAM}:
             self._send(self.creator, RegisterWorkflow(stream_workflow().definition))
+        if Workload.KEYED_STREAM in chosen:
+            self._send(self.creator, RegisterWorkflow(keyed_workflow().definition))
         if chosen & {Workload.EVENT, Workload.FALSE_EVENT}:
             self.ledger.emitters[EVENT_EMITTER] = MOVED_TOPIC
             self._create_schedule(event_triggered_workflow(), ChainEvent(EVENT_EMITTER, (MOVED_TOPIC,)))
@@ -104,6 +108,8 @@ class Workloads:
                 self._execute(self.creator, stream_workflow(), word)
             case Workload.THIRD_PARTY_STREAM:
                 self._execute(self.third_party, stream_workflow(), word)
+            case Workload.KEYED_STREAM:
+                self._execute(self.creator, keyed_workflow(), word)
             case Workload.EVENT:
                 self._send(self.third_party, CallContract(EVENT_EMITTER, word))
             case Workload.FALSE_EVENT:

@@ -22,6 +22,7 @@ from hourglass.devtools.simulator.adversary.coalition import (
     encode_outgoing,
     observation_slot_for,
 )
+from hourglass.devtools.simulator.adversary.keyed import falsify_keyed_observation
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliverResult
 from hourglass.extensions.schedules.contracts.port import StartOccurrence
@@ -214,6 +215,7 @@ class ByzantineAggregator:
             return None
         chosen = self.random.sample(honest, max(1, len(honest) - self.random.randint(0, 2)))
         extreme = chosen[0].value[:-8] + self.random.choice((bytes(8), b"\xff" * 8))
+        extreme = falsify_keyed_observation(chosen[0].value, self.random) or extreme
         chosen += [SignedObservation(operator, extreme, b"") for operator in coalition.operators]
         terms = request.operator_set, request.inputs_hash
         proposal = Proposal(own, *terms, tuple(chosen), self.account.address, b"", request.certified)

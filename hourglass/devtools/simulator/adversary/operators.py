@@ -15,6 +15,7 @@ from hourglass.devtools.simulator.adversary.coalition import (
     corrupt_result,
     encode_outgoing,
 )
+from hourglass.devtools.simulator.adversary.keyed import FALSE_VALUES, falsify_keyed_observation
 from hourglass.workflow import abi
 from messages.fields import BLS_SIGNATURE_BYTES
 from messages.types import Attestation, Observation
@@ -68,13 +69,15 @@ class ByzantineOperator:
                 mutated, plays = self.coalition.mutate_message(subject, data)
                 self.trace(", ".join(map(str, plays)))
                 return mutated if tactic is Tactic.MUTATE else [(subject, data), *mutated]
+            case Tactic.COLLUDE, Attestation(values=bytes()) as signed:
+                return encode_outgoing(replace(signed, values=FALSE_VALUES))
             case Tactic.COLLUDE, Attestation() as signed:
                 return encode_outgoing(self._replace_value(signed, corrupt_result(signed.result)))
             case Tactic.COLLUDE, Observation() as observed:
-                # The last word is the value, also in a tick's observation.
-                return encode_outgoing(
-                    self._replace_value(observed, observed.observation.value[:-32] + _encode_word(10**30))
-                )
+                value = observed.observation.value
+                # Unless the stream is keyed, the last word is the value, also in a tick's observation.
+                false = falsify_keyed_observation(value, self.random) or value[:-32] + _encode_word(10**30)
+                return encode_outgoing(self._replace_value(observed, false))
             case Tactic.CANCEL, Attestation() as signed if len(signed.signature) == BLS_SIGNATURE_BYTES:
                 return encode_outgoing(self._shift_signature(signed))
             case Tactic.FLOOD, (Attestation() | Observation()) as response:

@@ -18,12 +18,14 @@ from hourglass.chain.tasks.values import TaskHash
 from hourglass.common.keccak import keccak
 from hourglass.devtools.simulator.oracle.causes import check_cause, is_authorized
 from hourglass.devtools.simulator.oracle.history import ChainHistory, RecordedBlock
+from hourglass.devtools.simulator.oracle.keyed import HEADER_BYTES, check_keyed_observation, check_keyed_root
 from hourglass.devtools.simulator.oracle.values import (
     AWAITED_DELIVERIES,
     TickTimetable,
     claimed_ticks,
     computed_result,
     decode_trailing_int,
+    is_keyed,
     tick_header,
 )
 from hourglass.devtools.simulator.workflows import is_plausible_observation
@@ -109,6 +111,8 @@ class Oracle:
     """The operators that have enabled the `committed_to_judge` setting. They must never sign conflicting results in
     different rounds, even after losing their journal.
     """
+    attach_values: dict[Address, Callable[[Attestation], Attestation]] = field(default_factory=dict)
+    """For each operator, a function that adds the values that it claims to be behind a keyed tick's root."""
     _known: set[Signed] = field(default_factory=set)
     _observations: dict[ObservationSlot, list[Observation]] = field(default_factory=lambda: defaultdict(list))
     _attestations: dict[ObservationSlot, list[Attestation]] = field(default_factory=lambda: defaultdict(list))
@@ -345,6 +349,8 @@ class Oracle:
     ) -> str | None:
         """Check an observation, or the median of a quorum's observations."""
         if isinstance(signed, Observation):
+            if is_keyed(phase):
+                return check_keyed_observation(signed.observation.value, execution.payload)
             number = decode_trailing_int(signed.observation.value)
             return (
                 None
@@ -363,6 +369,15 @@ class Oracle:
         pinned = signed.operator_set, signed.reference_timestamp
         if not self._is_quorum(state, pinned, (observation.operator for observation in observed), phase):
             return "no quorum has observed"
+        if is_keyed(phase):
+            if signed.result[HEADER_BYTES:-32] != state.workflows[execution.workflow_id].definition_hash:
+                return "the workflow has another definition hash"
+            return check_keyed_root(
+                signed.result[-32:],
+                self.attach_values[signed.operator](signed).values,
+                [(one.operator, one.observation.value) for one in observed],
+                lambda honest: self._is_quorum(state, pinned, honest, phase),
+            )
         numbers = [decode_trailing_int(observation.observation.value) for observation in observed]
         if not min(numbers) <= decode_trailing_int(signed.result) <= max(numbers):
             return f"{decode_trailing_int(signed.result)} is outside the range of honest observations"
@@ -388,7 +403,9 @@ class Oracle:
         if isinstance(signed, Observation):
             return "operators must not sign observations of a whole series"
         try:
-            total, values = claimed_ticks(phase, ticks, signed.result)
+            total, values = claimed_ticks(
+                phase, ticks, signed.result, state.workflows[execution.workflow_id].definition_hash
+            )
         except ValueError as error:
             return f"the series is malformed: {error}"
         if total != ticks.total:

@@ -57,16 +57,22 @@ def computed_result(name: str, payload: bytes, dependencies: Mapping[str, bytes 
     return abi.encode(["int256"], [number])
 
 
+def is_keyed(phase: PhaseDefinition) -> bool:
+    """Return True if the phase is a keyed stream."""
+    return b"values=keyed " in phase.metadata
+
+
 def tick_header(phase: PhaseDefinition, ticks: TickTimetable, tick: int) -> bytes:
     """Return the bytes with which a tick's encoded value should start.
 
     For a stream, these bytes hold the tick's timestamp. For a series, they hold a stop flag that is not set.
     """
-    return b"\2" + ticks.timestamp(tick).to_bytes(8, "big") if phase.is_stream else b"\0"
+    tag = b"\4" if is_keyed(phase) else b"\2"
+    return tag + ticks.timestamp(tick).to_bytes(8, "big") if phase.is_stream else b"\0"
 
 
 def claimed_ticks(
-    phase: PhaseDefinition, ticks: TickTimetable, result: bytes
+    phase: PhaseDefinition, ticks: TickTimetable, result: bytes, definition_hash: bytes
 ) -> tuple[int, dict[int, bytes]]:
     """Decode the result of a CONTINUOUS phase. Return the number of ticks, and the value that operators must have
     signed for each included tick.
@@ -75,7 +81,8 @@ def claimed_ticks(
     """
     if phase.is_stream:
         total, count, timestamp, value = abi.decode(LATEST_VALUE_ABI, result)
-        signed = b"\2" + timestamp.to_bytes(8, "big") + count.to_bytes(4, "big") + value
+        tag, definition = (b"\4", definition_hash) if is_keyed(phase) else (b"\2", b"")
+        signed = tag + timestamp.to_bytes(8, "big") + count.to_bytes(4, "big") + definition + value
         return total, {(timestamp - ticks.first_at) // ticks.interval_s + 1: signed} if count else {}
     total, count, stopped, bitmap, values = abi.decode(SERIES_ABI, result)
     numbers = [bit + 1 for bit in range(bitmap.bit_length()) if bitmap >> bit & 1]
