@@ -41,6 +41,7 @@ def test_every_source_is_named_and_every_named_source_is_there() -> None:
     assert libraries - named() == set()
     helpers = {
         "local/Proxy.sol",
+        "local/Timelock.sol",
         "interfaces/IBN254CertificateVerifier.sol",
         "interfaces/ICertificateVerifier.sol",
         "interfaces/IECDSACertificateVerifier.sol",
