@@ -42,8 +42,9 @@ def test_a_command_has_the_options_of_its_context_and_output_last(network: Path)
         return context.explicit_file, context.network.chain.chain_id, schedule, output
 
     run = wrap_command(pause)
-    assert [*inspect.signature(run).parameters] == ["schedule", "key", "password_file", "network", "output"]
-    given = {"schedule": "0x1", "key": None, "password_file": None, "network": network, "output": "json"}
+    account = ["key", "password_file", "safe", "safe_dir"]
+    assert [*inspect.signature(run).parameters] == ["schedule", *account, "network", "output"]
+    given = {"schedule": "0x1", **dict.fromkeys(account), "network": network, "output": "json"}
     assert run(**given) == (network, 7, "0x1", "json")
 
 
