@@ -79,6 +79,7 @@ nav:
           - developers/run-a-service.md
           - developers/act-on-results.md
           - developers/streams.md
+          - developers/keyed-streams.md
           - developers/other-chains.md
           - developers/pay-for-gas.md
           - developers/approvals.md

@@ -1,0 +1,69 @@
+"""The guide docs/developers/keyed-streams.md, with its workflow published as a sandboxed release."""
+
+import asyncio
+import json
+from pathlib import Path
+
+import pytest
+from commands import local_network
+from guides import blocks, done
+
+from hourglass import key_id
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.sending import open_silent_payer
+from hourglass.cli.project.new import write_project
+from hourglass.client import Client, Streamed
+from hourglass.project.workflow_files import load_workflow
+
+GUIDE = "docs/developers/keyed-streams.md"
+LIST_STREAM = """
+
+@service.continuous(operator_set=1, threshold="66.67%", timeout="1h", interval="1s", keep="latest", reduce=majority)
+async def depth(ctx: Context) -> list[int]:
+    return [1, -2]
+"""
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(400)
+def test_a_released_keyed_stream_reaches_the_command_and_the_client(tmp_path: Path) -> None:
+    project = tmp_path / "perps"
+    write_project(project, "blank")
+    program = blocks(GUIDE, "python")[0].replace("perps = ", "service = ").replace("@perps", "@service")
+    program = program.replace("351_020}", '351_020, "broken": 1.5}').replace(
+        "Workflow\n", "Workflow, majority\n", 1
+    )
+    (project / "workflow.py").write_text(program + LIST_STREAM, "utf-8")
+    _, execute, read_all, read_one = blocks(GUIDE, "sh")[0].splitlines()
+    with local_network(project, operators=3) as shell:
+        done(shell, "hourglass release publish")
+        assert "room for 2,000 keys" in done(shell, "hourglass workflow validate workflow.py -o json")
+        done(shell, execute)
+        everything = json.loads(done(shell, f"{read_all} --phase prices --once -o json"))
+        assert everything["values"] == {
+            "BTC/USD": {"value": "9512345", "confidence": "0"},
+            "ETH/USD": {"value": "351020", "confidence": "0"},
+        }
+        printed = done(shell, f"{read_one} --key broken --phase prices --once")
+        assert "BTC/USD  9,512,345 ± 0" in printed
+        assert "broken  no value in this tick" in printed
+        assert json.loads(done(shell, f"{read_all} --phase depth --once -o json"))["value"] == ["1", "-2"]
+        network, workflow = (
+            load_network(shell.network_file),
+            load_workflow(f"{project / 'workflow.py'}:service"),
+        )
+
+        async def read() -> Streamed[dict[str, int]]:
+            async with open_silent_payer(network) as payer:
+                chain, creator = network.chain, str(payer.address)
+            async with Client(chain.rpc_url, chain.state_machine, aggregators=network.aggregators) as client:
+                async for update in client.stream(
+                    workflow, workflow.phases[0], keys=["ETH/USD"], creator=creator
+                ):
+                    return update
+            raise AssertionError("the stream ended")
+
+        update = asyncio.run(read())
+    assert (update.value, update.confidence) == ({"ETH/USD": 351_020}, {"ETH/USD": 0})
+    assert [one.id for one in StreamProof.decode(update.proof).keyed] == [key_id("ETH/USD")]
