@@ -102,9 +102,9 @@ SECTIONS = (
     Section("RemoteFixedCall", ("consumers/RemoteFixedCall.sol", *CONSUMER), "FixedCall"),
     Section("WorkflowStarter", ("consumers/WorkflowStarter.sol", *CONSUMER)),
     Section("RemoteWorkflowStarter", ("consumers/RemoteWorkflowStarter.sol", *CONSUMER), "WorkflowStarter"),
-    Section("Freezer", ("services/Freezer.sol", *CONSUMER)),
-    Section("Governor", ("services/Governor.sol", *CONSUMER)),
-    Section("Treasury", ("services/Treasury.sol", *CONSUMER)),
+    Section("Freezer", ("services/GuardedFreezer.sol", *CONSUMER)),
+    Section("Governor", ("services/GuardedGovernor.sol", *CONSUMER)),
+    Section("Treasury", ("services/GuardedTreasury.sol", *CONSUMER)),
     Section("LoadPricer", ("adapters/LoadPricer.sol", "interfaces/IFeePricer.sol")),
     Section("EquivocationJudge", ("adapters/EquivocationJudge.sol",)),
 )

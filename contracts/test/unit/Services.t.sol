@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-import {Freezer} from "../../src/services/Freezer.sol";
-import {Governor} from "../../src/services/Governor.sol";
+import {Freezer, Freezing} from "../../src/services/Freezer.sol";
+import {Governing, Governor} from "../../src/services/Governor.sol";
 import {Vault} from "../../src/services/local/Vault.sol";
 import {PlaysDeliveries} from "../support/PlaysDeliveries.sol";
 
@@ -27,7 +27,7 @@ contract ServicesTest is PlaysDeliveries {
         Freezer freezer = _freezer();
         freezer.onResult(_certified(abi.encodePacked(ALICE)));
         vm.assertTrue(coin.isFrozen(ALICE), "frozen");
-        vm.expectRevert(abi.encodeWithSelector(Freezer.MostOfTheDay.selector, 1));
+        vm.expectRevert(abi.encodeWithSelector(Freezing.MostOfTheDay.selector, 1));
         freezer.onResult(_certified(abi.encodePacked(BOB)));
 
         freezer.thaw(ALICE, true);
@@ -39,9 +39,9 @@ contract ServicesTest is PlaysDeliveries {
         vm.assertTrue(coin.isFrozen(BOB), "of the next day");
 
         vm.prank(BOB);
-        vm.expectRevert(abi.encodeWithSelector(Freezer.NotTheOwner.selector, BOB));
+        vm.expectRevert(abi.encodeWithSelector(Freezing.NotTheOwner.selector, BOB));
         freezer.thaw(BOB, true);
-        vm.expectRevert(abi.encodeWithSelector(Freezer.NotAnAccount.selector, abi.encode(BOB)));
+        vm.expectRevert(abi.encodeWithSelector(Freezing.NotAnAccount.selector, abi.encode(BOB)));
         freezer.onResult(_certified(abi.encode(BOB)));
     }
 
@@ -77,19 +77,19 @@ contract ServicesTest is PlaysDeliveries {
         Governor governor = _governor();
         bytes memory data = abi.encodeCall(coin.mint, (BOB, 5));
         vm.prank(BOB);
-        vm.expectRevert(abi.encodeWithSelector(Governor.TooFewVotes.selector, 50, 40));
+        vm.expectRevert(abi.encodeWithSelector(Governing.TooFewVotes.selector, 50, 40));
         governor.propose(data, 1 hours);
         vm.prank(ALICE);
         uint256 id = governor.propose(data, 1 hours);
 
-        vm.expectRevert(abi.encodeWithSelector(Governor.WrongTime.selector, block.timestamp + 1 hours));
+        vm.expectRevert(abi.encodeWithSelector(Governing.WrongTime.selector, block.timestamp + 1 hours));
         governor.onResult(_certified(abi.encode(id)));
         vm.warp(block.timestamp + 1 hours);
-        vm.expectRevert(abi.encodeWithSelector(Governor.WrongTime.selector, block.timestamp));
+        vm.expectRevert(abi.encodeWithSelector(Governing.WrongTime.selector, block.timestamp));
         governor.vote(id, true);
         governor.onResult(_certified(abi.encode(id)));
         vm.assertEq(coin.balanceOf(BOB), 45, "the call was made");
-        vm.expectRevert(abi.encodeWithSelector(Governor.NotOpen.selector, id));
+        vm.expectRevert(abi.encodeWithSelector(Governing.NotOpen.selector, id));
         governor.onResult(_certified(abi.encode(id)));
     }
 
@@ -97,11 +97,11 @@ contract ServicesTest is PlaysDeliveries {
         Governor governor = _governor();
         uint256 id = _proposed(governor);
         vm.prank(ALICE);
-        vm.expectRevert(abi.encodeWithSelector(Governor.NotTheOwner.selector, ALICE));
+        vm.expectRevert(abi.encodeWithSelector(Governing.NotTheOwner.selector, ALICE));
         governor.veto(id);
         governor.veto(id);
         vm.warp(block.timestamp + 1 hours);
-        vm.expectRevert(abi.encodeWithSelector(Governor.NotOpen.selector, id));
+        vm.expectRevert(abi.encodeWithSelector(Governing.NotOpen.selector, id));
         governor.onResult(_certified(abi.encode(id)));
     }
 
@@ -150,7 +150,7 @@ contract ServicesTest is PlaysDeliveries {
         coin.transfer(THIEF, 60);
         vm.roll(block.number + 1);
         vm.prank(THIEF);
-        vm.expectRevert(abi.encodeWithSelector(Governor.TooFewVotes.selector, 1, 0));
+        vm.expectRevert(abi.encodeWithSelector(Governing.TooFewVotes.selector, 1, 0));
         governor.vote(id, true);
         vm.assertEq(governor.votes(id, true), 60, "once");
     }
@@ -160,13 +160,13 @@ contract ServicesTest is PlaysDeliveries {
         Governor governor = _governor();
         _proposed(governor);
         vm.prank(ALICE);
-        vm.expectRevert(abi.encodeWithSelector(Governor.TooEarly.selector, block.timestamp + 1 days));
+        vm.expectRevert(abi.encodeWithSelector(Governing.TooEarly.selector, block.timestamp + 1 days));
         governor.propose("", 1 hours);
         vm.prank(ALICE);
         coin.transfer(THIEF, 60);
         vm.roll(block.number + 2);
         vm.prank(THIEF);
-        vm.expectRevert(abi.encodeWithSelector(Governor.TooFewVotes.selector, 50, 0));
+        vm.expectRevert(abi.encodeWithSelector(Governing.TooFewVotes.selector, 50, 0));
         governor.propose("", 1 hours);
         vm.warp(block.timestamp + 1 days);
         vm.prank(THIEF);
@@ -179,7 +179,7 @@ contract ServicesTest is PlaysDeliveries {
         uint256[2] memory wrong = [uint256(0), 6 days + 1];
         for (uint256 i = 0; i < 2; ++i) {
             vm.prank(ALICE);
-            vm.expectRevert(abi.encodeWithSelector(Governor.PeriodOutOfRange.selector, wrong[i]));
+            vm.expectRevert(abi.encodeWithSelector(Governing.PeriodOutOfRange.selector, wrong[i]));
             governor.propose("", wrong[i]);
         }
         uint256[2] memory right = [uint256(1), 6 days];
@@ -199,7 +199,7 @@ contract ServicesTest is PlaysDeliveries {
     function test_aCallThatNoExecutionCanCarryIsRefusedAtOnce() external {
         Governor governor = _governor();
         vm.prank(ALICE);
-        vm.expectRevert(abi.encodeWithSelector(Governor.CallTooLong.selector, 7_000, 7_001));
+        vm.expectRevert(abi.encodeWithSelector(Governing.CallTooLong.selector, 7_000, 7_001));
         governor.propose(new bytes(7_001), 1 hours);
     }
 

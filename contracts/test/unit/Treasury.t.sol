@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-import {IToken, IVault, Treasury} from "../../src/services/Treasury.sol";
+import {IToken, IVault, Rebalancing} from "../../src/services/GuardedTreasury.sol";
+import {Treasury} from "../../src/services/Treasury.sol";
 import {Coin} from "../../src/services/local/Coin.sol";
 import {InterestVault} from "../../src/services/local/InterestVault.sol";
 import {PlaysDeliveries} from "../support/PlaysDeliveries.sol";
@@ -31,7 +32,7 @@ contract TreasuryTest is PlaysDeliveries {
         _move(treasury, 0);
         vm.assertEq(treasury.heldIn(treasury.vaults(0)), 100, "the most at once");
         bytes memory result = _result(treasury, 1);
-        vm.expectRevert(abi.encodeWithSelector(Treasury.TooEarly.selector, block.timestamp + 1 hours));
+        vm.expectRevert(abi.encodeWithSelector(Rebalancing.TooEarly.selector, block.timestamp + 1 hours));
         treasury.onResult(_certified(result));
         vm.warp(block.timestamp + 1 hours);
         _move(treasury, 1);
@@ -41,10 +42,10 @@ contract TreasuryTest is PlaysDeliveries {
 
         IVault second = treasury.vaults(1);
         vm.prank(ALICE);
-        vm.expectRevert(abi.encodeWithSelector(Treasury.NotTheOwner.selector, ALICE));
+        vm.expectRevert(abi.encodeWithSelector(Rebalancing.NotTheOwner.selector, ALICE));
         treasury.takeOut(second, 1);
         vm.prank(ALICE);
-        vm.expectRevert(abi.encodeWithSelector(Treasury.NotTheOwner.selector, ALICE));
+        vm.expectRevert(abi.encodeWithSelector(Rebalancing.NotTheOwner.selector, ALICE));
         treasury.fetch(second, 1, SHARE);
         treasury.takeOut(second, 100);
         treasury.takeOut(treasury.vaults(0), 50);
@@ -53,7 +54,7 @@ contract TreasuryTest is PlaysDeliveries {
 
     function test_aResultForOtherVaultsIsRefused() external {
         Treasury treasury = _treasury(address(new InterestVault(coin, 0)), address(new InterestVault(coin, 0)));
-        vm.expectRevert(abi.encodeWithSelector(Treasury.OtherVaults.selector, 3, 2));
+        vm.expectRevert(abi.encodeWithSelector(Rebalancing.OtherVaults.selector, 3, 2));
         treasury.onResult(_certified(abi.encode(new uint256[](2))));
     }
 
@@ -66,7 +67,7 @@ contract TreasuryTest is PlaysDeliveries {
         coin.mint(address(treasury), 100);
         bytes memory result = _result(treasury, 0);
         _inflate(naive);
-        vm.expectRevert(abi.encodeWithSelector(Treasury.OtherPrice.selector, naive, SHARE, 102 * SHARE));
+        vm.expectRevert(abi.encodeWithSelector(Rebalancing.OtherPrice.selector, naive, SHARE, 102 * SHARE));
         treasury.onResult(_certified(result));
         vm.assertEq(coin.balanceOf(address(treasury)), 100, "still there");
     }
@@ -77,7 +78,7 @@ contract TreasuryTest is PlaysDeliveries {
         coin.mint(address(treasury), 100);
         _inflate(naive);
         bytes memory result = _result(treasury, 0);
-        vm.expectRevert(abi.encodeWithSelector(Treasury.Loss.selector, naive, 100, 0));
+        vm.expectRevert(abi.encodeWithSelector(Rebalancing.Loss.selector, naive, 100, 0));
         treasury.onResult(_certified(result));
     }
 
@@ -100,7 +101,7 @@ contract TreasuryTest is PlaysDeliveries {
 
         vm.warp(block.timestamp + 1 hours);
         second.trade(200); // the treasury would buy too dearly
-        vm.expectRevert(abi.encodeWithSelector(Treasury.OtherPrice.selector, second, SHARE, 2 * SHARE));
+        vm.expectRevert(abi.encodeWithSelector(Rebalancing.OtherPrice.selector, second, SHARE, 2 * SHARE));
         treasury.onResult(_certified(result));
     }
 
@@ -138,7 +139,7 @@ contract TreasuryTest is PlaysDeliveries {
         _move(treasury, 0);
         IToken shares = IToken(address(naive));
         vm.prank(THIEF);
-        vm.expectRevert(abi.encodeWithSelector(Treasury.NotTheOwner.selector, THIEF));
+        vm.expectRevert(abi.encodeWithSelector(Rebalancing.NotTheOwner.selector, THIEF));
         treasury.takeToken(shares, 100);
         treasury.takeToken(shares, 100);
         vm.assertEq(naive.balanceOf(address(this)), 100, "the owner's");
@@ -147,7 +148,7 @@ contract TreasuryTest is PlaysDeliveries {
     function test_theOwnerIsToldIfTheTokenPaysNothing() external {
         coin = Coin(address(new FalseCoin()));
         Treasury treasury = _treasury(address(new InterestVault(coin, 0)), address(new InterestVault(coin, 0)));
-        vm.expectRevert(abi.encodeWithSelector(Treasury.NotPaid.selector, coin));
+        vm.expectRevert(abi.encodeWithSelector(Rebalancing.NotPaid.selector, coin));
         treasury.takeOut(IVault(address(0)), 1);
     }
 
