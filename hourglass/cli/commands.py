@@ -64,6 +64,10 @@ SECTIONS = {
             "hourglass.cli.consumer.app:consumer",
             "Inspect a consumer contract: a price feed's latest answer, a guard's call, or a starter's workflow.",
         ),
+        "policy": CommandEntry(
+            "hourglass.cli.policy.app:app",
+            "Inspect a consumer's trust policy, propose versions to it, and manage its proposer and starters.",
+        ),
         "stream": CommandEntry(
             "hourglass.cli.executions.stream:stream",
             'Print each new value of a `keep="latest"` phase until Ctrl-C.',

@@ -127,6 +127,14 @@ CreatorOption = Annotated[
     str | None,
     typer.Option(help="Address that registered the workflow. Default: the network file's account."),
 ]
+SkipPoliciesOption = Annotated[
+    bool,
+    typer.Option(
+        "--skip-policies",
+        help="Register without proposing to the consumers' trust policies or waiting for them. Those consumers reject "
+        "the new version's results until their policy admits it.",
+    ),
+]
 ConfigFile = Annotated[
     Path | None,
     typer.Option(

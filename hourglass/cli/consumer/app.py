@@ -14,13 +14,16 @@ from hourglass.cli.common.output import Format, Output, format_timestamp, show_r
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.cli.consumer.deploying import check_call_permission, check_starter_balance
+from hourglass.cli.policy.describing import describe_bounds, describe_guard, describe_policy
 from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.guards import read_guard
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
+from hourglass.extensions.delivery.contracts.trust_policy import policy_of
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 FEED, STREAM, FIXED_CALL, STARTER = "PriceFeed", "StreamFeed", "FixedCall", "WorkflowStarter"
-REMOTE_PRICE_FEED = "RemotePriceFeed"
+REMOTE_PRICE_FEED, GUARDED_FEED = "RemotePriceFeed", "GuardedPriceFeed"
 
 
 async def consumer(
@@ -39,14 +42,14 @@ async def consumer(
 ) -> None:
     """Inspect a consumer contract: a price feed's latest answer, a guard's call, or a starter's workflow.
 
-    Also reports whether the contract lacks a permission or ether. For a custom contract that extends ResultConsumer,
-    shows the workflow creator whose results it accepts.
+    Also shows its trust policy, guard and bounds, and whether the contract lacks a permission or ether.
+    For a custom contract that extends ResultConsumer, shows the workflow creator whose results it accepts.
     """
     with show_progress("Querying the chain"):
         remote = None if on_chain is None else await context.connect_remote_deliveries(on_chain)
-        fields = await _read_consumer(
-            parse_address_argument(address), await context.chain() if remote is None else remote.chain
-        )
+        chain = await context.chain() if remote is None else remote.chain
+        fields = await _read_consumer(parse_address_argument(address), chain)
+        fields |= await _read_protections(parse_address_argument(address), chain)
         if remote is not None:
             fields |= await _read_trusted_quorum(parse_address_argument(address), remote)
     show_record(output, fields)
@@ -75,6 +78,22 @@ async def _read_consumer(address: Address, chain: EvmChain) -> dict[str, Any]:
         if await _try_view_single(chain, contract, address, function) is not None:
             return {"contract": contract} | fields | await read(chain, address)
     return fields
+
+
+async def _read_protections(address: Address, chain: EvmChain) -> dict[str, Any]:
+    """Describe the consumer's policy, guard and bounds. Without a policy, only its deliveries can have a guard."""
+    policy = await policy_of(chain, address)
+    if policy is None:
+        deliveries = await _try_view_single(chain, FEED, address, "deliveries")
+        return {} if deliveries is None else describe_guard(await read_guard(chain, deliveries))
+    phase, payload_hash = [
+        await _try_view_single(chain, GUARDED_FEED, address, name) for name in ("phaseIndex", "payloadHash")
+    ]
+    pinned = {
+        "phase": phase,
+        "input hash": "0x" + payload_hash.hex() if any(payload_hash or b"") else "any input",
+    }
+    return pinned | await describe_bounds(chain, address) | await describe_policy(policy)
 
 
 async def _read_trusted_quorum(address: Address, remote: EvmRemoteDeliveries) -> dict[str, str]:

@@ -1,5 +1,6 @@
 """Deploys a workflow's consumer contracts and lists the remaining setup steps."""
 
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from shlex import quote
@@ -14,12 +15,13 @@ from hourglass.cli.common.output import Format, format_timestamp, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
 from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.consumer.subscribing import Subscription
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
-from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
 
 IDENTIFYING_FUNCTIONS = {"PriceFeed": "decimals", "FixedCall": "target", "WorkflowStarter": "nextWorkflow"}
@@ -105,18 +107,26 @@ class ConsumerDeployer:
     """The destination chain's ID, or None if the consumers are on the state machine's chain."""
     remote_creator: Address | None = None
     """The account that acts for the workflow creator on the destination chain, if any."""
+    subscription: Subscription | None = None
+    """The policy, phase and payload. If set, the contract's guarded variant is deployed."""
+    connect: Callable[[Consumer], Awaitable[None]] | None = None
+    """A function that makes the new contract the phase's consumer at once."""
 
     async def deploy(self, contract: str, *arguments: object) -> DeployedConsumer:
         """Deploy a consumer contract, or reuse an identical existing deployment.
 
-        Every consumer's constructor starts with the same three arguments, which this method supplies. `arguments` holds
-        the remaining ones. Raises ConfigError or ChainError.
+        Every consumer's constructor starts with the results that it accepts, which this method supplies. `arguments`
+        holds the remaining ones. Raises ConfigError or ChainError.
         """
         if self.remote_creator is not None:
             contract, arguments = f"Remote{contract}", (*arguments, str(self.remote_creator))
-        trusted = str(self.deliveries.address), str(self.source.creator), self.source.name
+        trusted: tuple[object, ...] = str(self.deliveries.address), str(self.source.creator), self.source.name
+        if self.subscription is not None:
+            contract, trusted = f"Guarded{contract}", (self.subscription.as_tuple(self.deliveries.address),)
         code = load_contract(contract).encode_creation_code(*trusted, *arguments)
         deployed, gas_used = await self.payer.deploy(contract, code)
+        if self.connect is not None:
+            await self.connect(Consumer(deployed, chain_id=self.chain_id))
         (since,) = await self.payer.chain.view(load_contract(contract), deployed, "notBefore")
         return DeployedConsumer(
             contract, deployed, gas_used, since, await self._find_previous_consumers(contract, deployed)
@@ -139,7 +149,9 @@ class ConsumerDeployer:
             if consumer is not None and consumer.account != deployed:
                 with suppress(ChainError):
                     await self.payer.chain.view(
-                        load_contract(contract), consumer.account, IDENTIFYING_FUNCTIONS[contract]
+                        load_contract(contract),
+                        consumer.account,
+                        IDENTIFYING_FUNCTIONS[contract.removeprefix("Guarded")],
                     )
                     others.append(consumer.account)
         return tuple(dict.fromkeys(others))

@@ -4,6 +4,8 @@ No Solidity toolchain is required.
 """
 
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -32,10 +34,24 @@ from hourglass.cli.consumer.deploying import (
     check_starter_balance,
     execution_fee,
 )
+from hourglass.cli.consumer.subscribing import PolicyOptions, connect_consumer, subscribe
 from hourglass.cli.deploy.adapters import execution_cover, load_pricer
 from hourglass.cli.deploy.other_chains import remote_deliveries, reports, resolve_destination_creator
+from hourglass.cli.deploy.policy import deploy_policy
 from hourglass.cli.deploy.stream_feed import stream_feed
 from hourglass.cli.deploy.upgrade import upgrade
+from hourglass.cli.policy.choosing import (
+    BoundOptions,
+    ConnectOption,
+    InputOption,
+    MaxChangeOption,
+    NonPositiveOption,
+    PhaseOption,
+    PolicyOption,
+    StaleAfterOption,
+    parse_period,
+    require_policy_for,
+)
 from hourglass.cli.project.changes import changed_contract_message, changed_contracts
 from hourglass.cli.project.contracts import deploy_contracts, deploy_destination_contracts
 from hourglass.cli.project.references import read_references
@@ -83,13 +99,43 @@ async def price_feed(
         ),
     ] = 8,
     description: FeedDescription = "",
+    policy: PolicyOption = None,
+    phase: PhaseOption = None,
+    payload: InputOption = "",
+    connect: ConnectOption = False,
+    max_change: MaxChangeOption = None,
+    max_age: Annotated[
+        str | None,
+        typer.Option(
+            metavar="DURATION",
+            help="With --policy: reject a result whose execution started longer ago. Allow for finality on a "
+            "destination chain. Default: no limit.",
+        ),
+    ] = None,
+    stale_after: StaleAfterOption = None,
+    allow_non_positive: NonPositiveOption = False,
     creator: CreatorOption = None,
     on_chain: DeployOnChain = None,
     creator_there: RemoteCreatorOption = None,
     output: Output = Format.table,
 ) -> None:
-    """Deploy a price feed that exposes a workflow's results through the Chainlink feed interface."""
+    """Deploy a price feed that exposes a workflow's results through the Chainlink feed interface.
+
+    With --policy, the feed accepts only versions that the policy trusts and prices within its bounds, and the guardian
+    can stop it. The workflow must then be registered already.
+    """
+    limits = {"max_change": max_change, "max_age": max_age, "stale_after": stale_after}
+    require_policy_for(policy, phase=phase, input=payload, connect=connect, **limits)
+    require_policy_for(policy, allow_non_positive=allow_non_positive)
     source = ConsumedWorkflow.from_argument(context, workflow, creator, int)
+    if policy is not None:
+        max_age_s = 0 if max_age is None else parse_period(max_age, "--max-age")
+        bounds = BoundOptions(max_change, stale_after, allow_non_positive).parse(max_age_s)
+        options = PolicyOptions(policy, phase, payload, connect)
+        deployer = await _consumer_deployer(context, source, on_chain, creator_there, options)
+        feed = await deployer.deploy("PriceFeed", bounds, decimals, description or source.name)
+        deployer.print_deployment(feed, "", output)
+        return
     deployer = await _consumer_deployer(context, source, on_chain, creator_there)
     feed = await deployer.deploy("PriceFeed", decimals, description or source.name)
     deployer.print_deployment(feed, "", output)
@@ -110,6 +156,10 @@ async def fixed_call(
     args: Annotated[
         str, typer.Option(help="The function's arguments, separated by commas, such as 5,true.")
     ] = "",
+    policy: PolicyOption = None,
+    phase: PhaseOption = None,
+    payload: InputOption = "",
+    connect: ConnectOption = False,
     creator: CreatorOption = None,
     on_chain: DeployOnChain = None,
     creator_there: RemoteCreatorOption = None,
@@ -118,7 +168,9 @@ async def fixed_call(
     """Deploy a guard contract that makes a fixed call whenever the result is True or a non-zero number."""
     target_address, data = parse_address_argument(target), build_calldata(call, args)
     source = ConsumedWorkflow.from_argument(context, workflow, creator, bool, int)
-    deployer = await _consumer_deployer(context, source, on_chain, creator_there)
+    require_policy_for(policy, phase=phase, input=payload, connect=connect)
+    options = None if policy is None else PolicyOptions(policy, phase, payload, connect)
+    deployer = await _consumer_deployer(context, source, on_chain, creator_there, options)
     chain = deployer.payer.chain
     if not await chain.has_code(target_address):
         raise unknown_name_error(f"--target {target_address} has no contract code.")
@@ -184,12 +236,33 @@ async def workflow_starter(
 
 
 async def _consumer_deployer(
-    context: Context, source: ConsumedWorkflow, on_chain: int | None, creator_there: str | None
+    context: Context,
+    source: ConsumedWorkflow,
+    on_chain: int | None,
+    creator_there: str | None,
+    options: PolicyOptions | None = None,
 ) -> ConsumerDeployer:
     """Create a deployer for the source chain, or for the destination chain `on_chain`.
 
     Raises ChainError, or ConfigError if the network has no delivery contract on that chain.
     """
+    if options is not None:
+        if creator_there is not None:
+            raise invalid_config_error(
+                "--creator-there does not apply with --policy: the policy's owner has that role."
+            )
+        payer = await context.payer(on_chain)
+        if on_chain is None:
+            deliveries = await require_deliveries(payer.chain, payer.network.chain)
+        else:
+            deliveries = EvmDeliveries(payer.chain, payer.chain.state_machine)
+        registered = await context.workflow(source.name, str(source.creator))
+        subscription = await subscribe(payer, deliveries.address, registered, options, source.phases)
+        connecting = (
+            partial(connect_consumer, context, registered, subscription.phase) if options.connects else None
+        )
+        source = replace(source, phases=(registered.definition.phases[subscription.phase].name,))
+        return ConsumerDeployer(payer, deliveries, source, on_chain, None, subscription, connecting)
     if on_chain is not None:
         remote_creator = await resolve_destination_creator(
             await context.chain(), source.creator, on_chain, creator_there
@@ -281,6 +354,7 @@ async def releases(context: AccountContext, output: Output = Format.table) -> No
         )
 
 
+app.command(name="policy")(deploy_policy)
 app.command(name="stream-feed")(stream_feed)
 app.command()(reports)
 app.command(name="remote-deliveries")(remote_deliveries)

@@ -200,11 +200,16 @@ async def resolve_destination_creator(
     """
     if given is not None:
         return parse_address_argument(given)
-    code = await source_chain.code(creator)
-    if code and not code.startswith(DELEGATION_PREFIX):
+    if await is_contract_account(source_chain, creator):
         raise invalid_config_error(
             f"The workflow's creator {creator} is a contract. On chain {chain_id}, someone else may control that "
             "address and could make the consumer ignore every result. Pass an account that you control on that "
             "chain with --creator-there."
         )
     return None
+
+
+async def is_contract_account(chain: EvmChain, account: Address) -> bool:
+    """Return True if no private key controls the account. Raises ChainError."""
+    code = await chain.code(account)
+    return bool(code) and not code.startswith(DELEGATION_PREFIX)

@@ -24,11 +24,25 @@ from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.consumer.subscribing import connect_consumer, require_policy_of
 from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
 from hourglass.cli.deploy.other_chains import find_verifier, require_verifier
+from hourglass.cli.policy.choosing import (
+    BoundOptions,
+    ConnectOption,
+    MaxChangeOption,
+    NonPositiveOption,
+    PolicyOption,
+    StaleAfterOption,
+    require_policy_for,
+)
 from hourglass.common.keccak import keccak
-from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, PhaseIndex
+from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.workflow.definition import Consumer, PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, OperatorSetId, PhaseIndex
+from hourglass.workflow.series import decode_continuous_metadata, stream_format_of
+from hourglass.workflow.streams import StreamFormat
 
 TABLE_OVERLAP_S = 8 * 86_400
 """Seconds for which a feed still accepts an operator table after a newer table has replaced it."""
@@ -74,6 +88,11 @@ async def stream_feed(
         ),
     ] = None,
     payload: StreamInput = "",
+    policy: PolicyOption = None,
+    connect: ConnectOption = False,
+    max_change: MaxChangeOption = None,
+    stale_after: StaleAfterOption = None,
+    allow_non_positive: NonPositiveOption = False,
     on_chain: DeployOnChain = None,
     output: Output = Format.table,
 ) -> None:
@@ -82,11 +101,24 @@ async def stream_feed(
     Contracts read the feed through the Chainlink or Pyth interface. These trust parameters are immutable: the
     workflow's creator, name and phase, the payload, the operator set, the threshold, the minimum stake, the maximum
     table age, and EigenLayer's certificate verifier.
+
+    With --policy, the feed accepts only versions that the policy trusts and prices within its bounds, and the guardian
+    can stop it. The stream then needs `sign_definition=True`. A keyed stream always needs --policy, and gets one feed
+    for all its keys.
     """
+    require_policy_for(
+        policy,
+        connect=connect,
+        max_change=max_change,
+        stale_after=stale_after,
+        allow_non_positive=allow_non_positive,
+    )
+    bounds = BoundOptions(max_change, stale_after, allow_non_positive).parse(max_age)
     source_chain = await context.chain()
     registered = await context.workflow(workflow, creator)
     index = select_stream_phase(registered.definition, phase)
     stream_phase, operator_set = registered.definition.phases[index], registered.operator_set(index)
+    _check_format(stream_phase, has_policy=policy is not None)
     if not stream_phase.consensus_threshold:
         raise invalid_config_error(
             f"A single operator could decide the value of {stream_phase.name!r}: give the phase a threshold."
@@ -117,17 +149,22 @@ async def stream_feed(
         stream_phase.consensus_threshold,
         TABLE_OVERLAP_S,
     )
-    feed_arguments = (
-        registered.version,
-        max_age,
-        decimals,
-        raw_id or bytes(WORD_BYTES),
-        description or registered.definition.name,
-    )
-    code = load_contract("StreamFeedWithLimits").encode_creation_code(source, *feed_arguments, limits)
-    address, gas_used = await payer.deploy("StreamFeed", code)
+    labels = decimals, raw_id or bytes(WORD_BYTES), description or registered.definition.name
+    if policy is None:
+        name, arguments = "StreamFeed", (source, registered.version, max_age, *labels, limits)
+        code = load_contract("StreamFeedWithLimits").encode_creation_code(*arguments)
+    else:
+        trusted = await require_policy_of(payer, policy, registered, connect)
+        await _check_quorum(trusted, operator_set, stream_phase.consensus_threshold, limits[0])
+        plan = decode_continuous_metadata(stream_phase.metadata)
+        is_keyed = plan.format is StreamFormat.KEYED
+        name, own = ("KeyedFeed", (decimals, plan.interval_s)) if is_keyed else ("GuardedStreamFeed", labels)
+        code = load_contract(name).encode_creation_code(source, limits, str(trusted.address), bounds, *own)
+    address, gas_used = await payer.deploy(name, code)
+    if connect:
+        await connect_consumer(context, registered, index, Consumer(address, chain_id=on_chain))
     fields = {
-        "contract": "StreamFeed",
+        "contract": name,
         "feed": str(address),
         "workflow": registered.definition.name,
         "creator": str(registered.creator),
@@ -138,6 +175,32 @@ async def stream_feed(
         "gas used": gas_used,
     }
     show_record(output, fields)
+
+
+def _check_format(phase: PhaseDefinition, has_policy: bool) -> None:
+    """Raise ConfigError if the feed could not verify the stream's values."""
+    is_plain = stream_format_of(phase.metadata) is StreamFormat.PLAIN
+    if has_policy and is_plain:
+        raise invalid_config_error(
+            f"A feed with a policy needs a stream that signs its definition: give {phase.name!r} "
+            "`sign_definition=True`, and register the workflow again."
+        )
+    if not has_policy and not is_plain:
+        raise invalid_config_error(
+            f"{phase.name!r} signs its definition, which only a feed with a trust policy verifies: pass --policy."
+        )
+
+
+async def _check_quorum(
+    policy: TrustPolicy, operator_set: OperatorSetId, threshold: int, min_stake: int
+) -> None:
+    """Raise ConfigError if the feed's quorum breaks the policy's rules. The CREATE2 factory would hide the reason."""
+    try:
+        await policy.read("requireQuorum", (str(operator_set.avs), operator_set.number), threshold, min_stake)
+    except RevertedError as error:
+        raise invalid_config_error(
+            f"Policy {policy} does not allow this feed's quorum: {error.detail}"
+        ) from error
 
 
 def choose_table_age(given: str | None, phase: PhaseDefinition, state: OperatorSetState) -> int:

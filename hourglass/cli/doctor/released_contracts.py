@@ -113,6 +113,15 @@ CURRENT_CONTRACTS = (
     "RemoteDeliveriesWithLimits",
     "GuardedDeliveries",
     "GuardedRemoteDeliveries",
+    "Guard",
+    "TrustPolicy",
+    "GuardedPriceFeed",
+    "GuardedFixedCall",
+    "GuardedFreezer",
+    "GuardedGovernor",
+    "GuardedTreasury",
+    "GuardedStreamFeed",
+    "KeyedFeed",
 )
 """The names of the contracts whose current build `identify_build` recognizes."""
 

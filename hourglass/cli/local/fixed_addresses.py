@@ -13,6 +13,7 @@ from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.project.artifacts import compiled_contract
 from hourglass.cli.project.contracts import creation_code, read_local_references
+from hourglass.cli.project.policies import policy_code, with_project_references
 from hourglass.cli.project.settings import load_project
 from hourglass.errors import ChainError
 from hourglass.project.contract_addresses import LOCAL_CHAIN, placeholder_address, read_addresses
@@ -45,11 +46,15 @@ def compile_if_changed(folder: Path) -> None:
 async def deploy_at_known_addresses(folder: Path, anvil: Anvil, deployment: Deployment) -> dict[str, Address]:
     """Deploy the project's contracts and mocks, and return their addresses by name. Raises ConfigError."""
     recorded, deployed = read_addresses(folder, LOCAL_CHAIN), dict[str, Address]()
-    references = await read_local_references(anvil, deployment)
+    project = load_project(folder)
+    references = with_project_references(project, await read_local_references(anvil, deployment), LOCAL_CHAIN)
     # Constructors see the same `msg.sender` as under `hourglass deploy contracts`.
     await anvil.request("anvil_impersonateAccount", str(FACTORY))
     await anvil.fund(FACTORY, 10**21)
-    for name, (contract, *arguments) in load_project(folder).all_contracts.items():
+    for name, policy in project.policies.items():
+        deployed[name] = recorded.get(name) or placeholder_address(name)
+        await _construct(anvil, name, deployed[name], policy_code(policy, references))
+    for name, (contract, *arguments) in project.all_contracts.items():
         for library in compiled_contract(folder, str(contract)).libraries:
             await _construct(anvil, f"a library of {name}", compute_create2_address(library, SALT), library)
         code = creation_code(folder, str(contract), arguments, {**references, **deployed})

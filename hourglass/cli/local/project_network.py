@@ -6,16 +6,19 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from datetime import timedelta
+from math import inf
 from pathlib import Path
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
+from hourglass.cli.common.sending import Payer
 from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.local.dev import MAX_OPERATORS, SCHEDULE_DEPOSIT_ETHER, network_plan
 from hourglass.cli.local.fixed_addresses import compile_if_changed, deploy_at_known_addresses
 from hourglass.cli.local.handler_access import with_access, with_sandbox
 from hourglass.cli.local.project import LocalProject
+from hourglass.cli.policy.admission import admit
 from hourglass.cli.project.settings import load_project
 from hourglass.cli.schedule.declared import start_declared_schedules
 from hourglass.client.connection import Connection
@@ -134,6 +137,7 @@ async def start_project_network(
             else:
                 definition = workflow.compile()
                 deliveries = await deliveries_client_or_none(definition, chain, config.chain)
+                await admit(Payer(config, chain, sender), definition, inf)
                 await register(chain, sender, definition, deliveries=deliveries)
         sources = Sources(
             config.aggregators, "", {str(address): name for address, name in config.names.items()}

@@ -6,6 +6,7 @@ from pathlib import Path
 from hourglass.chain.client import EvmChain
 from hourglass.chain.create2 import compute_create2_address
 from hourglass.cli.project.contracts import create2_salt, creation_code
+from hourglass.cli.project.policies import policy_code, with_project_references
 from hourglass.cli.project.references import References, read_references
 from hourglass.cli.project.settings import load_project
 from hourglass.errors import ConfigError
@@ -34,9 +35,14 @@ def changed_contracts(folder: Path, chain_id: int, references: References) -> di
     contracts = project.all_contracts if chain_id == LOCAL_CHAIN else project.contracts
     if references.get("source_chain_id", chain_id) != chain_id:
         contracts = project.destination_contracts
-    for name, (contract, *arguments) in contracts.items():
+    references = with_project_references(project, references, chain_id)
+    for name in (*project.policies, *contracts):
         with suppress(ConfigError):
-            code = creation_code(folder, str(contract), arguments, {**references, **deployed})
+            if name in project.policies:
+                code = policy_code(project.policies[name], references)
+            else:
+                contract, *arguments = contracts[name]
+                code = creation_code(folder, str(contract), arguments, {**references, **deployed})
             if name in deployed and compute_create2_address(code, create2_salt(name)) != deployed[name]:
                 changed[name] = deployed[name]
     return changed

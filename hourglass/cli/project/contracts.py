@@ -18,6 +18,7 @@ from hourglass.cli.common.safe_mode import is_simulated
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.project.artifacts import compiled_contract
+from hourglass.cli.project.policies import policy_code, with_project_references
 from hourglass.cli.project.references import References, read_references
 from hourglass.cli.project.settings import load_project
 from hourglass.common.keccak import keccak
@@ -91,14 +92,20 @@ class _Deployer:
     async def deploy(
         self, contracts: Mapping[str, tuple[Any, ...]], known: dict[str, Address]
     ) -> list[DeployedProjectContract]:
-        """Deploy the contracts that are not in `known`, and save each new address."""
+        """Deploy the policies and contracts that are not in `known`, and save each new address."""
         folder, chain, sender, deployed = self.folder, self.chain, self.sender, []
-        for name, (contract, *arguments) in contracts.items():
+        project = load_project(folder)
+        references = with_project_references(project, self.references, chain.chain_id)
+        for name in (*project.policies, *contracts):
             gas_used = 0
             if name not in known:
-                code = creation_code(folder, str(contract), arguments, {**self.references, **known})
-                for library in compiled_contract(folder, str(contract)).libraries:
-                    gas_used += await deploy_if_missing(chain, sender, library)
+                if name in project.policies:
+                    code = policy_code(project.policies[name], references)
+                else:
+                    contract, *arguments = contracts[name]
+                    code = creation_code(folder, str(contract), arguments, {**references, **known})
+                    for library in compiled_contract(folder, str(contract)).libraries:
+                        gas_used += await deploy_if_missing(chain, sender, library)
                 gas_used += await deploy_if_missing(chain, sender, code, create2_salt(name))
                 known[name] = compute_create2_address(code, create2_salt(name))
                 if not is_simulated():
@@ -186,7 +193,7 @@ def _convert_argument(kind: AbiType, given: Any, addresses: References) -> Any:
         if given[1:] not in addresses:
             raise ValueError(f"{given} is unknown; use one of {', '.join('$' + name for name in addresses)}")
         value = addresses[given[1:]]
-        return value if isinstance(value, int) else str(value)
+        return str(value) if isinstance(value, Address) else value
     if kind.name == "bool" and given.lower() in SafeLoader.bool_values:
         return SafeLoader.bool_values[given.lower()]
     if kind.name.startswith(("uint", "int")):

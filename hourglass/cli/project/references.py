@@ -8,7 +8,7 @@ from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
-References = Mapping[str, Address | int]
+References = Mapping[str, Address | int | bytes]
 """The values of `$name` references, by name without the dollar sign."""
 
 MACHINE_VIEWS = {"avs": "avs", "verifier": "verifier", "ecdsa_verifier": "ecdsaVerifier"}

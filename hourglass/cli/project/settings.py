@@ -7,16 +7,17 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Annotated, Any
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.config.loading import check_settings, read_raw_settings
 from hourglass.cli.project.dev_settings import DevConfig
+from hourglass.cli.project.policy_settings import PolicyConfig
 from hourglass.project.contract_addresses import ADDRESSES, PROJECT, project_folder, requested_contracts
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.releases.config import ReleaseConfig
 from hourglass.secrets.files import decode_text
-from hourglass.settings.types import StrictModel
+from hourglass.settings.types import ChecksummedAddress, StrictModel
 
 ContractSpec = Annotated[tuple[Any, ...], Field(min_length=1)]
 
@@ -28,11 +29,20 @@ class ProjectConfig(StrictModel):
     """The workflows that `hourglass dev` serves, as FILE.py, FILE.py:NAME or MODULE:NAME, relative to the project
     folder.
     """
+    policies: dict[str, PolicyConfig] = Field(default={})
+    """The trust policies of the project's consumers, by name. They are deployed first, on every chain on which the
+    project has contracts.
+    """
+    owners: dict[int, ChecksummedAddress] = Field(default={})
+    """The owner of the policies on each chain, by chain ID. Use a multisig or a timelock, not the creator's key. On a
+    local network, the owner is the creator.
+    """
     contracts: dict[str, ContractSpec] = Field(default={})
     """The project's contracts in deployment order. Each key is the name that workflow code uses, and each value lists
     the Solidity contract and its constructor arguments. In arguments, $NAME is the address of an earlier contract,
     and $creator is the account that deploys and registers. $deliveries, $guard, $state_machine, $avs, $verifier,
-    $ecdsa_verifier and $source_chain_id come from the network.
+    $ecdsa_verifier and $source_chain_id come from the network. $owner is the chain's entry in `owners`, and
+    $no_payload and $any_payload are the payload hashes with which a consumer accepts an empty payload or any.
     """
     destination_contracts: dict[str, ContractSpec] = Field(default={})
     """The project's contracts on destination chains, in the same format as `contracts`. Here $deliveries, $guard and
@@ -46,6 +56,12 @@ class ProjectConfig(StrictModel):
     """How `hourglass dev` and the `project_network` fixture run the handlers."""
     release: ReleaseConfig = Field(default_factory=ReleaseConfig)
     """The contents of the project's releases."""
+
+    @model_validator(mode="after")
+    def _check_policy_names(self) -> "ProjectConfig":
+        if shared := self.policies.keys() & {*self.all_contracts, *self.destination_contracts}:
+            raise ValueError(f"{min(shared)} names both a policy and a contract: rename one of them")
+        return self
 
     @property
     def all_contracts(self) -> dict[str, tuple[Any, ...]]:
@@ -90,7 +106,7 @@ def unknown_contracts() -> Iterator[str]:
         if not (folder / PROJECT).is_file():
             continue
         project = load_project(folder)
-        known = {*project.all_contracts, *project.destination_contracts}
+        known = {*project.policies, *project.all_contracts, *project.destination_contracts}
         if (folder / ADDRESSES).is_file():
             addresses = json.loads(decode_text((folder / ADDRESSES).read_bytes()))
             known |= {

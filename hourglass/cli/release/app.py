@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from hourglass.cli.common.arguments import CreatorOption, parse_address_argument
+from hourglass.cli.common.arguments import CreatorOption, SkipPoliciesOption, parse_address_argument
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.duration_options import duration_option
@@ -26,7 +26,8 @@ WaitOption = Annotated[
 TimeoutOption = Annotated[
     float,
     duration_option(
-        "--timeout", help="The maximum time to wait for a quorum, in seconds or with a unit, such as 2d."
+        "--timeout",
+        help="The maximum time to wait for a quorum or a trust policy, such as 2d.",
     ),
 ]
 ForceOption = Annotated[
@@ -124,6 +125,7 @@ async def publish(
     wait: WaitOption = True,
     timeout_s: TimeoutOption = 600.0,
     force: ForceOption = False,
+    skip_policies: SkipPoliciesOption = False,
     trigger_source: TriggerSourcesOption = None,
     max_fee: MaxFeeOption = None,
     output: Output = Format.table,
@@ -134,6 +136,9 @@ async def publish(
     every phase, it registers each workflow's next version. Schedules then run the new version, and running streams move
     to it without a gap. Other running executions finish on their old code.
 
+    If consumers have trust policies, the new definitions are proposed to them on every chain, and registered only after
+    the policies' delays. The command says when they end, and exits at once if that is later than --timeout.
+
     Run the command again to resume after an interruption, or to restore the bundle on a wiped bus. Exits with 4 if a
     wait times out, and with 1 if the replacement of a stream cannot start.
     """
@@ -141,7 +146,10 @@ async def publish(
     from hourglass.cli.release.publishing import publish_project
     from hourglass.cli.release.switching import show_switch
 
-    folder, options = require_project(), _switch_options(wait, timeout_s, force, trigger_source, max_fee)
+    folder, options = (
+        require_project(),
+        _switch_options(wait, timeout_s, force, skip_policies, trigger_source, max_fee),
+    )
     switch = await publish_project(
         await context.payer(), folder, options, project=project, mirrors=mirror or (), deposit=deposit
     )
@@ -161,20 +169,21 @@ async def rollback(
     wait: WaitOption = True,
     timeout_s: TimeoutOption = 600.0,
     force: ForceOption = False,
+    skip_policies: SkipPoliciesOption = False,
     trigger_source: TriggerSourcesOption = None,
     max_fee: MaxFeeOption = None,
     output: Output = Format.table,
 ) -> None:
     """Return to an earlier release, by registering its workflows and consumers again as new versions.
 
-    Needs no source, and runs none of the release's code. Schedules and streams switch as with `release publish`.
-    Repeating the command resumes the same rollback; to go further back, name a digest. Exits with 4 if a wait times
-    out, and with 1 if the replacement of a stream cannot start.
+    Needs no source, and runs none of the release's code. Policies, schedules and streams switch as with
+    `release publish`. Repeating the command resumes the same rollback; to go further back, name a digest. Exits with 4
+    if a wait times out, and with 1 if the replacement of a stream cannot start.
     """
     from hourglass.cli.release.rollback import roll_back
     from hourglass.cli.release.switching import show_switch
 
-    options = _switch_options(wait, timeout_s, force, trigger_source, max_fee)
+    options = _switch_options(wait, timeout_s, force, skip_policies, trigger_source, max_fee)
     switch = await roll_back(await context.payer(), digest, project, options)
     show_switch(switch, output)
     raise typer.Exit(switch.exit_code(options))
@@ -241,11 +250,21 @@ async def withdraw(
 
 
 def _switch_options(
-    wait: bool, timeout_s: float, force: bool, trigger_sources: list[str] | None, max_fee: str | None
+    wait: bool,
+    timeout_s: float,
+    force: bool,
+    skip_policies: bool,
+    trigger_sources: list[str] | None,
+    max_fee: str | None,
 ) -> "SwitchOptions":
     from hourglass.cli.release.switching import SwitchOptions
 
     addresses = tuple(parse_address_argument(text) for text in trigger_sources or () if text != "none")
     return SwitchOptions(
-        wait and not is_for_safe(), timeout_s, force, addresses if trigger_sources else None, max_fee
+        wait and not is_for_safe(),
+        timeout_s,
+        force,
+        addresses if trigger_sources else None,
+        max_fee,
+        skip_policies,
     )

@@ -1,7 +1,7 @@
 """Switches workflows to an announced release.
 
-The steps are: wait until enough operators are ready, register the new workflow versions, and move running streams to
-those versions.
+The steps are: propose the definitions to their consumers' trust policies, wait until the policies admit them and enough
+operators are ready, register the new workflow versions, and move running streams to those versions.
 """
 
 import asyncio
@@ -19,6 +19,7 @@ from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer
 from hourglass.cli.insurance.executions import print_fee
+from hourglass.cli.policy.admission import Proposal, open_admission, resume_advice
 from hourglass.cli.release.handover import Handover, StreamMover
 from hourglass.cli.release.readiness import Readiness, operators_of, read_agent_notes, read_quorums
 from hourglass.client.registration import Registration, is_already_registered, register
@@ -39,7 +40,7 @@ class SwitchOptions:
 
     wait: bool = True
     timeout_s: float = 600.0
-    """The time limit for a quorum to become ready."""
+    """The time limit for a quorum to become ready, and again for the trust policies' delays."""
     force: bool = False
     """Register the workflows even if too few operators report that they are ready."""
     trigger_sources: tuple[Address, ...] | None = None
@@ -47,6 +48,8 @@ class SwitchOptions:
     version.
     """
     max_fee: str | None = None
+    skips_policies: bool = False
+    """Register without proposing the definitions to their consumers' trust policies, or waiting for them."""
 
 
 @dataclass(slots=True)
@@ -59,6 +62,8 @@ class Switch:
     """How ready the operators were to run the release. The value is None if the bus was not read."""
     registrations: dict[str, Registration] = field(default_factory=dict)
     """The outcome of each workflow's registration, by workflow name. Empty if too few operators were ready."""
+    proposals: list[Proposal] = field(default_factory=list)
+    """The proposals whose delay has not ended."""
     handovers: list[Handover] = field(default_factory=list)
     schedules: list[dict[str, Any]] = field(default_factory=list)
 
@@ -79,9 +84,9 @@ async def switch_to(
     definitions: Sequence[WorkflowDefinition],
     options: SwitchOptions,
 ) -> None:
-    """Register a release's definitions once a quorum is ready, and record the outcome in `switch`.
+    """Register a release's definitions once a quorum is ready and their consumers' policies admit them.
 
-    Raises ChainError, BusError, or ConfigError(FEE_NOT_MET).
+    Records the outcome in `switch`. Raises ChainError, BusError, or ConfigError(FEE_NOT_MET | VERSION_NOT_TRUSTED).
     """
     chain, network = payer.chain, payer.network
     before = [await chain.latest_workflow(payer.address, definition.name) for definition in definitions]
@@ -90,11 +95,18 @@ async def switch_to(
         for latest, definition in zip(before, definitions, strict=True)
     )
     needs_quorum = not is_current and not options.force
-    if bus is not None:
-        timeout_s = options.timeout_s if needs_quorum and options.wait else 0.0
-        waiting = _wait_for_quorum(payer, bus, switch.digest, definitions, timeout_s)
-        switch.readiness = await await_with_progress("Waiting for operators", waiting)
-    if needs_quorum and not (switch.readiness and switch.readiness.has_quorum):
+    timeout_s = options.timeout_s if options.wait else 0.0
+    async with open_admission(payer, () if options.skips_policies else definitions) as admission:
+        # Propose first, so that the policies' delays run while operators review the release.
+        await admission.propose()
+        if bus is not None:
+            waiting = _wait_for_quorum(
+                payer, bus, switch.digest, definitions, timeout_s if needs_quorum else 0.0
+            )
+            switch.readiness = await await_with_progress("Waiting for operators", waiting)
+        lacks_quorum = needs_quorum and not (switch.readiness and switch.readiness.has_quorum)
+        switch.proposals = await admission.wait(0.0 if lacks_quorum else timeout_s)
+    if lacks_quorum or switch.proposals:
         return
     for definition in definitions:
         # Read again, because the trigger sources may have changed during a long wait.
@@ -168,7 +180,10 @@ def show_switch(switch: Switch, output: Format) -> None:
             print_note("→ Remove the cause, then run this command again.")
     if any(step.state != "replaced" for step in switch.handovers):
         print_note("! Readers that start now get no values from those streams, only from the latest version.")
-    if not switch.registrations:
+    lacks_quorum = switch.readiness is not None and not switch.readiness.has_quorum
+    if switch.proposals:
+        print_note(resume_advice(switch.proposals))
+    if not switch.registrations and (lacks_quorum or not switch.proposals):
         print_note(
             "No quorum is ready, so nothing was registered. → Follow it with `hourglass release status`, and run "
             "this command again to finish."
@@ -200,6 +215,7 @@ def _json_fields(switch: Switch) -> dict[str, Any]:
     return {
         "registered": bool(switch.registrations),
         "readiness": None if switch.readiness is None else switch.readiness.as_json(),
+        "proposals": [proposal.as_json() for proposal in switch.proposals],
         "workflows": workflows,
         "streams": streams,
         "schedules": switch.schedules,

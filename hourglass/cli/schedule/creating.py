@@ -15,6 +15,7 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
+from hourglass.cli.policy.starters import allow_in_policies
 from hourglass.cli.schedule.account import ScheduleAccount
 from hourglass.cli.schedule.funding import print_funding_warnings
 from hourglass.cli.schedule.rows import schedule_row
@@ -139,6 +140,7 @@ class ScheduleCreator:
                 f"{address} has the same terms, so no new schedule was created. Use --again to create another."
             )
         await self._authorize_starter(address)
+        await allow_in_policies(self.account, await self._latest_workflow(), address)
         fields = schedule_row(await schedules.get_overview(address))
         return fields | {"every": planned.name} if planned.name else fields
 

@@ -1,9 +1,11 @@
 """Creates and starts the schedules that a workflow's code declares, on a local network."""
 
+from math import inf
 from typing import Any
 
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.sending import open_silent_payer
+from hourglass.cli.policy.admission import admit
 from hourglass.cli.schedule.account import open_schedule_account
 from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules, parse_limits
 from hourglass.client.registration import register
@@ -28,6 +30,7 @@ async def start_declared_schedules(
             definition = with_release(definition, release_of(latest.definition))
         deliveries = await deliveries_client_or_none(definition, payer.chain, network.chain)
         reports = await reports_client_or_none(definition, payer.chain, network.chain)
+        await admit(payer, definition, inf)
         await register(payer.chain, payer.sender, definition, deliveries=deliveries, reports=reports)
         terms = parse_limits(network, ether, None, None)
         creator = ScheduleCreator(account, account.address, workflow.name, *terms)

@@ -14,6 +14,7 @@ from hourglass.cli.common.arguments import (
     CreatorOption,
     ExecutionArgument,
     PhaseName,
+    SkipPoliciesOption,
     WorkflowSpecArgument,
     parse_address_argument,
     parse_execution_id,
@@ -107,6 +108,11 @@ async def register(
             help="Replace a released version with one that operators serve from their own copy of the file.",
         ),
     ] = False,
+    skip_policies: SkipPoliciesOption = False,
+    timeout_s: Annotated[
+        float,
+        duration_option("--timeout", help="The maximum time to wait for a trust policy's delay, such as 2d."),
+    ] = 600.0,
     max_fee: MaxFeeOption = None,
     output: Output = Format.table,
 ) -> None:
@@ -116,10 +122,14 @@ async def register(
     registration fee if the network has a fee vault. To run these checks and also check operator sets without
     registering, use `workflow validate`.
 
+    If consumers have trust policies, the definition is proposed to them first, and registered after their delays. Exits
+    with 4 if a delay ends later than --timeout: run the command again then.
+
     This command does not distribute code. If the latest version is a release and any bundled file has changed, it
     refuses: use `release publish`.
     """
     from hourglass.cli.insurance.executions import print_fee
+    from hourglass.cli.policy.admission import admit, resume_advice
     from hourglass.cli.project.changes import review_contracts
     from hourglass.cli.release.local_source import definition_to_register
     from hourglass.cli.workflow.review import offline_findings, print_warnings
@@ -144,6 +154,12 @@ async def register(
         await review_contracts(payer.chain, definition, payer.address, deliveries_address), definition
     )
     reports = await reports_client_or_none(definition, payer.chain, network.chain)
+    if not skip_policies and (waiting := await admit(payer, definition, 0.0 if is_for_safe() else timeout_s)):
+        if output is Format.json:
+            proposals = [proposal.as_json() for proposal in waiting]
+            show_record(output, {"workflow": definition.name, "registered": False, "proposals": proposals})
+        print_note(resume_advice(waiting))
+        raise typer.Exit(Exit.FINE if is_for_safe() else Exit.TIMEOUT)
     destination_chain_ids = [chain.chain_id for chain in network.chains]
     options = triggers, max_fee, again, print_fee, deliveries, reports, destination_chain_ids
     registering = register(payer.chain, payer.sender, definition, *options, drop_release=without_release)

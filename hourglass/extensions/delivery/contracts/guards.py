@@ -1,6 +1,7 @@
 """Reads the guard of a deliveries contract or a feed."""
 
 from dataclasses import dataclass
+from typing import Any
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
@@ -27,8 +28,8 @@ class GuardState:
         return ""
 
 
-async def read_optional(chain: EvmChain, contract: str, address: Address, function: str) -> Address | None:
-    """Call a view that returns an address. Return None if it is zero, or the contract or the view is missing.
+async def read_optional(chain: EvmChain, contract: str, address: Address, function: str) -> Any:
+    """Call a view that has one return value. Return None if the contract or the view is missing.
 
     Raises ChainError if the RPC endpoint fails.
     """
@@ -38,12 +39,13 @@ async def read_optional(chain: EvmChain, contract: str, address: Address, functi
         if isinstance(error, RevertedError) or error.reason is Reason.CONTRACT_MISSING:
             return None
         raise
-    return None if found == ZERO_ADDRESS else Address(found)
+    return found
 
 
 async def read_guard_address(chain: EvmChain, guarded: Address) -> Address | None:
     """Return the guard of a deliveries contract or a feed, or None if it has none. Raises ChainError."""
-    return await read_optional(chain, "GuardedDeliveries", guarded, "guard")
+    guard: Address | None = await read_optional(chain, "GuardedDeliveries", guarded, "guard")
+    return None if guard == ZERO_ADDRESS else guard
 
 
 async def read_guard(chain: EvmChain, guarded: Address) -> GuardState | None:

@@ -50,7 +50,7 @@ async def set_remote_consumers(
     gas_used = 0
     for index in map(PhaseIndex, range(len(definition.phases))):
         wanted = {
-            consumer.chain_id: _with_default_confirmations(consumer, reports.chain.chain_id)
+            consumer.chain_id: with_default_confirmations(consumer, reports.chain.chain_id)
             for consumer in definition.phases[index].remote_consumers
         }
         for destination in sorted(
@@ -63,7 +63,7 @@ async def set_remote_consumers(
     return gas_used
 
 
-def _with_default_confirmations(consumer: Consumer, source_chain: ChainId) -> Consumer:
+def with_default_confirmations(consumer: Consumer, source_chain: ChainId) -> Consumer:
     """Fill in the default for a consumer's `confirmations`. By default, a delivery waits until the result is final.
 
     On a local chain, the default is not to wait, because such a chain may mine blocks only on demand.

@@ -1,6 +1,7 @@
 """Reads a `StreamFeed` contract on any chain and builds the calls that update it."""
 
 from dataclasses import dataclass
+from typing import Any
 
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.calls import CallContract
@@ -23,15 +24,29 @@ class FeedState:
 
 
 async def read_feed(chain: Chain, feed: Address) -> FeedState:
-    """Read the feed at the head block. Raises `ChainError(CONTRACT_MISSING)` if the address is not a `StreamFeed`."""
-    contract, head = load_contract("StreamFeed"), await chain.head()
-    views = "latestAnswer", "latestRound", "payloadHash"
-    try:
+    """Read the feed at the head block.
+
+    Raises `ChainError(CONTRACT_MISSING)` if the address is not a stream feed, and `ChainError(GUARD_STOPPED)`.
+    """
+    contract, head = load_contract("GuardedStreamFeed"), await chain.head()
+
+    async def read(*views: str) -> list[Any]:
         raw = await gather_or_cancel(
             chain.call_at_block(feed, contract.encode_call(view), head) for view in views
         )
-        (price,), (time,), (payload_hash,) = map(contract.decode_result, views, raw)
+        return [value for result in map(contract.decode_result, views, raw) for value in result]
+
+    try:
+        try:
+            price, time, payload_hash = await read("latestAnswer", "latestRound", "payloadHash")
+        except RevertedError:
+            # A guarded feed's Chainlink getters revert while it has no valid, recent value.
+            price, time, payload_hash = await read("stored", "payloadHash")
     except (RevertedError, ValueError) as error:
+        if isinstance(error, RevertedError) and error.reason is Reason.GUARD_STOPPED:
+            raise ChainError(
+                error.reason, f"Feed {feed} on chain {chain.chain_id} takes no update."
+            ) from error
         detail = f"Chain {chain.chain_id} has no StreamFeed at {feed}."
         raise ChainError(Reason.CONTRACT_MISSING, detail) from error
     return FeedState(TimedPrice(price, time), payload_hash)

@@ -1,0 +1,118 @@
+"""Chooses the results that a consumer with a trust policy accepts, and connects it to the workflow."""
+
+from dataclasses import dataclass
+from typing import Any
+
+from hourglass.cli.common.arguments import parse_payload, resolve_phase
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.policy.app import require_policy
+from hourglass.common.keccak import keccak
+from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call, require_deliveries
+from hourglass.extensions.delivery.contracts.guards import read_guard_address
+from hourglass.extensions.delivery.contracts.remote_consumers import with_default_confirmations
+from hourglass.extensions.delivery.contracts.reports import open_reports
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.workflow.definition import Consumer, RegisteredWorkflow
+from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainId, PhaseIndex
+
+ANY_INPUT = "*"
+
+
+@dataclass(frozen=True, slots=True)
+class PolicyOptions:
+    """The options with which a consumer is deployed behind a policy, as the user typed them."""
+
+    policy: str
+    phase: str | None
+    payload: str
+    connects: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Subscription:
+    """The results that a consumer with a policy accepts."""
+
+    policy: TrustPolicy
+    workflow: RegisteredWorkflow
+    phase: PhaseIndex
+    payload_hash: bytes
+    """Zero for any payload."""
+
+    def as_tuple(self, deliveries: Address) -> tuple[Any, ...]:
+        """Return the contract's `GuardedConsumer.Subscription`."""
+        source = str(deliveries), str(self.workflow.creator), self.workflow.definition.name
+        return *source, str(self.policy.address), self.phase, self.payload_hash
+
+
+async def subscribe(
+    payer: Payer,
+    deliveries: Address,
+    workflow: RegisteredWorkflow,
+    options: PolicyOptions,
+    fitting: tuple[str, ...],
+) -> Subscription:
+    """Check everything that the consumer's constructor requires. Raises ConfigError or ChainError.
+
+    `fitting` names the phases whose result type the consumer accepts, if that is known.
+    """
+    policy = await require_policy_of(payer, options.policy, workflow, options.connects)
+    if await read_guard_address(payer.chain, deliveries) != await policy.read_one("guard"):
+        raise invalid_config_error(
+            f"Policy {policy} and the network's deliveries contract {deliveries} do not have the same guard: deploy "
+            "the policy with this network file."
+        )
+    names = fitting or tuple(phase.name for phase in workflow.definition.phases)
+    if options.phase is None and len(names) > 1:
+        raise invalid_config_error(
+            f"The contract accepts one phase. Choose it with --phase: {', '.join(names)}."
+        )
+    phase = resolve_phase(workflow.definition, options.phase or names[0])
+    if options.payload != ANY_INPUT:
+        return Subscription(policy, workflow, phase, keccak(parse_payload(options.payload)))
+    if not await policy.read_one("listsStarters"):
+        raise invalid_config_error(
+            f"With --input '*', the creator's key could choose any input. List the starters of policy {policy} first, "
+            "with `hourglass policy allow-starter`."
+        )
+    return Subscription(policy, workflow, phase, bytes(WORD_BYTES))
+
+
+async def require_policy_of(
+    payer: Payer, text: str, workflow: RegisteredWorkflow, connects: bool
+) -> TrustPolicy:
+    """Return the policy at an address, after checking that it is for this workflow. Raises ConfigError."""
+    policy, name = await require_policy(payer.chain, text), workflow.definition.name
+    if await policy.read_one("workflowNameHash") != keccak(name.encode()):
+        raise invalid_config_error(f"Policy {policy} belongs to another workflow than {name!r}.")
+    if connects and payer.address != workflow.creator:
+        raise invalid_config_error(
+            f"--connect needs the account of the workflow's creator, {workflow.creator}."
+        )
+    if not await policy.read_one("isTrusted", workflow.definition_hash):
+        print_note(f"! Policy {policy} does not trust version {workflow.version} of {name} at present.")
+    return policy
+
+
+async def connect_consumer(
+    context: Context, workflow: RegisteredWorkflow, phase: PhaseIndex, consumer: Consumer
+) -> None:
+    """Set a phase's consumer in one version, unless it is set already. Raises ConfigError or ChainError."""
+    payer = await context.payer()
+    if consumer.chain_id is None:
+        deliveries = await require_deliveries(payer.chain, payer.network.chain)
+        before = await deliveries.get_consumer(workflow.workflow_id, phase)
+        call = build_set_consumer_call(deliveries.address, workflow.workflow_id, phase, consumer)
+    else:
+        reports, chain_id = await open_reports(payer.chain, payer.network.chain), ChainId(consumer.chain_id)
+        assert reports is not None, "settings with destination chains always configure the Reports contract"
+        before = await reports.get_consumer(workflow.workflow_id, phase, chain_id)
+        wanted = with_default_confirmations(consumer, payer.chain.chain_id)
+        call = reports.build_set_consumer_call(workflow.workflow_id, phase, chain_id, wanted)
+    if before is not None and before.account == consumer.account:
+        return
+    await payer.send(call, "Connecting")
+    if before is not None:
+        print_note(f"! {before.account} no longer receives this phase's results.")

@@ -1,0 +1,179 @@
+"""Proposes definitions to their consumers' trust policies, and waits until the policies admit them.
+
+A version is registered only afterwards. Schedules and streams switch to a new version at once, and consumers would
+reject its results until the delay ends. All state is on the chains, so a second run continues where the first stopped.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field
+from math import inf
+
+from hourglass.certificate.digests import definition_hash
+from hourglass.cli.common.output import format_timestamp
+from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import Payer, mark_last_call_rerun_safe
+from hourglass.cli.policy.finding import FoundPolicy, consumers_in, open_policies
+from hourglass.errors import ConfigError, RevertedError
+from hourglass.extensions.delivery.contracts.trust_policy import PolicyState
+from hourglass.reasons import Reason
+from hourglass.workflow.definition import WorkflowDefinition
+
+POLL_S = 2.0
+QUIET_WAIT_S = 2.0
+"""Delays up to this length, as on a local network, are waited for without a message."""
+
+
+@dataclass(slots=True)
+class Proposal:
+    """The progress of one definition in one policy."""
+
+    found: FoundPolicy
+    definition: WorkflowDefinition
+    admitted_at: int = 0
+    """The timestamp at which the policy admits the definition, or 0 if it trusts the definition already."""
+    ready_at: float = inf
+    """The same moment on the event loop's clock. An idle chain mines no block that would show that it has passed."""
+
+    @property
+    def hash(self) -> bytes:
+        """The definition's hash."""
+        return definition_hash(self.definition)
+
+    def as_json(self) -> dict[str, object]:
+        """Return the proposal as a record of a command's output."""
+        return {
+            "workflow": self.definition.name,
+            "policy": str(self.found.policy.address),
+            "chain id": self.found.policy.chain.chain_id,
+            "admitted at": format_timestamp(self.admitted_at),
+        }
+
+    async def check(self) -> bool:
+        """Return True if the definition must be proposed. Raises ConfigError if the proposal would fail."""
+        policy, account = self.found.policy, self.found.payer.address
+        state = await policy.state()
+        if self.hash in (state.current, state.pending):
+            return False
+        if obstacle := state.obstacle_for(account):
+            raise self._refusal(obstacle)
+        try:
+            await policy.chain.estimate_gas(policy.build_propose_call(self.definition), account)
+        except RevertedError as error:
+            raise self._refusal(f"the definition breaks its rules: {error.detail.rstrip('.')}") from error
+        return True
+
+    async def refresh(self) -> PolicyState:
+        """Update `ready_at` from the chain. Raises ConfigError if the proposal was vetoed or replaced."""
+        policy = self.found.policy
+        state = await policy.state()
+        if state.current == self.hash:
+            self.admitted_at, self.ready_at = 0, -inf
+        elif state.pending != self.hash:
+            raise self._refusal(
+                "the proposal was vetoed" if state.is_blocked else "another proposal replaced it"
+            )
+        elif await policy.is_trusted_throughout(self.hash, state.admitted_at):
+            self.admitted_at, self.ready_at = 0, -inf
+        else:
+            left_s = state.admitted_at - (await policy.chain.head()).timestamp
+            earlier = self.ready_at if self.admitted_at == state.admitted_at else inf
+            self.admitted_at, self.ready_at = state.admitted_at, min(earlier, _now() + left_s)
+        return state
+
+    def _refusal(self, cause: str) -> ConfigError:
+        return ConfigError(
+            Reason.VERSION_NOT_TRUSTED,
+            f"Policy {self.found.policy} does not admit this definition of {self.definition.name!r}: {cause}. "
+            "Nothing was registered. With --skip-policies the command registers it anyway, and that policy's "
+            "consumers stop getting results.",
+        )
+
+
+@dataclass(slots=True)
+class Admission:
+    """The proposals of the definitions that a command is about to register."""
+
+    creator: Payer
+    proposals: list[Proposal] = field(default_factory=list)
+
+    async def propose(self) -> None:
+        """Send the missing proposals, and say until when they wait. Raises ConfigError or ChainError.
+
+        All policies are checked first, because a proposal also starts the retirement of the current definition.
+        """
+        for proposal in [proposal for proposal in self.proposals if await proposal.check()]:
+            call = proposal.found.policy.build_propose_call(proposal.definition)
+            await proposal.found.payer.send(call, "Proposing")
+            mark_last_call_rerun_safe()
+        for proposal in self.proposals:
+            await self._explain(proposal, await proposal.refresh())
+
+    async def wait(self, timeout_s: float) -> list[Proposal]:
+        """Wait until all definitions are admitted, and return an empty list. Raises ConfigError after a veto.
+
+        If a delay ends later than the timeout, the proposals that are still waiting are returned at once.
+        """
+        return await await_with_progress("Waiting for trust policies", self._wait(_now() + timeout_s))
+
+    async def _wait(self, deadline: float) -> list[Proposal]:
+        while True:
+            for proposal in self.proposals:
+                await proposal.refresh()
+            waiting = [proposal for proposal in self.proposals if proposal.ready_at > _now()]
+            last = max((proposal.ready_at for proposal in waiting), default=inf)
+            if not waiting or last > deadline:
+                return waiting
+            await asyncio.sleep(min(POLL_S, last - _now()))
+
+    async def _explain(self, proposal: Proposal, state: PolicyState) -> None:
+        policy, name = proposal.found.policy, proposal.definition.name
+        if state.pending not in (None, proposal.hash):
+            print_note(
+                f"! Policy {policy} admits another definition at {format_timestamp(state.admitted_at)}, and then "
+                "retires this one. If that proposal is not wanted, ask the guardian to veto it."
+            )
+        if proposal.ready_at - _now() <= QUIET_WAIT_S:
+            return
+        print_note(
+            f"Policy {policy} admits the new definition of {name} at {format_timestamp(proposal.admitted_at)}, "
+            "unless the guardian vetoes it."
+        )
+        latest = await self.creator.chain.latest_workflow(self.creator.address, name)
+        if latest is not None and latest.definition_hash == state.current:
+            retired_at = format_timestamp(proposal.admitted_at + state.rules.overlap_s)
+            print_note(
+                f"  It trusts version {latest.version} until {retired_at}: finish the upgrade before then."
+            )
+
+
+@asynccontextmanager
+async def open_admission(payer: Payer, definitions: Sequence[WorkflowDefinition]) -> AsyncIterator[Admission]:
+    """Yield the admission of these definitions by the policies of their consumers. Raises ChainError."""
+    admission = Admission(payer)
+    async with AsyncExitStack() as stack:
+        for definition in definitions:
+            policies = open_policies(payer, definition.name, consumers_in(definition))
+            admission.proposals += [
+                Proposal(found, definition) for found in await stack.enter_async_context(policies)
+            ]
+        yield admission
+
+
+async def admit(payer: Payer, definition: WorkflowDefinition, timeout_s: float) -> list[Proposal]:
+    """Propose a definition and wait for its admission. Return the proposals that wait beyond the timeout."""
+    async with open_admission(payer, [definition]) as admission:
+        await admission.propose()
+        return await admission.wait(timeout_s)
+
+
+def resume_advice(waiting: Sequence[Proposal]) -> str:
+    """Return the sentences that say why nothing was registered, and when to continue."""
+    last = format_timestamp(max(proposal.admitted_at for proposal in waiting))
+    return f"A trust policy's delay has not ended, so nothing was registered. → Run this command again at {last}."
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()

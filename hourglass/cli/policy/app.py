@@ -1,0 +1,192 @@
+"""The commands of `hourglass policy`."""
+
+from typing import Annotated
+
+import typer
+
+from hourglass.certificate.digests import definition_hash
+from hourglass.chain.client import EvmChain
+from hourglass.cli.common.arguments import CreatorOption, parse_address_argument
+from hourglass.cli.common.context import AccountContext, Context
+from hourglass.cli.common.output import Format, Output, format_timestamp, show_record
+from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.timelocked import send_as_owner
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
+from hourglass.cli.policy.choosing import ReleaseOption, parse_release
+from hourglass.cli.policy.describing import describe_policy
+from hourglass.cli.policy.finding import project_policies
+from hourglass.common.keccak import keccak
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
+from hourglass.project.workflow_files import load_workflow
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import ZERO_ADDRESS
+from hourglass.workflow.release import release_of, with_release
+
+app = typer.Typer()
+
+PolicyArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="POLICY",
+        help="The address of a policy or of its consumer, or a name from `policies` in hourglass.yaml.",
+    ),
+]
+ChainOption = Annotated[
+    int | None,
+    typer.Option(
+        "--chain",
+        metavar="ID",
+        help="The policy's chain ID, from `chains` in the network file. Default: the state machine's chain.",
+    ),
+]
+
+
+@app.command()
+async def show(
+    context: Context,
+    address: PolicyArgument,
+    workflow: Annotated[
+        str | None,
+        typer.Option(help="Also say whether the policy trusts this registered workflow: a name or an ID."),
+    ] = None,
+    creator: CreatorOption = None,
+    on_chain: ChainOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Show a policy's rules, its current and pending definitions, and the state of its guard."""
+    chain = (
+        await context.chain()
+        if on_chain is None
+        else (await context.connect_remote_deliveries(on_chain)).chain
+    )
+    policy = await require_policy(chain, address)
+    fields = await await_with_progress("Reading the policy", describe_policy(policy))
+    if workflow is not None:
+        registered = await context.workflow(workflow, creator)
+        release = release_of(registered.definition)
+        fields |= {
+            "version": registered.version,
+            "release": "" if release is None else "0x" + release.hex(),
+            "trusted": await policy.read_one("isTrusted", registered.definition_hash),
+        }
+    show_record(output, fields)
+
+
+@app.command()
+async def propose(
+    context: AccountContext,
+    address: PolicyArgument,
+    workflow: Annotated[
+        str,
+        typer.Argument(
+            metavar="WORKFLOW",
+            help="A registered workflow's name or ID, or FILE.py or FILE.py:NAME, which is imported and so runs.",
+        ),
+    ],
+    release: ReleaseOption = None,
+    creator: CreatorOption = None,
+    on_chain: ChainOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Propose a definition to one policy, as its proposer or owner. It replaces any pending proposal.
+
+    `release publish` and `workflow register` propose by themselves. Use this command for a policy that the workflow
+    does not name, such as a pull feed's, or in which only the owner proposes.
+    """
+    definition = await _definition_to_propose(context, workflow, creator, parse_release(release))
+    payer, digest = await context.payer(on_chain), definition_hash(definition)
+    policy = await require_policy(payer.chain, address)
+    if await policy.read_one("workflowNameHash") != keccak(definition.name.encode()):
+        raise invalid_config_error(f"Policy {policy} belongs to another workflow than {definition.name!r}.")
+    state, fields = await policy.state(), {"policy": str(policy.address), "definition": "0x" + digest.hex()}
+    if digest in (state.current, state.pending):
+        print_note("The definition has already been proposed. Nothing was sent.")
+    elif not state.rules.delay_s:
+        raise invalid_config_error(f"Policy {policy} takes no proposal: {state.obstacle_for(payer.address)}.")
+    else:
+        sender = state.owner if state.obstacle_for(payer.address) else payer.address
+        step = await send_as_owner(payer, sender, [policy.build_propose_call(definition)])
+        if not step.is_done:
+            show_record(output, fields | step.fields())
+            return
+        state = await policy.state()
+    is_pending = state.pending == digest
+    fields["state"] = "pending" if is_pending else "admitted"
+    show_record(output, fields | {"admitted at": format_timestamp(state.admitted_at) if is_pending else ""})
+
+
+@app.command(name="allow-proposals")
+async def allow_proposals(
+    context: AccountContext,
+    address: PolicyArgument,
+    proposer: Annotated[
+        str, typer.Option(help="The account that may propose, or `none` to leave proposals to the owner.")
+    ],
+    on_chain: ChainOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Set a policy's proposer and lift the block of a veto, as the policy's owner.
+
+    If the veto answered a stolen key, name another account. With a timelock as the owner, run the command again after
+    the timelock's delay.
+    """
+    account = ZERO_ADDRESS if proposer == "none" else parse_address_argument(proposer)
+    payer = await context.payer(on_chain)
+    policy = await require_policy(payer.chain, address)
+    state = await policy.state()
+    is_needed = state.is_blocked or state.proposer != account
+    calls = [policy.build_call("allowProposals", str(account))] if is_needed else []
+    step = await send_as_owner(payer, state.owner, calls)
+    show_record(output, {"policy": str(policy.address), "proposer": str(account)} | step.fields())
+
+
+@app.command(name="allow-starter")
+async def allow_starter(
+    context: AccountContext,
+    address: PolicyArgument,
+    starter: Annotated[
+        str, typer.Argument(metavar="STARTER", help="An account or a schedule on the state machine's chain.")
+    ],
+    remove: Annotated[bool, typer.Option("--remove", help="Remove the starter instead.")] = False,
+    on_chain: ChainOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Let a policy's consumers accept a starter's executions, as the policy's owner.
+
+    Once a policy has listed a starter, its consumers accept only listed starters, and no longer the creator's.
+    """
+    account, payer = parse_address_argument(starter), await context.payer(on_chain)
+    policy = await require_policy(payer.chain, address)
+    is_listing = await policy.read_one("listsStarters")
+    if not is_listing:
+        print_note("! This policy's consumers will accept only the starters that it lists.")
+    is_needed = not is_listing or await policy.read_one("isStarter", account) == remove
+    calls = [policy.build_call("allowStarter", str(account), not remove)] if is_needed else []
+    step = await send_as_owner(payer, await policy.read_one("owner"), calls)
+    fields = {"policy": str(policy.address), "starter": str(account), "allowed": not remove}
+    show_record(output, fields | step.fields())
+
+
+async def require_policy(chain: EvmChain, text: str) -> TrustPolicy:
+    """Return the policy at an address, or the policy of the consumer there. Raises ConfigError or ChainError."""
+    address = project_policies(chain.chain_id).get(text) if not text.startswith("0x") else None
+    address = address or parse_address_argument(text)
+    policy = await policy_at(chain, address) or await policy_of(chain, address)
+    if policy is None:
+        raise unknown_name_error(
+            f"On chain {chain.chain_id}, {address} is neither a trust policy nor a consumer with one. Check the "
+            "address and --chain."
+        )
+    return policy
+
+
+async def _definition_to_propose(
+    context: Context, workflow: str, creator: str | None, release: bytes | None
+) -> WorkflowDefinition:
+    if ":" in workflow or workflow.endswith(".py"):
+        # Load the network first, so that the workflow's contract addresses resolve on the network's chain.
+        await context.chain()
+        return with_release(load_workflow(workflow).compile(), release)
+    definition = (await context.workflow(workflow, creator)).definition
+    return definition if release is None else with_release(definition, release)

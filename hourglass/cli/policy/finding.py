@@ -1,0 +1,98 @@
+"""Finds the trust policies of a workflow's consumers, on the source chain and on destination chains."""
+
+from collections.abc import AsyncIterator, Iterable
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass
+
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import Payer, create_payer
+from hourglass.common.keccak import keccak
+from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.guards import read_guard_address
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
+from hourglass.project.contract_addresses import read_addresses
+from hourglass.workflow.definition import Consumer, WorkflowDefinition
+from hourglass.workflow.identifiers import Address
+
+
+@dataclass(frozen=True, slots=True)
+class FoundPolicy:
+    """A policy, and the command's account on the policy's chain."""
+
+    policy: TrustPolicy
+    payer: Payer
+
+
+def consumers_in(definition: WorkflowDefinition) -> list[Consumer]:
+    """Return the consumers that a definition names, on all chains."""
+    remote = (consumer for consumers in definition.remote_consumers.values() for consumer in consumers)
+    return [*definition.consumers.values(), *remote]
+
+
+@asynccontextmanager
+async def open_policies(
+    payer: Payer, name: str, consumers: Iterable[Consumer]
+) -> AsyncIterator[list[FoundPolicy]]:
+    """Yield the policies for the workflow `name` that these consumers use, or that its project has deployed.
+
+    The project's policies count because pull feeds use them without being named in `deliver_to`.
+
+    Raises ChainError. An unreachable destination chain is only a warning on a network without a guard, where no
+    consumer on the source chain can have a policy either.
+    """
+    source_id, found = payer.chain.chain_id, list[FoundPolicy]()
+    by_chain: dict[int, list[Address]] = {}
+    for consumer in consumers:
+        by_chain.setdefault(consumer.chain_id or source_id, []).append(consumer.account)
+    destinations = {other.chain_id: other for other in payer.network.chains}
+    for chain_id in by_chain.keys() - {source_id, *destinations}:
+        print_note(
+            f"! Chain {chain_id} is not in `chains`, so its consumers' trust policies were not checked."
+        )
+    async with AsyncExitStack() as stack:
+        found += await _policies_on(payer, name, by_chain.get(source_id, ()))
+        for chain_id, other in destinations.items():
+            if chain_id not in by_chain and not project_policies(chain_id):
+                continue
+            remote = await stack.enter_async_context(
+                open_remote_deliveries(other.to_chain_config(), monotonic=True)
+            )
+            there = create_payer(payer.sender.account, remote.chain, payer.network, other)
+            try:
+                await remote.read_config()
+                found += await _policies_on(there, name, by_chain.get(chain_id, ()))
+            except ChainError as error:
+                if await _has_guard(payer):
+                    raise
+                print_note(f"! The trust policies on chain {chain_id} were not checked. {error.detail}")
+        yield found
+
+
+async def _policies_on(payer: Payer, name: str, consumers: Iterable[Address]) -> list[FoundPolicy]:
+    chain = payer.chain
+    candidates = [await policy_of(chain, consumer) for consumer in dict.fromkeys(consumers)]
+    candidates += [await policy_at(chain, address) for address in project_policies(chain.chain_id).values()]
+    policies = {policy.address: policy for policy in candidates if policy is not None}
+    return [
+        FoundPolicy(policy, payer)
+        for policy in policies.values()
+        if await policy.read_one("workflowNameHash") == keccak(name.encode())
+    ]
+
+
+def project_policies(chain_id: int) -> dict[str, Address]:
+    """Return the addresses of the current project's `policies` on one chain."""
+    from hourglass.cli.project.settings import find_project, load_project
+
+    if (folder := find_project()) is None or not (names := load_project(folder).policies):
+        return {}
+    return {name: address for name, address in read_addresses(folder, chain_id).items() if name in names}
+
+
+async def _has_guard(payer: Payer) -> bool:
+    deliveries = payer.network.chain.deliveries
+    return (
+        deliveries is not None
+        and await read_guard_address(payer.chain, Address.parse(deliveries)) is not None
+    )

@@ -1,0 +1,62 @@
+"""Builds the trust policies of a project, and the references that its consumers need."""
+
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.project.policy_settings import PolicyConfig
+from hourglass.cli.project.references import References
+from hourglass.cli.project.settings import ProjectConfig
+from hourglass.common.keccak import keccak
+from hourglass.extensions.delivery.contracts.trust_policy import (
+    PolicyAccounts,
+    PolicyRules,
+    default_overlap_s,
+    policy_creation_code,
+)
+from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT
+from hourglass.workflow.durations import whole_seconds
+from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, OperatorSetId
+from hourglass.workflow.phase_arguments import parse_threshold
+
+LOCAL_DELAY_S = 1
+"""The shortest delay. With none, the policy would be pinned."""
+
+
+def with_project_references(project: ProjectConfig, network: References, chain_id: int) -> References:
+    """Add `$owner`, `$no_payload` and `$any_payload` to a network's references, for contracts on this chain."""
+    added: dict[str, Address | bytes] = {"no_payload": keccak(b""), "any_payload": bytes(WORD_BYTES)}
+    if network.get("source_chain_id") == LOCAL_CHAIN and isinstance(
+        creator := network.get("creator"), Address
+    ):
+        added["owner"] = creator
+    elif chain_id in project.owners:
+        added["owner"] = Address.parse(project.owners[chain_id])
+    return {**network, **added}
+
+
+def policy_code(config: PolicyConfig, references: References) -> bytes:
+    """Return a policy's creation code. Raises ConfigError if the network has no guard, or the chain no owner.
+
+    The policy starts without a real definition. A release's digest covers `addresses.json`, so no release can exist
+    before the policy's address is known.
+    """
+    guard, owner, creator, avs = (references.get(name) for name in ("guard", "owner", "creator", "avs"))
+    if not isinstance(guard, Address):
+        raise invalid_config_error(
+            "The project has `policies`, but the network's deliveries contract has no guard. The AVS adds one with "
+            "`hourglass avs apply`."
+        )
+    if not isinstance(owner, Address):
+        raise invalid_config_error(
+            f"The project's policies need an owner on this chain that is not the creator's key. Add a multisig to "
+            f'{PROJECT}, as `owners: {{CHAIN_ID: "0x…"}}`.'
+        )
+    if not isinstance(creator, Address) or not isinstance(avs, Address):
+        raise invalid_config_error("A policy needs the workflow's creator, and the state machine's AVS.")
+    is_local = references.get("source_chain_id") == LOCAL_CHAIN
+    delay_s = LOCAL_DELAY_S if is_local else whole_seconds(config.delay)
+    sets = tuple(OperatorSetId(avs, number) for number in config.operator_sets)
+    threshold = parse_threshold(config.threshold, "threshold")
+    rules = PolicyRules(avs, sets, threshold, config.min_stake, delay_s, default_overlap_s(delay_s))
+    # Nobody starts executions from the zero address. Listing it takes the choice of starters from the creator.
+    starters = [creator if is_local else ZERO_ADDRESS] if config.list_starters else []
+    accounts = PolicyAccounts(guard, owner, creator, starters)
+    return policy_creation_code(accounts, rules, config.workflow)
