@@ -78,6 +78,7 @@ nav:
           - developers/releases.md
           - developers/run-a-service.md
           - developers/act-on-results.md
+          - developers/trust-policies.md
           - developers/streams.md
           - developers/keyed-streams.md
           - developers/other-chains.md
