@@ -150,12 +150,17 @@ class Admission:
 
 
 @asynccontextmanager
-async def open_admission(payer: Payer, definitions: Sequence[WorkflowDefinition]) -> AsyncIterator[Admission]:
-    """Yield the admission of these definitions by the policies of their consumers. Raises ChainError."""
+async def open_admission(
+    payer: Payer, definitions: Sequence[WorkflowDefinition], force: bool = False
+) -> AsyncIterator[Admission]:
+    """Yield the admission of these definitions by the policies of their consumers. Raises ChainError.
+
+    With `force`, the policies on an unreachable destination chain are left out.
+    """
     admission = Admission(payer)
     async with AsyncExitStack() as stack:
         for definition in definitions:
-            policies = open_policies(payer, definition.name, consumers_in(definition))
+            policies = open_policies(payer, definition.name, consumers_in(definition), is_strict=not force)
             admission.proposals += [
                 Proposal(found, definition) for found in await stack.enter_async_context(policies)
             ]

@@ -32,14 +32,14 @@ def consumers_in(definition: WorkflowDefinition) -> list[Consumer]:
 
 @asynccontextmanager
 async def open_policies(
-    payer: Payer, name: str, consumers: Iterable[Consumer]
+    payer: Payer, name: str, consumers: Iterable[Consumer], *, is_strict: bool
 ) -> AsyncIterator[list[FoundPolicy]]:
     """Yield the policies for the workflow `name` that these consumers use, or that its project has deployed.
 
     The project's policies count because pull feeds use them without being named in `deliver_to`.
 
-    Raises ChainError. An unreachable destination chain is only a warning on a network without a guard, where no
-    consumer on the source chain can have a policy either.
+    Raises ChainError. An unreachable destination chain is only a warning without `is_strict`, and on a network without
+    a guard, where no consumer on the source chain can have a policy either.
     """
     source_id, found = payer.chain.chain_id, list[FoundPolicy]()
     by_chain: dict[int, list[Address]] = {}
@@ -63,7 +63,10 @@ async def open_policies(
                 await remote.read_config()
                 found += await _policies_on(there, name, by_chain.get(chain_id, ()))
             except ChainError as error:
-                if await _has_guard(payer):
+                if is_strict and await _has_guard(payer):
+                    error.detail += (
+                        " Its trust policies cannot be read. Pass --skip-policies to register anyway."
+                    )
                     raise
                 print_note(f"! The trust policies on chain {chain_id} were not checked. {error.detail}")
         yield found

@@ -12,7 +12,7 @@ from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 async def allow_in_policies(payer: Payer, workflow: RegisteredWorkflow, starter: Address) -> None:
     """Allow a starter in each policy that the account owns, and print the command for the owners of the others."""
     consumers = await _registered_consumers(payer, workflow)
-    async with open_policies(payer, workflow.definition.name, consumers) as policies:
+    async with open_policies(payer, workflow.definition.name, consumers, is_strict=False) as policies:
         for found in policies:
             policy = found.policy
             if not await policy.read_one("listsStarters") or await policy.read_one("isStarter", starter):

@@ -34,8 +34,8 @@ ForceOption = Annotated[
     bool,
     typer.Option(
         "--force",
-        help="Register even if a scheduled stream would get gaps, or no quorum is ready. "
-        "New executions time out until one is.",
+        help="Register even if a scheduled stream would get gaps, a destination chain is unreachable, or no "
+        "quorum is ready. New executions time out until one is.",
     ),
 ]
 TriggerSourcesOption = Annotated[

@@ -96,7 +96,9 @@ async def switch_to(
     )
     needs_quorum = not is_current and not options.force
     timeout_s = options.timeout_s if options.wait else 0.0
-    async with open_admission(payer, () if options.skips_policies else definitions) as admission:
+    async with open_admission(
+        payer, () if options.skips_policies else definitions, options.force
+    ) as admission:
         # Propose first, so that the policies' delays run while operators review the release.
         await admission.propose()
         if bus is not None:
