@@ -28,6 +28,7 @@ FINDS_WORKFLOW = {
 WITHOUT_SAFE = {
     "aggregator run": "A node sends for as long as it runs.",
     "stream": "With --feed, it sends values that expire within seconds, and needs no role.",
+    "avs apply": "A key without any role deploys, and the command always writes the owner's calls to a file.",
     "dev": "It uses a local chain of its own.",
     "demo": "It uses a local chain of its own.",
 }
