@@ -84,7 +84,7 @@ async def test_deposits_pay_two_aggregators_for_feeds_and_reports_on_two_chains(
             for chain, feed in zip(chains, feeds, strict=True):
                 await command("gas", "deposit", "0.1", "--chain", chain.chain_id)
                 await command("gas", "limit", "0.05", "--chain", chain.chain_id)
-                await command("gas", "cover", feed, "--interval", "1s", "--chain", chain.chain_id)
+                await command("gas", "cover", feed, "--interval", "0", "--chain", chain.chain_id)
             assert len((await command("gas", "cover", "deliveries", *there))["covers"]) == 2
             before = {
                 node.name: await remote.chain.balance(node.account.address) for node in network.aggregators
@@ -141,7 +141,7 @@ async def test_deposits_pay_two_aggregators_for_feeds_and_reports_on_two_chains(
                 for node in nodes.values()
             ]
             assert all(wei > 0 for wei in lost), "both relayed, and neither made a profit"
-            assert sum(lost) < paid / 2
+            assert sum(lost) < paid / 5
 
             async def has_declined() -> bool:
                 url = f"http://127.0.0.1:{backup.process.ready_text}/executions/{execution}"
