@@ -84,7 +84,7 @@ async def test_deposits_pay_two_aggregators_for_feeds_and_reports_on_two_chains(
             for chain, feed in zip(chains, feeds, strict=True):
                 await command("gas", "deposit", "0.1", "--chain", chain.chain_id)
                 await command("gas", "limit", "0.05", "--chain", chain.chain_id)
-                await command("gas", "cover", feed, "--interval", "0", "--chain", chain.chain_id)
+                await command("gas", "cover", feed, "--interval", "1s", "--chain", chain.chain_id)
             assert len((await command("gas", "cover", "deliveries", *there))["covers"]) == 2
             before = {
                 node.name: await remote.chain.balance(node.account.address) for node in network.aggregators

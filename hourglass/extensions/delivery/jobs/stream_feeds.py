@@ -63,7 +63,7 @@ class TrackedFeed:
     offer: Offer = field(default_factory=lambda: Offer("The gas deposit has not been read."))
     """The terms of the creator's gas deposit when the feed was last read."""
     paid_from: float = float("-inf")
-    """The end of the gas deposit's interval between paid updates, if this node has to wait for it."""
+    """The earliest time of the next attempt, if this node has to wait for the gas deposit to pay."""
 
     @property
     def needs_update(self) -> bool:
@@ -207,7 +207,8 @@ class StreamFeedWork(Work[TrackedFeed]):
         if not (refusal := await self.reimbursements.refusal(tracked.offer, paid)):
             call = ReimbursedFeedUpdate(paid.to, paid.data, is_allowlisted=is_allowlisted)
         elif not is_allowlisted:
-            tracked.on_chain_answer = None
+            # Retry soon, because the cause may only be that another relayer was faster.
+            tracked.paid_from = self.now + FEED_RETRY_POLICY.initial_backoff_s
             return _unpaid_text(tracked, refusal)
         receipt = await self.send(call)
         tracked.on_chain_answer = decode_price(proof.signed)

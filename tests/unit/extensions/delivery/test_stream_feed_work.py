@@ -246,6 +246,19 @@ def test_an_update_that_the_deposit_rejects_is_not_sent() -> None:
     assert "GasAboveCap" in scene.told["error"]
 
 
+def test_losing_a_race_for_the_deposit_delays_the_next_update_only_briefly() -> None:
+    scene = Scene(creator=STRANGER, interval_s=0, rejection="FeedNotAdvanced")
+    del scene.works[1]
+
+    async def story() -> None:
+        await scene.stream(7)
+        scene.rejection = ""
+        await scene.stream(*[7] * 7)
+
+    play(scene, story)
+    assert scene.updates == [(0, 6)]
+
+
 @pytest.mark.parametrize(
     ("changes", "words"),
     [
