@@ -29,7 +29,7 @@ from hourglass.errors import ConfigError
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.identifiers import Address, Attempt, BlockNumber, ExecutionId, PhaseIndex
 
-SPEC = f"{WORKFLOWS / 'paid_ticker.py'}:paid"
+FILE = WORKFLOWS / "paid_ticker.py"
 STAKES = (500, 250, 150, 100)
 """The first two operators are a quorum. The last one is absent."""
 RATE = StreamRate(per_second=10**13, gas_allowance=10**16, period_s=5, window_s=600)
@@ -43,6 +43,7 @@ class Service:
     chain: EvmChain
     vault: FeeVault
     meter: StreamMeter
+    workflow: str
 
     async def run(self, *arguments: str) -> Any:
         """Return a command's JSON output, or raise its error."""
@@ -54,31 +55,33 @@ class Service:
         return json.loads(result.stdout)
 
     async def start(self) -> StreamId:
-        await self.run("workflow", "register", SPEC)
-        started = await self.run("workflow", "execute", "paid", "--no-wait")
+        await self.run("workflow", "register", f"{FILE}:{self.workflow}")
+        started = await self.run("workflow", "execute", self.workflow, "--no-wait")
         return StreamId(ExecutionId(bytes.fromhex(started["execution"][2:])), PhaseIndex(0), Attempt(1))
 
     async def periods(self, stream: StreamId) -> tuple[Period, ...]:
         return await self.meter.periods(stream, BlockNumber(0), (await self.chain.head()).number)
 
-    async def latest_proof(self, stream: StreamId) -> StreamProof | None:
+    async def latest(self, stream: StreamId) -> Any:
         """Return the latest value that the first aggregator serves."""
         view = await self.chain.execution(stream.execution)
         assert view is not None
         url = f"{self.network.api_url}/streams/0x{view.workflow_id.hex()}/latest"
         async with ClientSession() as session, session.get(url) as response:
-            found = (await response.json()).get("proof")
-        return None if found is None else StreamProof.decode(bytes.fromhex(found[2:]))
+            return await response.json()
 
     async def balance(self, account: Address) -> int:
         return int(await self.chain.rpc.request("eth_getBalance", str(account), "latest"), 16)
 
 
 @asynccontextmanager
-async def paid_service(is_ecdsa: bool) -> AsyncIterator[Service]:
+async def paid_service(workflow: str, is_ecdsa: bool) -> AsyncIterator[Service]:
     """Start a network, and install the vault while its nodes are running."""
     plan = NetworkPlan(
-        tuple(OperatorPlan(f"operator-{number}", stake, (SPEC,)) for number, stake in enumerate(STAKES)),
+        tuple(
+            OperatorPlan(f"operator-{number}", stake, (f"{FILE}:{workflow}",))
+            for number, stake in enumerate(STAKES)
+        ),
         operator_sets=(1,),
         ecdsa_sets=(1,) if is_ecdsa else (),
         aggregators=2,
@@ -102,7 +105,9 @@ async def paid_service(is_ecdsa: bool) -> AsyncIterator[Service]:
         await sender.send(fees.build_set_vault_call())
         try:
             async with asyncio.timeout(20 + 20 * PATIENCE):
-                yield Service(network, chain, FeeVault(chain, fees.vault), StreamMeter(chain, fees.meter))
+                yield Service(
+                    network, chain, FeeVault(chain, fees.vault), StreamMeter(chain, fees.meter), workflow
+                )
         except Exception as error:
             for node in network.aggregators:
                 error.add_note(node.process.log.read_text("utf-8")[-2_000:])
@@ -114,11 +119,11 @@ def wei(amount: str) -> int:
 
 
 async def test_a_cancelled_stream_pays_the_operators_that_signed() -> None:
-    async with paid_service(is_ecdsa=False) as service:
+    async with paid_service("keyed", is_ecdsa=False) as service:
         network, vault, meter = service.network, service.vault, service.meter
         aggregators = [node.account.address for node in network.aggregators]
         balances = [await service.balance(address) for address in aggregators]
-        quoted = int((await service.run("workflow", "validate", SPEC))["costs"]["fees"]["execute"])
+        quoted = int((await service.run("workflow", "validate", f"{FILE}:keyed"))["costs"]["fees"]["execute"])
         stream = await service.start()
         execution = "0x" + stream.execution.hex()
         assert (
@@ -131,11 +136,10 @@ async def test_a_cancelled_stream_pays_the_operators_that_signed() -> None:
             await service.run("fees", "refund", execution)
         await service.run("workflow", "cancel", execution)
         await asyncio.sleep(3)
-        last = await service.latest_proof(stream)
-        assert last is not None
-        while (ticks := (await meter.progress(stream)).ticks) < last.signed.count:
+        last = await service.latest(stream)
+        while (ticks := (await meter.progress(stream)).ticks) < last["count"]:
             await asyncio.sleep(0.5)
-        assert ticks <= last.tick, "only certified ticks are charged"
+        assert ticks <= last["tick"], "only certified ticks are charged"
         with pytest.raises(ConfigError, match="may settle the last ticks"):
             await service.run("fees", "refund", execution)
 
@@ -159,7 +163,7 @@ async def test_a_cancelled_stream_pays_the_operators_that_signed() -> None:
         while (await service.run("fees", "bill", execution))["state"] != "refunded":
             await asyncio.sleep(0.5)
         refunds = {row["for"]: wei(row["refund"]) for row in await service.run("fees", "refund", execution)}
-        assert refunds[f"{ticks} ticks of price that {absent} missed"] == ticks * PER_TICK // 10
+        assert refunds[f"{ticks} ticks of prices that {absent} missed"] == ticks * PER_TICK // 10
 
         repaid = sum([await vault.credit(None, address) for address in aggregators])
         spent = sum(balances) - sum([await service.balance(address) for address in aggregators])
@@ -174,12 +178,13 @@ async def test_a_cancelled_stream_pays_the_operators_that_signed() -> None:
 @pytest.mark.soak
 async def test_an_honest_aggregator_pays_the_operators_that_another_leaves_out() -> None:
     """An ECDSA certificate holds a bare quorum, so the honest aggregator must also count late signatures."""
-    async with paid_service(is_ecdsa=True) as service:
+    async with paid_service("paid", is_ecdsa=True) as service:
         liar = service.network.aggregators[1]
         await liar.process.kill()
         stream = await service.start()
-        while (proof := await service.latest_proof(stream)) is None or proof.tick < RATE.period_s:
+        while (latest := await service.latest(stream)).get("tick", 0) < RATE.period_s:
             await asyncio.sleep(0.05)
+        proof = StreamProof.decode(bytes.fromhex(latest["proof"][2:]))
         signed = proof.tick, proof.round, proof.signed.encode(), proof.certificate
         everybody = dict.fromkeys(range(len(STAKES)), proof.tick)
         call = service.meter.build_settle_call(stream, 1, signed, everybody)

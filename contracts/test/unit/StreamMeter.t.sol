@@ -3,6 +3,7 @@ pragma solidity ^0.8.30;
 
 import {IAccessControl} from "@openzeppelin/contracts/access/IAccessControl.sol";
 
+import {Schedules} from "../../src/Schedules.sol";
 import {IBN254CertificateVerifierTypes as VerifierTypes} from "../../src/interfaces/IBN254CertificateVerifier.sol";
 import {IFeeVaultErrors} from "../../src/interfaces/IFeeVault.sol";
 import {IStreamFeeVault, IStreamMeter as Meter} from "../../src/interfaces/IStreamMeter.sol";
@@ -10,6 +11,8 @@ import {
     IWorkflowStateMachineErrors,
     IWorkflowStateMachineTypes as Types
 } from "../../src/interfaces/IWorkflowStateMachine.sol";
+import {ScheduleAccount} from "../../src/schedules/ScheduleAccount.sol";
+import {TimedSchedule} from "../../src/schedules/TimedSchedule.sol";
 import {Coin} from "../support/Coins.sol";
 import {MeteredStreams} from "../support/MeteredStreams.sol";
 
@@ -263,6 +266,28 @@ contract StreamMeterTest is MeteredStreams {
         _closed();
         vm.assertEq(vault.creditOf(address(coin), payer), 5_801, "refund");
         vm.assertEq(coin.balanceOf(address(vault)), vault.totalUnclaimed(address(coin)), "solvent");
+    }
+
+    /// @dev A schedule reimburses the account that starts it.
+    receive() external payable {}
+
+    function test_aSchedulePaysTheDepositAndSpendsItsRefundOnTheNextStream() external {
+        TimedSchedule.Terms memory terms;
+        (terms.creator, terms.workflowName) = (address(this), "price-agreement");
+        (terms.firstAt, terms.interval) = (uint40(START + 1), 1 hours);
+        uint256 funds = DEPOSIT + PHASE_FEE + 100 * uint256(PER_SECOND);
+        money.deal(address(this), funds);
+        Schedules schedules = Schedules(deployed("Schedules", abi.encode(machine)));
+        address schedule = schedules.create{value: funds}(terms, ScheduleAccount.Limits(1 ether, 1 gwei, 2));
+        vm.warp(START + 1);
+        id.executionId = TimedSchedule(payable(schedule)).start();
+        vm.warp(START + TIMEOUT + 2);
+        machine.checkPhaseTimeout(id.executionId, 0);
+        _settle(0, 100, 100, nobody);
+        _closed();
+        vm.warp(START + 1 + 1 hours);
+        vm.assertEq(depositOf(TimedSchedule(payable(schedule)).start()), DEPOSIT, "the second deposit");
+        vm.assertEq(schedule.balance + vault.creditOf(ETHER, schedule), 0, "only 100 seconds were spent");
     }
 
     function test_strangersMoveNothing() external {
