@@ -9,7 +9,9 @@ import typer
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
+from hourglass.chain.config import ChainConfig
 from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, print_error, print_rows
@@ -50,12 +52,19 @@ class Site:
 
     async def guard(self) -> DeployedContract | None:
         """Return the guard that the network file names, or else the guard of the chain's deliveries contract."""
-        context = self.context
-        config = context.network.chain if self.is_source else context.destination_chain(self.chain.chain_id)
-        address = None if config.guard is None else Address.parse(config.guard)
-        if address is None and config.deliveries is not None:
-            address = await read_guard_address(self.chain, Address.parse(config.deliveries))
+        named = self._config.guard
+        address = await self.deliveries_guard() if named is None else Address.parse(named)
         return None if address is None else DeployedContract(self.chain, address, load_contract("Guard"))
+
+    async def deliveries_guard(self) -> Address | None:
+        """Return the guard that the chain's deliveries contract obeys, if any."""
+        deliveries = self._config.deliveries
+        return None if deliveries is None else await read_guard_address(self.chain, Address.parse(deliveries))
+
+    @property
+    def _config(self) -> ChainConfig | OtherChainConfig:
+        context = self.context
+        return context.network.chain if self.is_source else context.destination_chain(self.chain.chain_id)
 
 
 def payer_on(site: Site) -> Payer:

@@ -31,10 +31,14 @@ async def stop(context: AccountContext, chain: ChainsOption = None, output: Outp
 
     async def step(site: Site) -> Row:
         guard = await _require_guard(site)
-        if await guard.read_one("stopped"):
-            return {"state": "already stopped", "guard": str(guard.address)}
-        await payer_on(site).send(guard.build_call("stop"), "Stopping")
-        return {"state": "stopped", "guard": str(guard.address)}
+        if not (was_stopped := await guard.read_one("stopped")):
+            await payer_on(site).send(guard.build_call("stop"), "Stopping")
+        if (obeyed := await site.deliveries_guard()) not in (None, guard.address):
+            raise invalid_config_error(
+                f"Guard {guard.address} is stopped, but the deliveries contract obeys guard {obeyed}. Remove this "
+                "chain's `guard` from the network file, and run the command again."
+            )
+        return {"state": "already stopped" if was_stopped else "stopped", "guard": str(guard.address)}
 
     finish(await on_every_chain(context, chain, step), output)
 

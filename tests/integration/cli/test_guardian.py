@@ -66,6 +66,7 @@ async def guarded(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Gu
         first = await RealSafe.deploy(home)
         safes, guards, guardian = (first, await RealSafe.deploy(there, first.owners)), [], home.accounts[5]
         chain = deployed.settings(home.rpc_url, home.chain_id) | {"reports": str(deployed.releases)}
+        chain.pop("guard", None)
         for safe in safes:
             script = await DeploymentScript.for_account(safe.chain, deployed.admin)
             guards.append(script.deploy("Guard", str(deploy_timelock(script, safe)), str(guardian.address)))
@@ -144,3 +145,15 @@ async def test_the_guardian_vetoes_a_pending_version_and_revokes_the_current_one
     assert (await guarded.as_guardian(*revoke))[0]["state"] == "vetoed"
     with pytest.raises(ConfigError, match="neither a trust policy nor a consumer"):
         await guarded.as_guardian("veto", NEWCOMER)
+
+
+async def test_stop_reports_a_guard_that_the_deliveries_do_not_obey(guarded: Guarded) -> None:
+    chain = guarded.safes[0].chain
+    script = await DeploymentScript.for_account(chain, chain.accounts[0])
+    guarded.user.settings["chain"]["guard"] = str(
+        script.deploy("Guard", NEWCOMER, str(guarded.guardian.address))
+    )
+    await script.run()
+    here, there = await guarded.as_guardian("stop", code=1)
+    assert f"obeys guard {guarded.guards[0]}" in here["error"]
+    assert there["state"] == "stopped"
