@@ -1,0 +1,94 @@
+"""Runs `hourglass avs` against two local chains with the stand-ins for EigenLayer."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import yaml
+from typer.testing import CliRunner
+
+from hourglass.avs.deployment import open_deployment
+from hourglass.chain.calls import Account
+from hourglass.chain.codec import load_contract
+from hourglass.cli.app import app
+from hourglass.cli.avs.files import load_avs
+from hourglass.cli.avs.rehearse import ACCOUNTS, write_rehearsal_files
+from hourglass.testing.anvil import Anvil
+from hourglass.testing.deployment import SETUP_GAS, DeploymentScript
+from hourglass.testing.rehearsal import Rehearsal, start_rehearsal
+from hourglass.workflow.identifiers import Address
+
+
+@dataclass
+class Launch:
+    rehearsal: Rehearsal
+    file: Path
+
+    @property
+    def source(self) -> Anvil:
+        return self.rehearsal.chains[0]
+
+    def account(self, name: str) -> Account:
+        return self.source.accounts[1 + ACCOUNTS.index(name)]
+
+    def address(self, name: str) -> str:
+        return str(self.account(name).address)
+
+    def settings(self) -> dict[str, Any]:
+        return dict(yaml.safe_load(self.file.read_text()))
+
+    def edit(self, **settings: Any) -> None:
+        self.file.write_text(yaml.safe_dump(self.settings() | settings))
+
+    def open(self) -> Any:
+        return open_deployment(*load_avs(self.file))
+
+    async def command(self, *words: str) -> Any:
+        """Return a command's JSON output. Its errors are raised."""
+        ran = await asyncio.to_thread(CliRunner().invoke, app, [*words, "-o", "json"], catch_exceptions=False)
+        assert ran.exit_code == 0, ran.output
+        return json.loads(ran.stdout)
+
+    async def plan(self) -> Any:
+        return await self.command("avs", "plan", str(self.file))
+
+    async def apply(self, key: str = "deployer") -> Any:
+        return await self.command("avs", "apply", str(self.file), "-y", "--key", str(self.file.with_name(f"{key}.key")))
+
+    async def pass_time(self, seconds: int) -> None:
+        for chain in self.rehearsal.chains:
+            await chain.increase_time(seconds)
+
+    async def send(self, account: Account, contract: str, to: Address | str | None, *call: Any) -> None:
+        """Call a contract on the source chain."""
+        script = await DeploymentScript.for_account(self.source, account)
+        script.call(contract, Address.parse(str(to)), SETUP_GAS, *call)
+        await script.run()
+
+    async def view(self, contract: str, at: Address | str | None, *call: Any, chain: int = 0) -> Any:
+        abi = load_contract(contract)
+        request = {"to": str(at), "data": "0x" + abi.encode_call(*call).hex()}
+        answer = await self.rehearsal.chains[chain].request("eth_call", request, "latest")
+        return abi.decode_result(call[0], bytes.fromhex(answer[2:]))[0]
+
+    async def nonces(self, name: str) -> list[int]:
+        asked = "eth_getTransactionCount", self.address(name), "latest"
+        return [int(await chain.request(*asked), 16) for chain in self.rehearsal.chains]
+
+
+@asynccontextmanager
+async def start_launch(folder: Path) -> AsyncIterator[Launch]:
+    async with start_rehearsal() as rehearsal:
+        yield Launch(rehearsal, write_rehearsal_files(folder, rehearsal))
+
+
+def changes(plan: Any) -> list[str]:
+    return [row["change"] for chain in plan["chains"] for row in chain["changes"]]
+
+
+def waits(answer: Any) -> list[tuple[int, str]]:
+    return sorted((wait["chain"], wait["for"]) for wait in answer["waiting"] if wait["for"] != "table")

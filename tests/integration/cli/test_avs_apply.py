@@ -1,0 +1,326 @@
+"""`hourglass avs plan` and `apply` on two chains."""
+
+import asyncio
+import sys
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from avs_launch import Launch, changes, start_launch, waits
+from real_safe import RealSafe
+
+from hourglass.avs import costs
+from hourglass.avs.changes import Change
+from hourglass.avs.deployment import KEYS, MACHINE, MANAGER, PERMISSIONS, REGISTRAR, TABLE_REGISTRY, TIMELOCK, Site
+from hourglass.avs.steps import make_plan
+from hourglass.avs.steps.ownership import OWNER_ROLES
+from hourglass.bls.signatures import SecretKey, default_backend, sign
+from hourglass.certificate.digests import key_registration_digest
+from hourglass.certificate.operator_table import OperatorTable
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.roles import ROLES, role_holders
+from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.cli.avs.applying import Applier
+from hourglass.cli.avs.files import load_invitation
+from hourglass.cli.common.network import load_network
+from hourglass.errors import ChainError, ConfigError
+from hourglass.testing.deployment import DeploymentScript
+from hourglass.testing.rehearsal import STRATEGY
+from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
+
+SOURCE, DESTINATION = 31_337, 31_338
+DELAY_S = 3_600
+OTHER = str(Address(b"\x11" * 20))
+
+
+@pytest.fixture
+async def launch(tmp_path: Path) -> AsyncIterator[Launch]:
+    async with start_launch(tmp_path) as started:
+        started.edit(timelock_delay_s=DELAY_S)
+        yield started
+
+
+async def join(launch: Launch, name: str, avs: Address, number: int = 1, is_ecdsa: bool = False) -> None:
+    """Register an operator with half of its stake, as its own tools would."""
+    account, addresses, operator_set = launch.account(name), launch.rehearsal.addresses, OperatorSetId(avs, number)
+    manager, operator = addresses.allocation_manager, account.address
+    if not await launch.view(MANAGER, manager, "isOperator", operator):
+        await launch.send(account, MANAGER, manager, "registerAsOperator", OTHER, 0, "")
+    if is_ecdsa:
+        data = bytes(operator)
+        asked = "getECDSAKeyRegistrationMessageHash", operator, operator_set, operator
+        proof = account.sign(await launch.view(KEYS, addresses.key_registrar, *asked))
+    else:
+        key, keys = SecretKey(int.from_bytes(operator)), Address.parse(str(addresses.key_registrar))
+        data = key.public_key(default_backend()).key_data
+        digest = key_registration_digest(keys, ChainId(SOURCE), operator, operator_set, data)
+        proof = sign(key, digest, default_backend()).to_bytes()
+    await launch.send(account, KEYS, addresses.key_registrar, "registerKey", operator, operator_set, data, proof)
+    allocation = [(operator_set, [STRATEGY], [5 * 10**17])]
+    await launch.send(account, MANAGER, manager, "modifyAllocations", operator, allocation)
+    await launch.send(account, MANAGER, manager, "registerForOperatorSets", operator, (avs, [number], b""))
+
+
+async def assert_only_timelocks_rule(launch: Launch, owner: Address, former: Address) -> None:
+    async with launch.open() as found:
+        source = found.source
+        holders = await role_holders(source.chain.for_state_machine(source.addresses["state_machine"]))
+        others = {(role, account) for role, account in holders if account != source.timelock}
+        assert others == {(ROLES["workflow-creator"], Address.parse(a)) for a in found.config.creators}
+        controller = source.eigenlayer("permission_controller")
+        assert list(await source.read(PERMISSIONS, controller, "getAdmins", found.avs)) == [source.timelock]
+        for site in found.sites.values():
+            assert await site.read("Guard", site.addresses["guard"], "owner") == site.timelock
+            assert await site.read(TIMELOCK, site.timelock, "getMinDelay") == DELAY_S
+            assert not await site.read(TIMELOCK, site.timelock, "hasRole", ROLES["admin"], owner)
+            for role in OWNER_ROLES.values():
+                assert await site.read(TIMELOCK, site.timelock, "hasRole", role, owner)
+                assert not await site.read(TIMELOCK, site.timelock, "hasRole", role, former)
+
+
+async def test_a_safe_launches_on_two_chains_and_changes_wait_for_the_timelock(launch: Launch) -> None:
+    first = await RealSafe.deploy(launch.source)
+    safes = {SOURCE: first, DESTINATION: await RealSafe.deploy(launch.rehearsal.chains[1], first.owners)}
+    sets = launch.settings()["operator_sets"]
+    launch.edit(owner=str(first.address), operator_sets=[*sets, sets[0] | {"id": 2, "curve": "ecdsa"}])
+
+    async def sign_batches(answer: Any) -> None:
+        for batch in answer["batches"]:
+            await safes[batch["chain"]].execute_file(batch["file"])
+
+    plan = await launch.plan()
+    assert await launch.nonces("deployer") == [0, 0]
+    assert not launch.file.with_suffix(".lock").exists()
+    deployed = await launch.apply()
+    planned = {row["change"]: row["gas"] for row in plan["chains"][0]["changes"] if row["by"] == "anyone"}
+    assert planned == {row["change"]: row["gas"] for row in deployed["sent"] if row["chain"] == SOURCE}
+    assert waits(deployed) == [(SOURCE, "signature"), (DESTINATION, "signature")]
+    assert not launch.file.with_name("invitation.yaml").exists()
+
+    await sign_batches(deployed)
+    launched = await launch.apply()
+    assert (launched["complete"], launched["sent"], launched["batches"]) == (True, [], [])
+    assert [wait["for"] for wait in launched["waiting"]] == ["table"] * 3
+    await assert_only_timelocks_rule(launch, first.address, launch.account("deployer").address)
+
+    invitation = load_invitation(Path(launched["invitation"]))
+    assert "http:" not in launch.file.with_name("invitation.yaml").read_text()
+    avs = Address.parse(invitation.avs)
+    for name in ("operator-1", "operator-2"):
+        await join(launch, name, avs)
+        await join(launch, name, avs, 2, is_ecdsa=True)
+    with pytest.raises(ChainError, match="registerForOperatorSets"):
+        await join(launch, "guardian", avs)
+    await launch.rehearsal.transport_tables()
+    assert (await launch.plan())["waiting"] == []
+    network = load_network(Path(launched["network file"]))
+    assert network.chains[0].deliveries == invitation.chains[0].contracts.deliveries
+    async with EvmChain.connect(network.chain) as chain:
+        states = [await operator_set_state(chain, OperatorSetId(avs, number)) for number in (1, 2)]
+    assert [state.table and state.table.total_weights for state in states] == [(100 * 10**18,)] * 2
+    assert isinstance(states[0].table, OperatorTable)
+
+    launch.edit(guardian=OTHER)
+    await sign_batches(await launch.apply())
+    held = await launch.apply()
+    assert (waits(held), held["batches"]) == ([(SOURCE, "timelock"), (DESTINATION, "timelock")], [])
+    assert str(await launch.view("Guard", network.chain.guard, "guardian")) == launch.address("guardian")
+    await launch.pass_time(DELAY_S)
+    await sign_batches(await launch.apply())
+    assert str(await launch.view("Guard", network.chain.guard, "guardian")) == OTHER
+    assert str(await launch.view("Guard", network.chains[0].guard, "guardian", chain=1)) == OTHER
+
+
+async def test_a_changed_file_changes_only_what_differs(launch: Launch) -> None:
+    avs = Address.parse((await launch.apply("owner"))["avs"])
+    await join(launch, "operator-1", avs)
+    network_file = launch.file.with_name("network.yaml")
+    network_file.write_text(network_file.read_text() + "key: {file: mine.key}\n")
+    before, addresses = launch.settings(), launch.rehearsal.addresses
+    launch.edit(
+        owner=launch.address("operator-5"),
+        aggregators=[OTHER, *before["aggregators"]],
+        operators=[OTHER, *before["operators"][2:]],
+        creators=[OTHER],
+        metadata_uri="https://example.org/2.json",
+        fees=before["fees"] | {"phase_fee": "0.02 ether", "stream_fee_per_second": 0},
+        operator_sets=[before["operator_sets"][0] | {"strategies": [OTHER], "max_staleness_s": "2d"}],
+    )
+    assert not any(change.startswith("deploy") for change in changes(await launch.plan()))
+    for key in ("owner", "operator-5"):
+        assert (SOURCE, "timelock") in waits(await launch.apply(key))
+        await launch.pass_time(DELAY_S)
+        answer = await launch.apply(key)
+    assert answer["complete"]
+
+    await assert_only_timelocks_rule(launch, launch.account("operator-5").address, launch.account("owner").address)
+    contracts = load_invitation(Path(answer["invitation"])).chain.contracts
+    assert [*map(str, await launch.view(MACHINE, contracts.state_machine, "aggregators"))] == [OTHER, *before["aggregators"]]
+    assert (await launch.view("FeeVault", contracts.fee_vault, "schedule"))[3] == 2 * 10**16
+    admitted = [await launch.view(REGISTRAR, contracts.registrar, "isAdmitted", a) for a in [OTHER, *before["operators"]]]
+    assert admitted == [True, False, False, True, True, True]
+    assert not await launch.view(MANAGER, addresses.allocation_manager, "getMembers", (avs, 1))
+    strategies = await launch.view(MANAGER, addresses.allocation_manager, "getStrategiesInOperatorSet", (avs, 1))
+    assert [*map(str, strategies)] == [OTHER]
+    _, staleness_s = await launch.view(TABLE_REGISTRY, addresses.cross_chain_registry, "getOperatorSetConfig", (avs, 1))
+    assert staleness_s == 2 * 86_400
+    assert yaml.safe_load(network_file.read_text())["key"] == {"file": "mine.key"}
+
+    changed = launch.settings()
+    for setting, message in [
+        ({"operator_sets": [changed["operator_sets"][0] | {"curve": "ecdsa"}]}, "a curve cannot change"),
+        ({"operator_sets": [changed["operator_sets"][0] | {"max_staleness_s": 60}]}, "only every 86,400 s"),
+        ({"chains": [changed["chains"][0] | {"threshold": "51%"}]}, "6667 as its threshold, not 5100"),
+        ({"address": OTHER}, "different addresses"),
+    ]:
+        launch.edit(**changed | setting)
+        with pytest.raises(ConfigError, match=message):
+            await launch.plan()
+
+
+async def test_an_existing_deployment_is_adopted_and_its_hot_key_loses_everything(launch: Launch) -> None:
+    hot, addresses = launch.account("operator-5"), launch.rehearsal.addresses
+    script = await DeploymentScript.for_account(launch.source, hot)
+    implementation = script.deploy(MACHINE, script.deploy("WorkflowRegistry"), script.deploy("TriggerConditions"))
+    arguments = hot.address, addresses.bn254_verifier, hot.address, [OTHER]
+    machine = script.deploy("ERC1967Proxy", implementation, load_contract(MACHINE).encode_call("initialize", *arguments))
+    vault = script.deploy("FeeVault", machine, addresses.key_registrar)
+    deliveries = script.deploy("Deliveries", machine)
+    registrar = script.deploy(REGISTRAR, addresses.allocation_manager, hot.address)
+    await script.run()
+    await launch.send(hot, MACHINE, machine, "setFeeVault", vault)
+    for call in [
+        ("updateAVSMetadataURI", hot.address, "https://example.org/old.json"),
+        ("setAVSRegistrar", hot.address, registrar),
+        ("createOperatorSets", hot.address, [(1, [STRATEGY])]),
+    ]:
+        await launch.send(hot, MANAGER, addresses.allocation_manager, *call)
+    adopted = {"state_machine": str(machine), "deliveries": str(deliveries)}
+    launch.edit(chain=launch.settings()["chain"] | {"contracts": adopted})
+
+    deployed = await launch.apply("owner")
+    assert [batch["sender"] for batch in deployed["batches"]] == [str(hot.address)]
+    assert "cannot charge streams" in deployed["notes"][0]["detail"]
+    assert len((await launch.apply("operator-5"))["sent"]) == 2
+    answer = await launch.apply("owner")
+
+    assert (answer["complete"], answer["avs"]) == (True, str(hot.address))
+    await assert_only_timelocks_rule(launch, launch.account("owner").address, hot.address)
+    contracts = load_invitation(Path(answer["invitation"])).chain.contracts
+    assert contracts.model_dump().items() >= (adopted | {"fee_vault": str(vault), "registrar": str(registrar)}).items()
+    slasher = await launch.view(MANAGER, addresses.allocation_manager, "getSlasher", (hot.address, 1))
+    assert str(slasher) == contracts.timelock
+    with pytest.raises(ChainError, match="setOpen"):
+        await launch.send(hot, REGISTRAR, registrar, "setOpen", True)
+
+
+async def test_someone_who_deploys_the_contracts_first_gains_nothing(
+    launch: Launch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stranger, send = launch.account("operator-1"), Applier._send
+
+    async def get_there_first(self: Applier, site: Site, change: Change) -> None:
+        if change.creates:
+            call = {"from": str(stranger.address), "to": str(change.call.to), "data": "0x" + change.call.data.hex()}
+            tx_hash = await site.chain.rpc.request("eth_sendTransaction", call | {"gas": hex(10**7)})
+            while not await site.chain.rpc.request("eth_getTransactionReceipt", tx_hash):
+                await asyncio.sleep(0.01)
+        await send(self, site, change)
+
+    monkeypatch.setattr(Applier, "_send", get_there_first)
+    answer = await launch.apply("owner")
+    assert (answer["complete"], await launch.nonces("owner")) == (True, [2, 2])
+    await assert_only_timelocks_rule(launch, launch.account("owner").address, stranger.address)
+    machine = load_network(Path(answer["network file"])).chain.state_machine
+    with pytest.raises(ChainError, match="initialize"):
+        await launch.send(stranger, MACHINE, machine, "initialize", *[stranger.address] * 3, [stranger.address])
+
+    launch.file.with_suffix(".lock").unlink()
+    assert not any(change.startswith("deploy") for change in changes(await launch.plan()))
+
+
+async def transactions_of_a_launch(launch: Launch) -> list[int]:
+    async with launch.open() as found:
+        plan = await make_plan(found)
+    return [sum(change.sender is None for change in plan.changes_on(chain)) + 2 for chain in (SOURCE, DESTINATION)]
+
+
+async def kill_apply(launch: Launch, times: int) -> int:
+    """Kill `apply` as soon as it has sent a transaction, then finish. Every second run starts while that is pending."""
+    chains = launch.rehearsal.chains
+    for chain in chains:
+        await chain.set_automine(False)
+
+    async def pending() -> set[str]:
+        pools = [(await chain.request("txpool_content"))["pending"] for chain in chains]
+        return {tx["hash"] for pool in pools for by_nonce in pool.values() for tx in by_nonce.values()}
+
+    async def mine() -> None:
+        await asyncio.gather(*(chain.mine() for chain in chains))
+
+    words = "avs", "apply", str(launch.file), "-y", "--key", str(launch.file.with_name("owner.key"))
+    for killed in range(times):
+        earlier = await pending()
+        process = await asyncio.create_subprocess_exec(sys.executable, "-m", "hourglass.cli", *words)
+        try:
+            if earlier:
+                await asyncio.sleep(4)
+                assert await pending() == earlier
+                await mine()
+            while process.returncode is None and not await pending():
+                await asyncio.sleep(0.02)
+            if process.returncode is not None:
+                assert process.returncode == 0
+                return killed
+        finally:
+            if process.returncode is None:
+                process.kill()
+            await process.wait()
+        if killed % 2:
+            await mine()
+    for chain in chains:
+        await chain.set_automine(True)
+    await mine()
+    return times
+
+
+@pytest.mark.parametrize("times", [2, pytest.param(100, marks=[pytest.mark.soak, pytest.mark.timeout(900)])])
+async def test_apply_resumes_after_being_killed_without_a_duplicate_or_a_gap(launch: Launch, times: int) -> None:
+    expected = await transactions_of_a_launch(launch)
+    assert await kill_apply(launch, times) == min(times, sum(expected))
+    assert (await launch.apply("owner"))["complete"]
+    assert await launch.nonces("owner") == expected
+    await assert_only_timelocks_rule(launch, launch.account("owner").address, launch.account("deployer").address)
+
+
+async def test_mistakes_are_refused_before_anything_is_sent(launch: Launch, monkeypatch: pytest.MonkeyPatch) -> None:
+    good = launch.settings()
+    source, certificate = good["chain"], launch.file.with_name("ca.pem")
+    certificate.write_text("-----BEGIN CERTIFICATE-----\n-----BEGIN PRIVATE KEY-----\n")
+    for setting, message in [
+        ({"chain": source | {"contracts": {"state_machine": OTHER}}}, "no contract at the state_machine"),
+        ({"chain": source | {"eigenlayer": source["eigenlayer"] | {"key_registrar": OTHER}}}, "key_registrar"),
+        ({"chain": source | {"contracts": {"timelock": source["eigenlayer"]["key_registrar"]}}}, "not a Timelock"),
+        ({"fees": {"token": OTHER}}, "set the fee schedule.* would revert with NotAContract"),
+        ({"bus": good["bus"] | {"ca_file": str(certificate)}}, "no private key"),
+    ]:
+        launch.edit(**good | setting)
+        with pytest.raises(ConfigError, match=message):
+            await launch.apply()
+    launch.edit(**good)
+    launch.file.with_name("network.yaml").write_text(f"chain: {{state_machine: '{OTHER}'}}")
+    with pytest.raises(ConfigError, match="belongs to another network"):
+        await launch.apply()
+    assert await launch.nonces("deployer") == [0, 0]
+
+    async def unsupported(*_: object) -> None:
+        return None
+
+    exact = (await launch.plan())["chains"][0]
+    monkeypatch.setattr(costs, "_simulate", unsupported)
+    rough = (await launch.plan())["chains"][0]
+    assert (exact["simulated"], rough["simulated"]) == (True, False)
+    assert rough["gas"] == pytest.approx(exact["gas"], rel=0.15)
