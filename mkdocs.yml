@@ -123,6 +123,7 @@ nav:
       - Nodes:
           - reference/commands.md
           - reference/configuration.md
+          - reference/avs-file.md
           - Reason codes: reasons.md
           - reference/metrics.md
           - reference/participation.md

@@ -57,7 +57,9 @@ class Launch:
         return await self.command("avs", "plan", str(self.file))
 
     async def apply(self, key: str = "deployer") -> Any:
-        return await self.command("avs", "apply", str(self.file), "-y", "--key", str(self.file.with_name(f"{key}.key")))
+        return await self.command(
+            "avs", "apply", str(self.file), "-y", "--key", str(self.file.with_name(f"{key}.key"))
+        )
 
     async def pass_time(self, seconds: int) -> None:
         for chain in self.rehearsal.chains:

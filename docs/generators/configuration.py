@@ -13,6 +13,8 @@ from pydantic_core import PydanticUndefined
 
 from agent.config import BlsKeyConfig
 from generators.prose import NOTE, table
+from hourglass.avs.config import Contracts
+from hourglass.avs.networks import EigenLayerAddresses
 from hourglass.bus.config import BusConfig
 from hourglass.chain.config import ChainConfig, HeadersConfig
 from hourglass.chain.transactions.account_config import KeyConfig
@@ -34,6 +36,7 @@ TITLES = {
     SettingsKind.aggregator: "Aggregator (`hourglass aggregator run`)",
     SettingsKind.network: "Network (`--network`)",
     SettingsKind.project: "Project (`hourglass.yaml`)",
+    SettingsKind.avs: "AVS (`avs.yaml`)",
 }
 SHARED: dict[type[BaseModel], tuple[str, str]] = {
     ChainConfig: ("Block `chain`", "chain."),
@@ -44,6 +47,8 @@ SHARED: dict[type[BaseModel], tuple[str, str]] = {
     ApiConfig: ("Block `api`", "api."),
     AlertsConfig: ("Block `alerts`", "alerts."),
     TracingConfig: ("Block `tracing`", "tracing."),
+    EigenLayerAddresses: ("Block `eigenlayer` of the AVS file", ""),
+    Contracts: ("Block `contracts` of the AVS file", ""),
 }
 """Settings blocks that appear in several files, each with the heading of its table and the prefix of its setting names.
 """
@@ -56,7 +61,8 @@ and print the effective values. Settings whose names end in `_s` take a number o
 `200ms`, `5m` or `1h30m`.
 
 JSON schemas are available for editors and other tools: [agent](schemas/agent.json), [signer](schemas/signer.json),
-[aggregator](schemas/aggregator.json), [network](schemas/network.json) and [project](schemas/project.json).
+[aggregator](schemas/aggregator.json), [network](schemas/network.json), [project](schemas/project.json) and
+[AVS](schemas/avs.json).
 """
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Any
 
 from hourglass.avs.changes import Change
 from hourglass.avs.deployment import (
@@ -79,20 +80,27 @@ async def _simulate(site: Site, changes: Sequence[Change]) -> tuple[int, ...] | 
         answer = await isolated(site.chain.rpc).request(
             "eth_simulateV1", {"blockStateCalls": blocks}, "latest"
         )
-        results = [block["calls"][0] for block in answer]
-        for change, result in zip(changes, results, strict=True):
-            if int(result["status"], 16) != 1:
-                _raise_if_refused(change, result.get("error", {}).get("data") or result["returnData"])
-                return None
-        return tuple(int(result["gasUsed"], 16) for result in results)
+        results = [_decode_result(block["calls"][0]) for block in answer]
     except (RpcRefusedError, ChainError, LookupError, TypeError, ValueError):
         return None
+    for change, (gas, revert_data) in zip(changes, results, strict=False):
+        # A failure without data may only mean that the endpoint's gas limit for simulations was reached.
+        if revert_data:
+            raise _refusal(change, revert_data)
+        if not gas:
+            return None
+    return tuple(gas for gas, _ in results) if len(results) == len(changes) else None
 
 
-def _raise_if_refused(change: Change, revert_data: str) -> None:
-    # A failure without data may only mean that the endpoint's gas limit for simulations was reached.
-    if data := bytes.fromhex(revert_data[2:]):
-        name, fields = decode_error_from_contracts(CALLED_CONTRACTS, data) or decode_external_error(data)
-        error = format_contract_error(name or revert_data[:10], fields)
-        detail = f"On chain {change.chain_id}, the call to {change.description} would revert with {error}."
-        raise ConfigError(Reason.INVALID_CONFIG, detail)
+def _decode_result(result: dict[str, Any]) -> tuple[int, bytes]:
+    """Return a successful call's gas, or zero and a failed call's revert data."""
+    if int(result["status"], 16) == 1:
+        return int(result["gasUsed"], 16), b""
+    return 0, bytes.fromhex((result.get("error", {}).get("data") or result["returnData"])[2:])
+
+
+def _refusal(change: Change, data: bytes) -> ConfigError:
+    name, fields = decode_error_from_contracts(CALLED_CONTRACTS, data) or decode_external_error(data)
+    error = format_contract_error(name or f"0x{data[:4].hex()}", fields)
+    detail = f"On chain {change.chain_id}, the call to {change.description} would revert with {error}."
+    return ConfigError(Reason.INVALID_CONFIG, detail)

@@ -5,7 +5,7 @@ from fractions import Fraction
 from typing import Annotated, Literal
 from urllib.parse import urlsplit
 
-from pydantic import AfterValidator, BeforeValidator, Field
+from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
 
 from hourglass.errors import DefinitionError
 from hourglass.settings.types import ChecksummedAddress
@@ -63,8 +63,9 @@ def _check_bus_url(value: str) -> str:
     return value
 
 
-Amount = Annotated[int, BeforeValidator(_parse_amount), Field(ge=0)]
-Threshold = Annotated[int, BeforeValidator(_parse_threshold), Field(gt=0, le=10_000)]
+_NUMBER_OR_TEXT = WithJsonSchema({"type": ["integer", "string"]})
+Amount = Annotated[int, Field(ge=0), BeforeValidator(_parse_amount), _NUMBER_OR_TEXT]
+Threshold = Annotated[int, Field(gt=0, le=10_000), BeforeValidator(_parse_threshold), _NUMBER_OR_TEXT]
 NonZeroAddress = Annotated[ChecksummedAddress, AfterValidator(_reject_zero)]
 AddressList = Annotated[tuple[NonZeroAddress, ...], AfterValidator(_reject_duplicates)]
 BusUrl = Annotated[str, AfterValidator(_check_bus_url)]

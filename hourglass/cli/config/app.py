@@ -128,7 +128,7 @@ def schema(
     kind: Annotated[
         SettingsKind,
         typer.Argument(
-            help="Type of settings file: `agent`, `aggregator`, `signer`, `network` or `project`."
+            help="Type of settings file: `agent`, `aggregator`, `signer`, `network`, `project` or `avs`."
         ),
     ],
 ) -> None:

@@ -15,13 +15,14 @@ class NodeType(Enum):
 
 
 class SettingsKind(Enum):
-    """The types of settings file: one per node type, the network file, and the project file."""
+    """The types of settings file: one per node type, the network file, the project file and the AVS file."""
 
     agent = "agent"
     aggregator = "aggregator"
     signer = "signer"
     network = "network"
     project = "project"
+    avs = "avs"
 
 
 MODELS = {
@@ -30,6 +31,7 @@ MODELS = {
     "signer": ("agent.config", "SignerConfig"),
     "network": ("hourglass.cli.common.network_config", "NetworkConfig"),
     "project": ("hourglass.cli.project.settings", "ProjectConfig"),
+    "avs": ("hourglass.avs.config", "AvsConfig"),
 }
 """The module and class of each settings model. They are imported lazily, because they pull in much of the codebase."""
 

@@ -13,7 +13,16 @@ from real_safe import RealSafe
 
 from hourglass.avs import costs
 from hourglass.avs.changes import Change
-from hourglass.avs.deployment import KEYS, MACHINE, MANAGER, PERMISSIONS, REGISTRAR, TABLE_REGISTRY, TIMELOCK, Site
+from hourglass.avs.deployment import (
+    KEYS,
+    MACHINE,
+    MANAGER,
+    PERMISSIONS,
+    REGISTRAR,
+    TABLE_REGISTRY,
+    TIMELOCK,
+    Site,
+)
 from hourglass.avs.steps import make_plan
 from hourglass.avs.steps.ownership import OWNER_ROLES
 from hourglass.bls.signatures import SecretKey, default_backend, sign
@@ -45,7 +54,11 @@ async def launch(tmp_path: Path) -> AsyncIterator[Launch]:
 
 async def join(launch: Launch, name: str, avs: Address, number: int = 1, is_ecdsa: bool = False) -> None:
     """Register an operator with half of its stake, as its own tools would."""
-    account, addresses, operator_set = launch.account(name), launch.rehearsal.addresses, OperatorSetId(avs, number)
+    account, addresses, operator_set = (
+        launch.account(name),
+        launch.rehearsal.addresses,
+        OperatorSetId(avs, number),
+    )
     manager, operator = addresses.allocation_manager, account.address
     if not await launch.view(MANAGER, manager, "isOperator", operator):
         await launch.send(account, MANAGER, manager, "registerAsOperator", OTHER, 0, "")
@@ -58,7 +71,9 @@ async def join(launch: Launch, name: str, avs: Address, number: int = 1, is_ecds
         data = key.public_key(default_backend()).key_data
         digest = key_registration_digest(keys, ChainId(SOURCE), operator, operator_set, data)
         proof = sign(key, digest, default_backend()).to_bytes()
-    await launch.send(account, KEYS, addresses.key_registrar, "registerKey", operator, operator_set, data, proof)
+    await launch.send(
+        account, KEYS, addresses.key_registrar, "registerKey", operator, operator_set, data, proof
+    )
     allocation = [(operator_set, [STRATEGY], [5 * 10**17])]
     await launch.send(account, MANAGER, manager, "modifyAllocations", operator, allocation)
     await launch.send(account, MANAGER, manager, "registerForOperatorSets", operator, (avs, [number], b""))
@@ -156,16 +171,28 @@ async def test_a_changed_file_changes_only_what_differs(launch: Launch) -> None:
         answer = await launch.apply(key)
     assert answer["complete"]
 
-    await assert_only_timelocks_rule(launch, launch.account("operator-5").address, launch.account("owner").address)
+    await assert_only_timelocks_rule(
+        launch, launch.account("operator-5").address, launch.account("owner").address
+    )
     contracts = load_invitation(Path(answer["invitation"])).chain.contracts
-    assert [*map(str, await launch.view(MACHINE, contracts.state_machine, "aggregators"))] == [OTHER, *before["aggregators"]]
+    assert [*map(str, await launch.view(MACHINE, contracts.state_machine, "aggregators"))] == [
+        OTHER,
+        *before["aggregators"],
+    ]
     assert (await launch.view("FeeVault", contracts.fee_vault, "schedule"))[3] == 2 * 10**16
-    admitted = [await launch.view(REGISTRAR, contracts.registrar, "isAdmitted", a) for a in [OTHER, *before["operators"]]]
+    admitted = [
+        await launch.view(REGISTRAR, contracts.registrar, "isAdmitted", a)
+        for a in [OTHER, *before["operators"]]
+    ]
     assert admitted == [True, False, False, True, True, True]
     assert not await launch.view(MANAGER, addresses.allocation_manager, "getMembers", (avs, 1))
-    strategies = await launch.view(MANAGER, addresses.allocation_manager, "getStrategiesInOperatorSet", (avs, 1))
+    strategies = await launch.view(
+        MANAGER, addresses.allocation_manager, "getStrategiesInOperatorSet", (avs, 1)
+    )
     assert [*map(str, strategies)] == [OTHER]
-    _, staleness_s = await launch.view(TABLE_REGISTRY, addresses.cross_chain_registry, "getOperatorSetConfig", (avs, 1))
+    _, staleness_s = await launch.view(
+        TABLE_REGISTRY, addresses.cross_chain_registry, "getOperatorSetConfig", (avs, 1)
+    )
     assert staleness_s == 2 * 86_400
     assert yaml.safe_load(network_file.read_text())["key"] == {"file": "mine.key"}
 
@@ -184,9 +211,13 @@ async def test_a_changed_file_changes_only_what_differs(launch: Launch) -> None:
 async def test_an_existing_deployment_is_adopted_and_its_hot_key_loses_everything(launch: Launch) -> None:
     hot, addresses = launch.account("operator-5"), launch.rehearsal.addresses
     script = await DeploymentScript.for_account(launch.source, hot)
-    implementation = script.deploy(MACHINE, script.deploy("WorkflowRegistry"), script.deploy("TriggerConditions"))
+    implementation = script.deploy(
+        MACHINE, script.deploy("WorkflowRegistry"), script.deploy("TriggerConditions")
+    )
     arguments = hot.address, addresses.bn254_verifier, hot.address, [OTHER]
-    machine = script.deploy("ERC1967Proxy", implementation, load_contract(MACHINE).encode_call("initialize", *arguments))
+    machine = script.deploy(
+        "ERC1967Proxy", implementation, load_contract(MACHINE).encode_call("initialize", *arguments)
+    )
     vault = script.deploy("FeeVault", machine, addresses.key_registrar)
     deliveries = script.deploy("Deliveries", machine)
     registrar = script.deploy(REGISTRAR, addresses.allocation_manager, hot.address)
@@ -210,7 +241,10 @@ async def test_an_existing_deployment_is_adopted_and_its_hot_key_loses_everythin
     assert (answer["complete"], answer["avs"]) == (True, str(hot.address))
     await assert_only_timelocks_rule(launch, launch.account("owner").address, hot.address)
     contracts = load_invitation(Path(answer["invitation"])).chain.contracts
-    assert contracts.model_dump().items() >= (adopted | {"fee_vault": str(vault), "registrar": str(registrar)}).items()
+    assert (
+        contracts.model_dump().items()
+        >= (adopted | {"fee_vault": str(vault), "registrar": str(registrar)}).items()
+    )
     slasher = await launch.view(MANAGER, addresses.allocation_manager, "getSlasher", (hot.address, 1))
     assert str(slasher) == contracts.timelock
     with pytest.raises(ChainError, match="setOpen"):
@@ -224,7 +258,11 @@ async def test_someone_who_deploys_the_contracts_first_gains_nothing(
 
     async def get_there_first(self: Applier, site: Site, change: Change) -> None:
         if change.creates:
-            call = {"from": str(stranger.address), "to": str(change.call.to), "data": "0x" + change.call.data.hex()}
+            call = {
+                "from": str(stranger.address),
+                "to": str(change.call.to),
+                "data": "0x" + change.call.data.hex(),
+            }
             tx_hash = await site.chain.rpc.request("eth_sendTransaction", call | {"gas": hex(10**7)})
             while not await site.chain.rpc.request("eth_getTransactionReceipt", tx_hash):
                 await asyncio.sleep(0.01)
@@ -236,7 +274,9 @@ async def test_someone_who_deploys_the_contracts_first_gains_nothing(
     await assert_only_timelocks_rule(launch, launch.account("owner").address, stranger.address)
     machine = load_network(Path(answer["network file"])).chain.state_machine
     with pytest.raises(ChainError, match="initialize"):
-        await launch.send(stranger, MACHINE, machine, "initialize", *[stranger.address] * 3, [stranger.address])
+        await launch.send(
+            stranger, MACHINE, machine, "initialize", *[stranger.address] * 3, [stranger.address]
+        )
 
     launch.file.with_suffix(".lock").unlink()
     assert not any(change.startswith("deploy") for change in changes(await launch.plan()))
@@ -245,7 +285,9 @@ async def test_someone_who_deploys_the_contracts_first_gains_nothing(
 async def transactions_of_a_launch(launch: Launch) -> list[int]:
     async with launch.open() as found:
         plan = await make_plan(found)
-    return [sum(change.sender is None for change in plan.changes_on(chain)) + 2 for chain in (SOURCE, DESTINATION)]
+    return [
+        sum(change.sender is None for change in plan.changes_on(chain)) + 2 for chain in (SOURCE, DESTINATION)
+    ]
 
 
 async def kill_apply(launch: Launch, times: int) -> int:
@@ -288,22 +330,34 @@ async def kill_apply(launch: Launch, times: int) -> int:
 
 
 @pytest.mark.parametrize("times", [2, pytest.param(100, marks=[pytest.mark.soak, pytest.mark.timeout(900)])])
-async def test_apply_resumes_after_being_killed_without_a_duplicate_or_a_gap(launch: Launch, times: int) -> None:
+async def test_apply_resumes_after_being_killed_without_a_duplicate_or_a_gap(
+    launch: Launch, times: int
+) -> None:
     expected = await transactions_of_a_launch(launch)
     assert await kill_apply(launch, times) == min(times, sum(expected))
     assert (await launch.apply("owner"))["complete"]
     assert await launch.nonces("owner") == expected
-    await assert_only_timelocks_rule(launch, launch.account("owner").address, launch.account("deployer").address)
+    await assert_only_timelocks_rule(
+        launch, launch.account("owner").address, launch.account("deployer").address
+    )
 
 
-async def test_mistakes_are_refused_before_anything_is_sent(launch: Launch, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_mistakes_are_refused_before_anything_is_sent(
+    launch: Launch, monkeypatch: pytest.MonkeyPatch
+) -> None:
     good = launch.settings()
     source, certificate = good["chain"], launch.file.with_name("ca.pem")
     certificate.write_text("-----BEGIN CERTIFICATE-----\n-----BEGIN PRIVATE KEY-----\n")
     for setting, message in [
         ({"chain": source | {"contracts": {"state_machine": OTHER}}}, "no contract at the state_machine"),
-        ({"chain": source | {"eigenlayer": source["eigenlayer"] | {"key_registrar": OTHER}}}, "key_registrar"),
-        ({"chain": source | {"contracts": {"timelock": source["eigenlayer"]["key_registrar"]}}}, "not a Timelock"),
+        (
+            {"chain": source | {"eigenlayer": source["eigenlayer"] | {"key_registrar": OTHER}}},
+            "key_registrar",
+        ),
+        (
+            {"chain": source | {"contracts": {"timelock": source["eigenlayer"]["key_registrar"]}}},
+            "not a Timelock",
+        ),
         ({"fees": {"token": OTHER}}, "set the fee schedule.* would revert with NotAContract"),
         ({"bus": good["bus"] | {"ca_file": str(certificate)}}, "no private key"),
     ]:

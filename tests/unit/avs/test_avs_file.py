@@ -25,7 +25,9 @@ def load(folder: Path, **settings: Any) -> AvsConfig:
     return load_avs(folder / "avs.yaml")[0]
 
 
-@pytest.mark.parametrize(("networks", "chain_ids"), [("mainnet", [1, 8_453]), ("testnet", [11_155_111, 84_532])])
+@pytest.mark.parametrize(
+    ("networks", "chain_ids"), [("mainnet", [1, 8_453]), ("testnet", [11_155_111, 84_532])]
+)
 def test_a_new_file_is_valid_once_its_placeholders_are_replaced(
     tmp_path: Path, networks: str, chain_ids: list[int]
 ) -> None:
@@ -38,6 +40,12 @@ def test_a_new_file_is_valid_once_its_placeholders_are_replaced(
     with pytest.raises(ConfigError, match="File exists"):
         CliRunner().invoke(app, words, catch_exceptions=False)
     assert [chain.chain_id for chain in load_avs(file)[0].all_chains] == chain_ids
+
+
+def test_the_manuals_example_is_valid(tmp_path: Path) -> None:
+    page = (Path(__file__).parents[3] / "docs/reference/avs-file.md").read_text("utf-8")
+    example = yaml.safe_load(page.split('title="avs.yaml"')[1].split("```")[0])
+    assert load(tmp_path, **example).chains[0].threshold == 6_667
 
 
 def test_a_state_machine_on_base_uses_the_stake_on_ethereum(tmp_path: Path) -> None:
@@ -58,6 +66,8 @@ def test_a_state_machine_on_base_uses_the_stake_on_ethereum(tmp_path: Path) -> N
         ({"chains": [ETHEREUM | {"operator_set": 1}]}, "chain 1 is listed twice"),
         ({"operator_sets": [SET, SET]}, "operator set 1 is listed twice"),
         ({"operator_sets": [SET | {"min_stake": 1.5}]}, "expected a whole number"),
+        ({"fees": {"phase_fee": 2**96}}, "phase_fee"),
+        ({"operator_sets": [SET | {"min_stake": 0}]}, "min_stake"),
         ({"aggregators": [A, A]}, "listed twice"),
         ({"timelock_delay_s": 0}, "timelock_delay_s"),
         ({"bus": {"url": "tls://user:hunter2@example.org"}}, "must not contain credentials"),

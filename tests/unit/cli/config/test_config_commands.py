@@ -18,12 +18,21 @@ PROJECT = {
     "workflows": ["prices.py:prices"],
     "contracts": {"Feed": ["PriceFeed", "$deliveries", "$creator", "prices", 2, ""]},
 }
+AVS = {
+    "name": "oracle",
+    "owner": "0x" + "11" * 20,
+    "guardian": "0x" + "22" * 20,
+    "aggregators": ["0x" + "33" * 20],
+    "chain": {"chain_id": 1, "rpc_url": "https://example.org"},
+    "fees": {"phase_fee": "0.01 ether"},
+}
 SAMPLES = {
     SettingsKind.agent: AGENT,
     SettingsKind.aggregator: AGGREGATOR,
     SettingsKind.signer: SIGNER,
     SettingsKind.network: NETWORK,
     SettingsKind.project: PROJECT,
+    SettingsKind.avs: AVS,
 }
 
 
