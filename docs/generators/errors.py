@@ -185,6 +185,17 @@ SECTIONS = (
         ),
         notices.LOCAL_TABLE,
     ),
+    Section(
+        "EigenLayer's core contracts",
+        "Errors of a launch or of an operator's registration, as declared by the stand-ins that "
+        "`hourglass avs rehearse` deploys.",
+        (
+            "local/eigenlayer/LocalPermissionController.sol",
+            "local/eigenlayer/LocalAllocationManager.sol",
+            "local/eigenlayer/LocalKeyRegistrar.sol",
+            "local/eigenlayer/LocalCrossChainRegistry.sol",
+        ),
+    ),
 )
 
 INTRODUCTION = """\

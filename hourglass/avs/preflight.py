@@ -9,12 +9,24 @@ from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
+GUARD_LINK = ("deliveries", "GuardedDeliveries", "guard", "guard")
+SOURCE_LINKS = [
+    GUARD_LINK,
+    *(
+        (role, "Deliveries", "machine", "state_machine")
+        for role in ("deliveries", "schedules", "reports", "fee_vault")
+    ),
+    ("reports", "Reports", "deliveries", "deliveries"),
+]
+"""A contract's role, the ABI and the view function that reveal a link, and the role of the linked contract."""
+
 
 async def check_applicable(deployment: AvsDeployment) -> None:
     """Raise ConfigError(INVALID_CONFIG) if the chains contradict the file or its record. May raise ChainError."""
     for site in deployment.sites.values():
         await _check_contracts(site, _needed_from_eigenlayer(deployment, site))
     await _check_state_machine(deployment)
+    await _check_links(deployment)
     if deployment.config.operator_sets:
         await _check_table_transport(deployment)
     for entry in deployment.config.chains:
@@ -78,6 +90,24 @@ async def _check_state_machine(deployment: AvsDeployment) -> None:
             f"The timelock {site.timelock} has already launched an AVS with this name and owner, but with another "
             "state machine. Restore the .lock file, or list the deployed contracts under `contracts`."
         )
+
+
+async def _check_links(deployment: AvsDeployment) -> None:
+    """Refuse contracts that belong to another state machine, deliveries contract or guard. These links are immutable."""
+    for site, links in [
+        (deployment.source, SOURCE_LINKS),
+        *((site, [GUARD_LINK]) for site in deployment.destinations),
+    ]:
+        for role, contract, function, linked_role in links:
+            if role not in site.addresses:
+                continue
+            found = await site.read_if_supported(contract, site.addresses[role], function)
+            if found not in (None, site.addresses[linked_role]):
+                raise _refuse(
+                    f"On chain {site.chain_id}, the {role} {site.addresses[role]} has {found} as its {linked_role}, "
+                    f"not {site.addresses[linked_role]}. Correct `contracts`, or remove the {role} from there and "
+                    "from the .lock file to deploy a new one."
+                )
 
 
 async def _check_table_transport(deployment: AvsDeployment) -> None:

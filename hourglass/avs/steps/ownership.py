@@ -52,7 +52,13 @@ async def assign_roles(deployment: AvsDeployment) -> Findings:
 async def take_over_guards(deployment: AvsDeployment) -> Findings:
     """Make each guard belong to its chain's timelock, and set its guardian."""
     for site in (deployment.source, *deployment.destinations):
-        guard = Target(site, "Guard", site.addresses["guard"])
+        guard, deliveries = Target(site, "Guard", site.addresses["guard"]), site.addresses["deliveries"]
+        is_adopted = "deliveries" not in site.creations
+        if is_adopted and await site.read_if_supported("GuardedDeliveries", deliveries, "guard") is None:
+            yield Note(
+                site.chain_id,
+                f"The guardian cannot stop the deliveries contract {deliveries}: it has no guard.",
+            )
         if (former := await guard.read("owner", default=site.timelock)) != site.timelock:
             if await guard.read("pendingOwner") != site.timelock:
                 yield guard.change(

@@ -201,6 +201,7 @@ async def test_a_changed_file_changes_only_what_differs(launch: Launch) -> None:
         ({"operator_sets": [changed["operator_sets"][0] | {"curve": "ecdsa"}]}, "a curve cannot change"),
         ({"operator_sets": [changed["operator_sets"][0] | {"max_staleness_s": 60}]}, "only every 86,400 s"),
         ({"chains": [changed["chains"][0] | {"threshold": "51%"}]}, "6667 as its threshold, not 5100"),
+        ({"chain": changed["chain"] | {"contracts": {"guard": contracts.releases}}}, "as its guard, not"),
         ({"address": OTHER}, "different addresses"),
     ]:
         launch.edit(**changed | setting)
@@ -234,7 +235,8 @@ async def test_an_existing_deployment_is_adopted_and_its_hot_key_loses_everythin
 
     deployed = await launch.apply("owner")
     assert [batch["sender"] for batch in deployed["batches"]] == [str(hot.address)]
-    assert "cannot charge streams" in deployed["notes"][0]["detail"]
+    assert "has no guard" in deployed["notes"][0]["detail"]
+    assert "cannot charge streams" in deployed["notes"][1]["detail"]
     assert len((await launch.apply("operator-5"))["sent"]) == 2
     answer = await launch.apply("owner")
 

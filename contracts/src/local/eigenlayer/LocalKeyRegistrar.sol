@@ -151,7 +151,8 @@ contract LocalKeyRegistrar is IKeyRegistrarReads, IKeyRegistrarChanges, LocalPer
     {
         if (keyData.length == ECDSA_KEY_BYTES) {
             address key = address(bytes20(keyData));
-            return ECDSA.recover(getECDSAKeyRegistrationMessageHash(operator, set, key), signature) == key;
+            (address signer,,) = ECDSA.tryRecover(getECDSAKeyRegistrationMessageHash(operator, set, key), signature);
+            return signer == key && key != address(0);
         }
         (BN254.G1Point memory g1, BN254.G2Point memory g2) = abi.decode(keyData, (BN254.G1Point, BN254.G2Point));
         bytes32 digest = getBN254KeyRegistrationMessageHash(operator, set, keyData);
