@@ -93,7 +93,7 @@ async def _check_state_machine(deployment: AvsDeployment) -> None:
 
 
 async def _check_links(deployment: AvsDeployment) -> None:
-    """Refuse contracts that belong to another state machine, deliveries contract or guard. These links are immutable."""
+    """Refuse contracts that belong to another state machine, deliveries contract or guard."""
     for site, links in [
         (deployment.source, SOURCE_LINKS),
         *((site, [GUARD_LINK]) for site in deployment.destinations),
