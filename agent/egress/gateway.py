@@ -3,6 +3,7 @@
 import asyncio
 import random
 import time
+import traceback
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
@@ -178,12 +179,13 @@ class Gateway:
             try:
                 outcome: Response | RefusedError = await self._send(request)
             except RefusedError as error:
-                outcome = error
+                outcome = RefusedError(error.reason, error.detail)
             delay_s = retry_delay_s(outcome, attempt, time.time(), random.random())
             has_time = asyncio.get_running_loop().time() + delay_s < deadline
             if attempt >= retries or not has_time or not is_retryable(request, outcome):
                 if isinstance(outcome, RefusedError):
-                    raise outcome
+                    # Raising `outcome` itself would form a reference cycle with this frame, which holds the request.
+                    raise RefusedError(outcome.reason, outcome.detail)
                 return outcome
             del outcome  # a waiting request holds no slot, so it must not hold a response either
             await self._sleep(delay_s)
@@ -191,8 +193,15 @@ class Gateway:
 
     async def _send(self, request: Request) -> Response:
         async with self._limits.slot():
-            response = await self._sender.send(request, self.config.max_response_bytes)
-            return await self._budget.run(self._prepare_response(request, response))
+            try:
+                return await self._receive(request)
+            except BaseException as error:
+                _release_buffers(error)
+                raise
+
+    async def _receive(self, request: Request) -> Response:
+        response = await self._sender.send(request, self.config.max_response_bytes)
+        return await self._budget.run(self._prepare_response(request, response))
 
     def _prepare_response(self, request: Request, response: Response) -> Steps[Response]:
         secrets = self._secrets_known_to(request)
@@ -216,6 +225,16 @@ def _negotiate(request: Request, host_has_secrets: bool) -> Request:
             f"{request.host} receives a secret, so range requests to it are not allowed.",
         )
     return replace(request, headers=(*request.headers, ("Accept-Encoding", "identity")), is_isolated=True)
+
+
+def _release_buffers(error: BaseException | None) -> None:
+    """Clear the finished frames of an exception and its context, which may hold a partial response.
+
+    Exceptions easily end up in reference cycles, and nodes run the garbage collector rarely.
+    """
+    while error is not None:
+        traceback.clear_frames(error.__traceback__)
+        error = error.__context__
 
 
 def _refresh(secrets: Iterable[BoundSecret]) -> None:

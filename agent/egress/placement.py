@@ -63,7 +63,11 @@ def _in_header(name: str, value: str, is_unique: bool, lookup: Lookup) -> str:
         f"{secret.binding.basic_user}:",
         "",
     )
-    if is_unique and credentials is not None and (is_password or (before, after) == ("", ":")):
+    is_user = credentials is not None and (before, after) == ("", ":")
+    # A server cuts the user name at its first colon, and may repeat that part, which the scrubber does not know.
+    if is_user and secret.is_real and ":" in _wire_text(secret, WireForm.HEADER):
+        raise _misplaced(secret, "as a Basic user name, because it contains a colon")
+    if is_unique and credentials is not None and (is_password or is_user):
         return "Basic " + _wire_text(secret, WireForm.BASIC_PASSWORD if is_password else WireForm.BASIC_USER)
     raise _misplaced(secret, "next to other text, except a scheme such as `Bearer`, or in a repeated header")
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -24,6 +24,8 @@ and to all sandboxed processes of one author together.
 """
 MAX_OPEN_CALLS, MAX_OPEN_BYTES = 4_096, 32 * 2**20
 """Limits on one process's queued and running calls. Further calls fail immediately."""
+MAX_UNREAD_BODIES, LARGE_BODY_BYTES = 16, 256 * 2**10
+"""The number of large response bodies that may wait for their handlers to read them. Further ones are discarded."""
 BYTES_PER_ITEM = 100
 """The approximate memory that a decoded list item or map entry occupies."""
 
@@ -106,14 +108,23 @@ class CallServer:
                 if Reason.HANDLER_FAILED not in calls.reasons:
                     log.warning("a handler's call failed", service=call.service, error=type(error).__name__)
                 answer = _failure(Reason.HANDLER_FAILED, f"{type(error).__name__} in the agent.")
+            unread = self.slots.setdefault("unread bodies", asyncio.Semaphore(MAX_UNREAD_BODIES))
+            if _has_large_body(answer) and unread.locked():
+                detail = f"{MAX_UNREAD_BODIES} large responses are waiting for the handlers to read them."
+                answer = _failure(Reason.HTTP_FAILED, detail)
             if (reason := reason_by_code(answer.get("reason", ""))) is not None:
                 calls.reasons |= {reason}
             # Keep the slot meanwhile, so that answers cannot pile up for a process that does not read them.
-            await self.wait_until_writable()
+            async with unread if _has_large_body(answer) else nullcontext():
+                await self.wait_until_writable()
             self._answer(call, answer)
 
     def _answer(self, call: Call, answer: Message) -> None:
         self.send({"kind": "answer", "call": call.number, "answer": answer})
+
+
+def _has_large_body(answer: Message) -> bool:
+    return len(answer.get("body", b"")) > LARGE_BODY_BYTES
 
 
 def _failure(reason: Reason, detail: str) -> Message:

@@ -395,6 +395,13 @@ async def test_request_that_could_expose_a_secret_is_not_sent(
     assert not world.seen
 
 
+async def test_a_secret_with_a_colon_is_not_sent_as_a_basic_user_name(world: World) -> None:
+    assert (await world.client().get(world.url(), auth=(KEY, ""))).is_success
+    world.file.write_text(f"{VALUE}:fx")
+    assert await refusal(world.client().get(world.url(), auth=(KEY, ""))) is Reason.SECRET_NOT_ALLOWED
+    assert len(world.seen) == 1
+
+
 ECHOES = {
     "plain": VALUE.encode(),
     "upper": VALUE.upper().encode(),
