@@ -5,6 +5,7 @@ import json
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 from commands import run
 from e2e.long_stream import WORKFLOW
@@ -40,6 +41,7 @@ async def answer(ctx: Context) -> int:
 DEPOSIT_WEI = 10**17
 
 
+@pytest.mark.soak
 async def test_deposits_pay_two_aggregators_for_feeds_and_reports_on_two_chains(tmp_path: Path) -> None:
     file, network_file = tmp_path / "ticker.py", tmp_path / "network.yaml"
 
