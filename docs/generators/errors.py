@@ -137,6 +137,7 @@ SECTIONS = (
             "schedules/EventSchedule.sol",
         ),
     ),
+    Section("Gas deposits", "Errors of the `GasDeposits` contract.", ("GasDeposits.sol",)),
     Section("Releases", "Errors of the `Releases` contract.", ("Releases.sol",)),
     Section(
         "Certificate verifiers",

@@ -87,7 +87,7 @@ def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
 def test_the_guide_does_what_it_says(reader: Reader) -> None:
     """Its commands in their order, which this test would miss if one were added or left out."""
     lines = [line for line in commands() if not line.startswith("hourglass fees")]
-    serve, feed, register, execute, look, guard, starter, create, again, ask, follow = lines
+    serve, feed, register, execute, look, guard, starter, install, create, again, ask, follow = lines
     assert serve == f"hourglass dev --workflow {SERVED[0]}"
 
     price_feed = address_in(reader.run(feed))
@@ -102,6 +102,7 @@ def test_the_guide_does_what_it_says(reader: Reader) -> None:
     assert f"call pause() on {vault}" in reader.run(guard, vault)
     address_in(reader.run(starter))
 
+    reader.run(install)
     own = address_in(reader.run(create, reader.chain["deliveries"]))
     reader.change("prices.py", price_feed, own)
     reader.run(register)
