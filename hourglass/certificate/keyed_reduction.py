@@ -43,13 +43,14 @@ def reduce_keyed(reports: Sequence[Report], table: AnyTable, threshold: BasisPoi
     by_list: dict[KeyList, list[Report]] = defaultdict(list)
     for report in reports:
         by_list[report.observed.keys].append(report)
+    weights = {keys: table.weight_of(report.operator for report in group) for keys, group in by_list.items()}
     reduced: dict[str, tuple[int, int]] = {}
     for lists, ids in _group_ids(tuple(by_list)):
-        reporters = [report for keys in lists for report in by_list[keys]]
-        weights = table.weight_of(report.operator for report in reporters)
-        if quorum_reached(weights, table.total_weights, threshold):
+        columns = zip(*map(weights.__getitem__, lists), strict=True)
+        if quorum_reached([StakeWeight(sum(column)) for column in columns], table.total_weights, threshold):
+            reporters = [report for keys in lists for report in by_list[keys]]
             # Only IDs are signed. Where lists spell an ID differently, the list with the most stake names it.
-            naming = max(lists, key=lambda keys: sum(report.stake for report in by_list[keys]))
+            naming = max(lists, key=weights.__getitem__)
             names = (naming.names[naming.positions[id]] for id in ids)
             reduced.update(zip(names, _reduce_ids(ids, reporters), strict=True))
     if not 1 <= len(reduced) <= MAX_KEYS:
