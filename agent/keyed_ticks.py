@@ -4,6 +4,7 @@ The reduction runs no workflow code, so that aggregators can repeat it.
 """
 
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from agent.checks import ChainSnapshot
 from agent.stream_values import encode_signed_value, median_count_after_tick
@@ -33,12 +34,18 @@ def check_vector(vector: bytes, max_keys: int) -> None:
         raise HandlerError(Reason.RESULT_TOO_LARGE, detail)
 
 
+class _ReducedTick(NamedTuple):
+    tick: Tick
+    result: bytes
+    values: bytes
+
+
 @dataclass(frozen=True, slots=True)
 class KeyedTicks:
     """Reduces keyed proposals, and keeps the values of each stream's recent ticks. The journal holds only the roots."""
 
-    _recent: BoundedCache[Slot, tuple[bytes, bytes]] = field(default_factory=lambda: BoundedCache(MAX_TREES))
-    """The value to sign and the encoded tree, by `_ring_slot`."""
+    _recent: BoundedCache[Slot, _ReducedTick] = field(default_factory=lambda: BoundedCache(MAX_TREES))
+    """The latest tick in each `_ring_slot`."""
 
     def reduce(self, proposal: Proposal, snapshot: ChainSnapshot) -> bytes:
         """Return the value to sign for a verified proposal. Raises HandlerError(REDUCER_FAILED)."""
@@ -50,13 +57,18 @@ class KeyedTicks:
             raise HandlerError(Reason.REDUCER_FAILED, f"{error}.") from error
         count = median_count_after_tick([Weighed(one.observed.certified, one.stake) for one in reports], tick)
         result = encode_signed_value(snapshot.schedule, tick, count, tree.root, view.definition_hash)
-        self._recent.put_most_recent(_ring_slot(proposal.slot), (result, tree.encode()))
+        # A late proposal must not displace the values of a newer tick.
+        kept = self._recent.get(_ring_slot(proposal.slot))
+        if kept is None or kept.tick <= tick:
+            self._recent.put_most_recent(_ring_slot(proposal.slot), _ReducedTick(tick, result, tree.encode()))
         return result
 
     def attach_values(self, attestation: Attestation) -> Attestation:
         """Return the attestation with the values behind its root, or unchanged if they are not in memory."""
-        result, values = self._recent.get(_ring_slot(attestation.slot), (None, None))
-        return replace(attestation, values=values) if result == attestation.result else attestation
+        kept = self._recent.get(_ring_slot(attestation.slot))
+        if kept is None or kept.result != attestation.result:
+            return attestation
+        return replace(attestation, values=kept.values)
 
 
 def _ring_slot(slot: Slot) -> Slot:

@@ -8,12 +8,14 @@ import samples
 from duty_driver import Operator
 
 from agent.checks import ChainSnapshot
+from agent.keyed_ticks import KeyedTicks
 from agent.stream_values import decode_stream_observations, encode_stream_observation, value_count_after_tick
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import round_leader
 from hourglass.workflow.identifiers import ChainTime, Round, StakeWeight, Tick
+from hourglass.workflow.keyed.tree import KeyedTree
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.streams import (
     FINAL_MARGIN_S,
@@ -141,3 +143,18 @@ def test_a_stream_can_t_be_stopped_and_has_room_for_small_values() -> None:
         with pytest.raises(HandlerError) as failed:
             encode_stream_observation(value, stop, due, 0)
         assert failed.value.reason is reason
+
+
+def test_a_late_proposal_does_not_displace_the_values_of_a_newer_keyed_tick() -> None:
+    ticks = KeyedTicks()
+    snapshot = ChainSnapshot(samples.view(PhaseType.CONTINUOUS), samples.TABLE, samples.keyed_streaming())
+
+    def attested(tick: int) -> Any:
+        observed = tuple(samples.keyed_observation(number, {"a": tick}).observation for number in range(5))
+        slot = samples.SLOT._replace(tick=Tick(tick))
+        proposal = replace(samples.proposal_of(samples.AGGREGATORS[0], observed), slot=slot)
+        return samples.attestation(0, ticks.reduce(proposal, snapshot), slot)
+
+    newer, older = attested(9), attested(1)
+    assert KeyedTree.decode(ticks.attach_values(newer).values).values == (9,)
+    assert ticks.attach_values(older) == older

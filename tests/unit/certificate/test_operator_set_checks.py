@@ -6,11 +6,13 @@ from itertools import combinations
 from typing import Any
 
 import pytest
+import samples
 from ecdsa_cases import ecdsa_table_of
 from hypothesis import given
 from hypothesis import strategies as st
 
 from hourglass.bls.curve import G1Point
+from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.certificate.operator_set_checks import (
     OperatorSetState,
     check_operator_sets,
@@ -301,3 +303,15 @@ def test_a_phase_with_large_observations_shows_its_limit() -> None:
         phase("a"), phase_type=PhaseType.COORDINATION, metadata=encode_coordination("majority", True)
     )
     assert text("observation_limit", large) == "With 5 operators, an observation can have 16,384 bytes."
+
+
+@pytest.mark.parametrize(
+    ("max_keys", "finding"), [(916, None), (917, ("error", "too_many_keys")), (0, ("warning", "key_limit"))]
+)
+def test_a_keyed_stream_must_fit_its_operator_set(max_keys: int, finding: tuple[str, str] | None) -> None:
+    rows = [(Address(bytes([number]) * 20), (StakeWeight(1),)) for number in range(1, 21)]
+    members = tuple(EcdsaOperator(address, address, weights) for address, weights in rows)
+    table = EcdsaOperatorTable(MAIN_SET_ID, PUBLISHED, 0, members, bytes(32))
+    twenty = OperatorSetState(MAIN_SET_ID, PUBLISHED, 0, table.total_weights, table)
+    found = [(how, rule) for how, _, rule in said(samples.keyed_streaming(max_keys), of=twenty)]
+    assert found == ([finding] if finding else [])
