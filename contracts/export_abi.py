@@ -73,11 +73,11 @@ EXPORTED = (
     "EquivocationJudge",
 )
 CONTRACTS_FOR_PROJECTS = (
-    "consumers/PriceFeed",
-    "consumers/FixedCall",
-    "services/Freezer",
-    "services/Governor",
-    "services/Treasury",
+    "consumers/GuardedPriceFeed",
+    "consumers/GuardedFixedCall",
+    "services/GuardedFreezer",
+    "services/GuardedGovernor",
+    "services/GuardedTreasury",
     "services/local/Coin",
     "services/local/InterestVault",
     "services/local/Vault",

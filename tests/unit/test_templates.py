@@ -9,8 +9,11 @@ import pytest
 
 from hourglass.cli.project.contracts import creation_code
 from hourglass.cli.project.new import NAME_PLACEHOLDER, templates, write_project
+from hourglass.cli.project.policies import policy_code, with_project_references
 from hourglass.cli.project.settings import load_project
 from hourglass.errors import ConfigError
+from hourglass.project.contract_addresses import LOCAL_CHAIN
+from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.identifiers import Address
 
 
@@ -32,10 +35,32 @@ def test_its_contracts_can_be_made(template: str, tmp_path: Path) -> None:
     write_project(tmp_path / "my-service", template)
     project = load_project(tmp_path / "my-service")
     contracts = project.all_contracts
-    named = {name: Address(bytes(20)) for name in ("creator", "deliveries", *contracts)}
+    names = "creator", "deliveries", "guard", "avs", *project.policies, *contracts
+    network = {name: Address(bytes(20)) for name in names} | {"source_chain_id": LOCAL_CHAIN}
+    named = with_project_references(project, network, LOCAL_CHAIN)
+    assert all(policy_code(policy, named) for policy in project.policies.values())
     for contract, *arguments in contracts.values():
         assert (tmp_path / "my-service" / "out" / f"{contract}.sol" / f"{contract}.json").exists()
         assert creation_code(tmp_path / "my-service", contract, arguments, named)
+
+
+@pytest.mark.parametrize("template", [template for template in templates() if template != "blank"])
+def test_its_consumer_pins_the_phase_that_delivers_to_it(template: str, tmp_path: Path) -> None:
+    write_project(tmp_path / "my-service", template)
+    project = load_project(tmp_path / "my-service")
+    ((_, (*_, policy, phase, _), *_),) = project.contracts.values()
+    definition = load_workflow(project.specs(tmp_path / "my-service")[0]).compile()
+    assert list(definition.consumers) == [int(phase)]
+    assert project.policies[policy.removeprefix("$")].workflow == definition.name
+
+
+def test_a_real_network_needs_a_guard_and_an_owner_for_the_policy(tmp_path: Path) -> None:
+    write_project(tmp_path / "my-service", "price-oracle")
+    project, account = load_project(tmp_path / "my-service"), Address(b"\x01" * 20)
+    network = {"creator": account, "avs": account, "source_chain_id": 1}
+    for references, problem in ((network, "has no guard"), (network | {"guard": account}, "need an owner")):
+        with pytest.raises(ConfigError, match=problem):
+            policy_code(project.policies["Policy"], with_project_references(project, references, 1))
 
 
 def test_a_folder_in_use_and_names_that_nothing_can_have_are_refused(tmp_path: Path) -> None:

@@ -14,6 +14,7 @@ ticker = Workflow("service-name-stream", hosts=SOURCES)
     threshold="66.67%",
     interval="1s",
     keep="latest",
+    sign_definition=True,  # lets the feed ask its trust policy about each value
     timeout="1d2m",  # overlaps with the next daily execution, so that the stream has no gap
     deliver_when=moved_by("0.5%", or_older_than="1h"),  # applies once you add a feed: deliver_to="0x…"
 )
