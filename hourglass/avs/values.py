@@ -70,3 +70,8 @@ NonZeroAddress = Annotated[ChecksummedAddress, AfterValidator(_reject_zero)]
 AddressList = Annotated[tuple[NonZeroAddress, ...], AfterValidator(_reject_duplicates)]
 BusUrl = Annotated[str, AfterValidator(_check_bus_url)]
 Name = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,62}$")]
+
+
+def format_shares(shares: int) -> str:
+    """Format an amount of strategy shares in the unit `ether` of the AVS file, which is 10^18 shares."""
+    return f"{shares / UNITS['ether']:,.10g} ether of shares"

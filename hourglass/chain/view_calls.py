@@ -43,6 +43,9 @@ COMPANION_CONTRACTS = (
     "TrustPolicy",
     "StreamMeter",
     "TimelockController",
+    "LocalAllocationManager",
+    "LocalPermissionController",
+    "WorkflowAVSRegistrar",
 )
 """Other bundled contracts whose ABIs are used to decode custom errors."""
 UNKNOWN_ID_ERRORS = frozenset({"UnknownWorkflow", "UnknownExecution", "UnknownPhase"})

@@ -8,6 +8,7 @@ import typer
 from hourglass.avs.deployment import TIMELOCK, AvsDeployment, open_deployment
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
 from hourglass.cli.avs.init import init
+from hourglass.cli.avs.join import join
 from hourglass.cli.avs.rehearse import rehearse
 from hourglass.cli.common.arguments import KeyPassword
 from hourglass.cli.common.confirmation import YesOption, require_consent
@@ -123,4 +124,5 @@ def _show_result(
         print_wrapped("→ Then run `hourglass avs apply` again.")
 
 
+app.command()(join)
 app.command()(rehearse)

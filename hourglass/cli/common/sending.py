@@ -49,6 +49,8 @@ KNOWN_CONTRACTS = (
     "StreamFeed",
     "GasDeposits",
     "LocalCore",
+    "LocalAllocationManager",
+    "LocalPermissionController",
     "EquivocationJudge",
     "Guard",
     "TrustPolicy",

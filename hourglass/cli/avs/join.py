@@ -1,0 +1,134 @@
+"""`hourglass avs join`: takes an operator from an invitation to a configured agent."""
+
+import re
+from collections.abc import Mapping
+from fractions import Fraction
+from pathlib import Path
+from typing import Annotated, Any, ClassVar
+
+import typer
+
+from hourglass.avs.config import OperatorSetConfig
+from hourglass.avs.invitation import Invitation
+from hourglass.cli.avs.files import load_invitation
+from hourglass.cli.common.arguments import KeyPassword, parse_address_argument
+from hourglass.cli.common.confirmation import YesOption
+from hourglass.cli.common.context import SafeContext
+from hourglass.cli.common.output import Format, Output, print_wrapped, show_record
+from hourglass.cli.common.safe_mode import SafeFolderOption, SafeOption, is_for_safe
+from hourglass.cli.common.usage_errors import invalid_config_error
+
+MAX_INVITATION_BYTES = 2**20
+PERCENTAGE = re.compile(r"(\d{1,3}(?:\.\d{1,16})?) ?%")
+
+
+class JoinContext(SafeContext):
+    """A context that offers --safe without --network, because the invitation replaces the network file."""
+
+    options: ClassVar[Mapping[str, Any]] = {"safe": SafeOption, "safe_dir": SafeFolderOption}
+
+
+async def join(
+    context: JoinContext,
+    file: Annotated[Path, typer.Argument(metavar="INVITATION", help="The invitation that the AVS sent you.")],
+    folder: Annotated[Path, typer.Option(help="The folder for the keys and the agent's settings.")] = Path("operator"),
+    rpc_url: Annotated[
+        str | None, typer.Option(help="Your endpoint of the state machine's chain. Required on the first run.")
+    ] = None,
+    stake_rpc_url: Annotated[
+        str | None, typer.Option(help="Your archive endpoint of the stake chain. Default: --rpc-url.")
+    ] = None,
+    key: Annotated[
+        Path | None,
+        typer.Option(help="The operator's key: a keystore, or a file with 64 hexadecimal digits. Default: a new key."),
+    ] = None,
+    password_file: KeyPassword = None,
+    operator_sets: Annotated[
+        list[int] | None,
+        typer.Option("--operator-set", help="A set to join, if the invitation has several. Repeatable."),
+    ] = None,
+    allocate: Annotated[
+        str | None,
+        typer.Option(
+            metavar="PERCENT",
+            help="Raise the stake that each set can slash to this share, such as 10%. Default: allocate nothing.",
+        ),
+    ] = None,
+    strategies: Annotated[
+        list[str] | None,
+        typer.Option("--strategy", help="Allocate only this strategy. Repeatable. Default: those in the invitation."),
+    ] = None,
+    allocation_delay: Annotated[
+        int, typer.Option(min=0, max=2**24, help="For a new operator: blocks until an allocation takes effect.")
+    ] = 0,
+    metadata_uri: Annotated[str, typer.Option(help="For a new operator: the URL of its description.")] = "",
+    admin: Annotated[
+        str | None,
+        typer.Option(metavar="ADDRESS", help="Invite a Safe to control the operator. It continues with --safe."),
+    ] = None,
+    yes: YesOption = False,
+    output: Output = Format.table,
+) -> None:
+    """Join an AVS as an operator: create keys, register in EigenLayer, allocate stake and write the agent's settings.
+
+    Shows each transaction before sending it, and ends with what you are waiting for. Run the command again until
+    nothing is left: it reads your endpoints and keys from the folder, and sends only what is missing.
+    """
+    from hourglass.avs.joining import Choices, check_invitation
+    from hourglass.cli.avs.join_run import JoinRun
+    from hourglass.cli.avs.operator_folder import Given, OperatorFolder
+
+    choices = Choices(
+        _parse_share(allocate),
+        frozenset(map(parse_address_argument, strategies or ())),
+        allocation_delay,
+        metadata_uri,
+        parse_address_argument(admin) if admin else None,
+    )
+    if file.is_file() and file.stat().st_size > MAX_INVITATION_BYTES:
+        raise invalid_config_error(f"{file} is larger than 1 MiB, which no invitation is.")
+    invitation = load_invitation(file)
+    check_invitation(invitation)
+    home = OperatorFolder(folder.absolute(), invitation)
+    if is_for_safe() and (admin or not (key or home.settings_file.exists())):
+        raise invalid_config_error(
+            "An agent signs with the operator's own key, so a Safe can only be an operator's admin. Run this command "
+            "with `--admin SAFE` first, and then with `--safe SAFE` in its place."
+        )
+    sets = _choose_sets(invitation, operator_sets or home.joined_sets())
+    run = JoinRun(home, sets, choices, context.account if is_for_safe() else None, yes)
+    _show(output, await run.run(Given(rpc_url, stake_rpc_url, key, password_file)))
+
+
+def _parse_share(text: str | None) -> Fraction | None:
+    if text is None:
+        return None
+    if not (matched := PERCENTAGE.fullmatch(text)) or not 0 < (share := Fraction(matched[1]) / 100) <= 1:
+        raise invalid_config_error(f"--allocate {text}: expected a percentage above 0% and up to 100%, such as 10%.")
+    return share
+
+
+def _choose_sets(invitation: Invitation, numbers: list[int]) -> list[OperatorSetConfig]:
+    offered = {entry.id: entry for entry in invitation.operator_sets}
+    if len(offered) < len(invitation.operator_sets):
+        raise invalid_config_error("The invitation lists an operator set twice: ask the AVS for a new one.")
+    if not offered.keys() >= set(numbers) or (not numbers and len(offered) > 1):
+        listing = ", ".join(map(str, offered))
+        raise invalid_config_error(f"The invitation has the operator sets {listing}: choose with --operator-set.")
+    return [offered[number] for number in dict.fromkeys(numbers or offered)]
+
+
+def _show(output: Format, result: dict[str, Any]) -> None:
+    if output is Format.json:
+        show_record(output, result)
+        return
+    waiting = result.pop("waiting")
+    show_record(output, result | {"ready": "yes" if result["ready"] else "no", "sent": len(result["sent"])})
+    for wait in waiting:
+        print_wrapped(f"Waiting for {wait['for']}: {wait['detail']}")
+    print_wrapped(
+        "→ Then run this command again."
+        if waiting
+        else f"→ Start the agent with `hourglass agent run --config {result['settings']}`. It runs no release until "
+        "you accept it with `hourglass agent approve`."
+    )

@@ -1,0 +1,199 @@
+"""Runs `hourglass avs join`: verifies the invitation on-chain, sends the missing calls and lists the waits."""
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from typing import Any
+
+from agent.config import AgentConfig
+from agent.signer.keys import open_keys
+from hourglass.avs.config import OperatorSetConfig
+from hourglass.avs.joining import Choices, Core, JoinCall, Joining, Wait
+from hourglass.avs.networks import BUILT_IN
+from hourglass.bls.signatures import default_backend
+from hourglass.bus.config import BusConfig
+from hourglass.bus.nats import NatsBus
+from hourglass.bus.node_keys import public_key
+from hourglass.certificate.key_registration import KeyRegistration, bn254_registration, ecdsa_registration
+from hourglass.chain.calls import SigningAccount
+from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.endpoints.opening import open_endpoints
+from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.chain.transactions.account import load_account
+from hourglass.cli.avs.operator_folder import Given, OperatorFolder
+from hourglass.cli.common.confirmation import require_consent
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.common.output import sanitize_for_terminal
+from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import Payer, create_payer, mark_last_call_rerun_safe
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.errors import ChainError, HourglassError
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, OperatorSetId
+
+ROUNDS = 2
+"""The account is prepared first and the sets are joined second, because registration changes the operator's stake."""
+BUS_TIMEOUT_S = 3.0
+
+
+@dataclass(slots=True)
+class JoinRun:
+    """One run of the command."""
+
+    home: OperatorFolder
+    sets: Sequence[OperatorSetConfig]
+    choices: Choices
+    safe: SigningAccount | None
+    yes: bool
+    sent: list[str] = field(default_factory=list)
+
+    async def run(self, given: Given) -> dict[str, Any]:
+        """Return the command's result. Raises ChainError, ConfigError or SignerError."""
+        values, config = self.home.draft(given, self.sets)
+        if given.key and config.operator_key:
+            load_account(config.operator_key)  # an unusable key must not be saved in the settings
+        async with AsyncExitStack() as stack:
+            source = await stack.enter_async_context(EvmChain.connect(config.chain, monotonic=True))
+            stake = self._stake_settings(config.chain)
+            rpc = await open_endpoints(stake, stack, monotonic=True)
+            core = Core(EvmChain(rpc, ChainId(stake.chain_id), ZERO_ADDRESS, source.machine), self.home.invitation)
+            await await_with_progress("Verifying the invitation", self._verify(source, core))
+            self.home.save(values, config)
+            joining = await self._open_joining(core, config, stack)
+            assert config.operator_key is not None, "the keys were opened"
+            account = self.safe or load_account(config.operator_key)
+            waits = await self._send_missing(joining, create_payer(account, core.chain, NetworkConfig(chain=stake)))
+            waits += await await_with_progress("Checking the tables and the bus", self._waits(joining, source, config))
+        seed_file = config.bus.nkey_seed_file
+        return {
+            "operator": str(joining.operator),
+            "avs": str(core.avs),
+            "settings": str(self.home.settings_file),
+            "bus public key": seed_file and public_key(seed_file),
+            "sent": self.sent,
+            "ready": not waits,
+            "waiting": [{"for": wait.subject, "detail": wait.text} for wait in waits],
+        }
+
+    def _stake_settings(self, source: ChainConfig) -> ChainConfig:
+        chain_id = self.home.invitation.stake_chain.chain_id
+        own = source.eigenlayer and source.eigenlayer.to_connection_config(chain_id, source.request_timeout_s)
+        return source.model_copy(update=(dict(own) if own else {}) | {"chain_id": chain_id})
+
+    async def _verify(self, source: EvmChain, core: Core) -> None:
+        await core.chain.check_chain_id()
+        genuine = BUILT_IN.get(source.chain_id, {})
+        expected = {
+            "avs": core.invitation.avs,
+            "verifier": genuine.get("bn254_verifier"),
+            "ecdsaVerifier": genuine.get("ecdsa_verifier"),
+        }
+        for function, address in expected.items():
+            (found,) = await source.view(source.machine, source.state_machine, function)
+            if address and found not in (Address.parse(address), ZERO_ADDRESS):
+                raise invalid_config_error(
+                    f"The invitation's state machine has {found} as its {function}, not {address}. Do not use this "
+                    "invitation."
+                )
+        for entry in self.sets:
+            await core.check_operator_set(entry)
+
+    async def _open_joining(self, core: Core, config: AgentConfig, stack: AsyncExitStack) -> Joining:
+        keys = await stack.enter_async_context(open_keys(config, default_backend()))
+        operator, key_data = keys.address, {}
+        for entry in self.sets:
+            key = OperatorSetId(core.avs, entry.id)
+            if key not in (keys.bls if entry.curve == "bn254" else keys.ecdsa):
+                raise invalid_config_error(f"{self.home.settings_file} has no {entry.curve} key for set {entry.id}.")
+            is_bls = entry.curve == "bn254"
+            key_data[entry.id] = keys.bls[key].public_key.key_data if is_bls else bytes(keys.ecdsa[key].address)
+        curves = {entry.id: entry.curve for entry in self.sets}
+
+        async def prove(key: OperatorSetId) -> KeyRegistration:
+            terms = core.address("key_registrar"), core.chain.chain_id, operator, key
+            if curves[key.number] == "bn254":
+                return await asyncio.to_thread(bn254_registration, *terms, keys.bls[key])
+            return await asyncio.to_thread(ecdsa_registration, *terms, keys.ecdsa[key])
+
+        return Joining(core, operator, self.safe.address if self.safe else operator, self.choices, key_data, prove)
+
+    async def _send_missing(self, joining: Joining, payer: Payer) -> list[Wait]:
+        calls, waits = await await_with_progress("Reading EigenLayer", joining.next_steps())
+        if calls and not self.safe and not await payer.chain.balance(payer.address):
+            return [Wait("funds", f"Send ether for gas to {payer.address} on chain {payer.chain.chain_id}.")]
+        for _ in range(ROUNDS):
+            if not calls:
+                break
+            _announce(calls, payer)
+            require_consent("Send these transactions?", self.yes)
+            for step in calls:
+                await payer.send(step.call)
+                mark_last_call_rerun_safe()
+                self.sent.append(step.description)
+            calls, waits = await await_with_progress("Reading EigenLayer", joining.next_steps())
+        return waits + [Wait("transaction", f"Still to do: {step.description}.") for step in calls]
+
+    async def _waits(self, joining: Joining, source: EvmChain, config: AgentConfig) -> list[Wait]:
+        keys = [OperatorSetId(joining.core.avs, entry.id) for entry in self.sets]
+        joined = [key for key in keys if await joining.core.read("isMemberOfOperatorSet", joining.operator, key)]
+        waits = [wait async for wait in _await_tables(source, joining.operator, joined)]
+        invited = self.home.invitation.bus
+        if "url" not in config.bus.model_fields_set:
+            text = f"Ask the AVS for its bus's URL and CA certificate, and set `bus` in {self.home.settings_file}."
+            return [*waits, Wait("bus credentials", f"{text} {_bus_request(config.bus, joining.operator)}")]
+        if invited and invited.url != config.bus.url:
+            _note(f"The invitation names the bus {invited.url}. The settings keep {config.bus.url}.")
+        # The AVS chose the bus's host, so it is contacted only once the operator has agreed to join.
+        problem = await _try_bus(config.bus) if joined else ""
+        if problem is not None:
+            waits.append(Wait("bus credentials", f"{_bus_request(config.bus, joining.operator)} {problem}".strip()))
+        return waits
+
+
+def _note(text: str) -> None:
+    print_note(sanitize_for_terminal(text))
+
+
+def _announce(calls: Sequence[JoinCall], payer: Payer) -> None:
+    chain_id = payer.chain.chain_id
+    _note(f"Transactions from {payer.address} on chain {chain_id}. They transfer no ether and no tokens.")
+    for number, step in enumerate(calls, 1):
+        _note(f"  {number}. {step.contract.title().replace('_', '')} {step.call.to}: {step.description}.")
+    if chain_id not in BUILT_IN:
+        _note(f"! EigenLayer's addresses on chain {chain_id} are not built in. Verify these with another source.")
+
+
+async def _await_tables(source: EvmChain, operator: Address, sets: Sequence[OperatorSetId]) -> AsyncIterator[Wait]:
+    for key in sets:
+        name = f"operator set {key.number}"
+        try:
+            state = await operator_set_state(source, key)
+        except ChainError as error:
+            yield Wait("table", f"The table of {name} could not be read: {error}")
+            continue
+        if state.table is None and any(state.total_weights):
+            yield Wait("table", f"The table of {name} could not be rebuilt: `hourglass doctor agent` says why.")
+        elif state.table is None or operator not in state.table.members:
+            text = f"The operator is not in the table of {name}. EigenLayer's next table includes its allocated stake."
+            yield Wait("table", text)
+
+
+def _bus_request(bus: BusConfig, operator: Address) -> str:
+    if bus.nkey_seed_file is None:
+        return "Ask the bus administrator to accept the agent's credentials."
+    return (
+        f"Send the bus administrator `--public-key agent-{operator.hex()}={public_key(bus.nkey_seed_file)}`, to add "
+        "to `hourglass bus init` once you are in the table. You need only their confirmation back. "
+        f"Never send {bus.nkey_seed_file.name}."
+    )
+
+
+async def _try_bus(config: BusConfig) -> str | None:
+    """Return the reason why the bus does not accept the agent, or None if it does."""
+    try:
+        async with NatsBus.connect(config.model_copy(update={"connect_timeout_s": BUS_TIMEOUT_S})):
+            return None
+    except HourglassError as error:
+        return f"Connecting to {config.url} failed: {error.detail or error.reason.summary}"

@@ -1,0 +1,156 @@
+"""Writes an operator's keys and agent settings. No path in the folder comes from the invitation's text."""
+
+import secrets
+from collections.abc import Sequence
+from copy import deepcopy
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from agent.config import AgentConfig
+from hourglass.avs.config import OperatorSetConfig
+from hourglass.avs.invitation import Invitation
+from hourglass.avs.networks import BUILT_IN
+from hourglass.bus.node_keys import new_seed
+from hourglass.cli.avs.outputs import write_text
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.config.loading import check_settings, load_settings, read_raw_settings
+from hourglass.cli.config.raw_settings import RawSettings
+from hourglass.cli.keys.app import DEFAULT_FORMAT
+from hourglass.cli.keys.files import KeyType, encrypt_keystore, new_key, write_private_file
+from hourglass.secrets.files import read_plaintext_secret
+
+HEADER = "# Written by `hourglass avs join`, which keeps your changes to the settings.\n"
+AGENT_CONTRACTS = {"state_machine", "deliveries", "schedules", "reports", "releases"}
+MIN_CONFIRMATIONS = 2
+"""The least number of confirmations on a public chain. A reorg costs the operator, so an invitation cannot lower it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Given:
+    """The operator's own endpoints and key, as given on the command line."""
+
+    rpc_url: str | None
+    stake_rpc_url: str | None
+    key: Path | None
+    password_file: Path | None
+
+
+@dataclass(slots=True)
+class OperatorFolder:
+    """The folder of one operator's agent for one AVS. Its settings file also lets `join` resume."""
+
+    path: Path
+    invitation: Invitation
+
+    @property
+    def settings_file(self) -> Path:
+        """The path of the agent's settings."""
+        return self.path / "agent.yaml"
+
+    def joined_sets(self) -> list[int]:
+        """Return the numbers of the AVS's operator sets that the settings already have."""
+        if not self.settings_file.exists():
+            return []
+        entries = load_settings(self.settings_file, AgentConfig).operator_sets
+        return [entry.number for entry in entries if entry.avs == self.invitation.avs]
+
+    def draft(self, given: Given, sets: Sequence[OperatorSetConfig]) -> tuple[dict[str, Any], AgentConfig]:
+        """Return the settings with these operator sets, raw and validated. Writes nothing. Raises ConfigError."""
+        exists, joined = self.settings_file.exists(), self.joined_sets()
+        values: Any = deepcopy(read_raw_settings(self.settings_file).values) if exists else self._new_settings(given)
+        if given.rpc_url:
+            values["chain"]["rpc_url"] = given.rpc_url
+        if given.stake_rpc_url:
+            values["chain"].setdefault("eigenlayer", {})["rpc_url"] = given.stake_rpc_url
+        values["operator_sets"] += [self._set_entry(entry) for entry in sets if entry.id not in joined]
+        config = check_settings(RawSettings(values, None), AgentConfig)
+        invited = self.invitation.chain
+        if (config.chain.chain_id, config.chain.state_machine) != (invited.chain_id, invited.contracts.state_machine):
+            raise invalid_config_error(f"{self.settings_file} belongs to another AVS: pass another --folder.")
+        if given.key and given.key.absolute() != (config.operator_key and config.operator_key.file):
+            raise invalid_config_error(
+                f"{self.settings_file} has another operator key than {given.key}: omit --key, or pass another --folder."
+            )
+        return values, config
+
+    def save(self, values: dict[str, Any], config: AgentConfig) -> None:
+        """Create the missing keys, and then the settings that name them. Never replaces a key. Raises ConfigError."""
+        exists = self.settings_file.exists()
+        if exists and values == read_raw_settings(self.settings_file).values:
+            return
+        try:
+            self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+            (self.path / "state").mkdir(mode=0o700, exist_ok=True)
+        except OSError as error:
+            raise invalid_config_error(f"{self.path}: {error.strerror}.") from error
+        joined = self.joined_sets()
+        for entry in config.operator_sets:
+            if entry.avs == self.invitation.avs and entry.number not in joined:
+                kind = KeyType.ecdsa if entry.ecdsa_key else KeyType.bn254
+                self._create_key(self._signing_key(entry.number, kind.value), kind)
+        if not exists:
+            if config.operator_key and config.operator_key.file == self.path / "operator.json":
+                self._create_key(self.path / "operator.json", KeyType.ecdsa)
+            if not (self.path / "bus.nk").exists():
+                write_private_file(self.path / "bus.nk", f"{new_seed()}\n".encode())
+            if self.invitation.bus and self.invitation.bus.ca_certificate:
+                write_text(self.path / "authority.pem", self.invitation.bus.ca_certificate)
+        # RPC URLs often contain API keys.
+        write_text(self.settings_file, HEADER + yaml.safe_dump(values, sort_keys=False), is_secret=True)
+
+    @property
+    def _password_file(self) -> Path:
+        return self.path / "keystore.password"
+
+    def _signing_key(self, number: int, curve: str) -> Path:
+        return self.path / f"set-{number}.{curve}.json"
+
+    def _create_key(self, path: Path, kind: KeyType) -> None:
+        if not self._password_file.exists():
+            write_private_file(self._password_file, secrets.token_urlsafe().encode())
+        if not path.exists():
+            password = read_plaintext_secret(self._password_file)
+            write_private_file(path, encrypt_keystore(new_key(kind), DEFAULT_FORMAT[kind], password))
+
+    def _set_entry(self, entry: OperatorSetConfig) -> dict[str, Any]:
+        setting, field = ("bls_key", "keystore") if entry.curve == "bn254" else ("ecdsa_key", "file")
+        key = {field: str(self._signing_key(entry.id, entry.curve)), "password_file": str(self._password_file)}
+        return {"avs": self.invitation.avs, "number": entry.id, setting: key}
+
+    def _new_settings(self, given: Given) -> dict[str, Any]:
+        invitation, source, stake = self.invitation, self.invitation.chain, self.invitation.stake_chain
+        if given.rpc_url is None:
+            raise invalid_config_error(f"Pass --rpc-url with your endpoint of chain {source.chain_id}.")
+        if given.stake_rpc_url is None and stake.chain_id != source.chain_id:
+            raise invalid_config_error(f"Pass --stake-rpc-url with your archive endpoint of chain {stake.chain_id}.")
+        key_file, password_file = (
+            (given.key, given.password_file) if given.key else (self.path / "operator.json", self._password_file)
+        )
+        files = {"file": key_file, "password_file": password_file}
+        return {
+            "chain": {
+                "chain_id": source.chain_id,
+                **source.contracts.model_dump(include=AGENT_CONTRACTS, exclude_none=True),
+                "confirmations": max(invitation.confirmations, MIN_CONFIRMATIONS * (source.chain_id in BUILT_IN)),
+                "eigenlayer": stake.eigenlayer.model_dump(include={"key_registrar", "cross_chain_registry"}),
+            },
+            "bus": self._bus_settings(),
+            "operator_key": {name: str(path.absolute()) for name, path in files.items() if path},
+            "operator_sets": [],
+            "journal": str(self.path / "state" / "journal.sqlite"),
+            # Without `delay_s`, no code runs until the operator approves it.
+            "releases": {
+                "directory": str(self.path / "state" / "releases"),
+                "creators": [{"address": creator} for creator in invitation.creators],
+            },
+        }
+
+    def _bus_settings(self) -> dict[str, Any]:
+        bus, settings = self.invitation.bus, {"nkey_seed_file": str(self.path / "bus.nk")}
+        if bus is None:
+            return settings
+        tls = {"ca_file": str(self.path / "authority.pem")} if bus.ca_certificate else {}
+        return {"url": bus.url, **settings, **({"tls": tls} if tls or bus.url.startswith("tls:") else {})}
