@@ -86,9 +86,13 @@ def check_invitation(invitation: Invitation) -> None:
                     f"contract is at {genuine}. Do not use this invitation."
                 )
     missing = [name for name in CORE_NAMES if getattr(stake.eigenlayer, name) is None]
-    missing += [name for name in ("state_machine", "releases") if not getattr(invitation.chain.contracts, name)]
+    missing += [
+        name for name in ("state_machine", "releases") if not getattr(invitation.chain.contracts, name)
+    ]
     if missing or not invitation.operator_sets:
-        raise _refuse(f"The invitation has no {', '.join(missing) or 'operator set'}: ask the AVS for a new one.")
+        raise _refuse(
+            f"The invitation has no {', '.join(missing) or 'operator set'}: ask the AVS for a new one."
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,9 +128,13 @@ class Core:
         """Raise ConfigError unless EigenLayer has the operator set, with the invitation's curve."""
         key = self.avs, entry.id
         if not await self.read("isOperatorSet", key):
-            raise _refuse(f"EigenLayer has no operator set {entry.id} of {self.avs}: ask the AVS for a new invitation.")
+            raise _refuse(
+                f"EigenLayer has no operator set {entry.id} of {self.avs}: ask the AVS for a new invitation."
+            )
         if await self.read("getOperatorSetCurveType", key, of="key_registrar") != CURVE_TYPES[entry.curve]:
-            raise _refuse(f"Operator set {entry.id} does not use {entry.curve} keys: ask the AVS for a new invitation.")
+            raise _refuse(
+                f"Operator set {entry.id} does not use {entry.curve} keys: ask the AVS for a new invitation."
+            )
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +163,9 @@ class Joining:
             if not all([await self._may_send(step.call) for step in steps if isinstance(step, JoinCall)]):
                 admins = await self.core.read("getAdmins", self.operator, of="permission_controller")
                 text = f"The remaining calls need an admin of the operator: {', '.join(map(str, admins))}."
-                steps = [Wait("admin", f"{text} Run this command with --safe, or pass --admin to invite a Safe.")]
+                steps = [
+                    Wait("admin", f"{text} Run this command with --safe, or pass --admin to invite a Safe.")
+                ]
         return [s for s in steps if isinstance(s, JoinCall)], [s for s in steps if isinstance(s, Wait)]
 
     async def _may_send(self, call: CallContract) -> bool:
@@ -178,12 +188,16 @@ class Joining:
             yield core.call("delegation_manager", description, "registerAsOperator", *terms)
         invited = await core.read("getPendingAdmins", operator, of=controller)
         if self.sender in invited:
-            yield core.call(controller, f"become an admin of the operator {operator}", "acceptAdmin", operator)
+            yield core.call(
+                controller, f"become an admin of the operator {operator}", "acceptAdmin", operator
+            )
         elif (admin := choices.admin) and not await core.read("isAdmin", operator, admin, of=controller):
             if admin not in invited:
                 description = f"invite {admin} to control the operator's allocations and keys in EigenLayer"
                 yield core.call(controller, description, "addPendingAdmin", operator, admin)
-            yield Wait("admin", f"{admin} has to accept. Run this command with `--safe {admin}` instead of --admin.")
+            yield Wait(
+                "admin", f"{admin} has to accept. Run this command with `--safe {admin}` instead of --admin."
+            )
 
     async def _join_set(self, entry: OperatorSetConfig) -> AsyncIterator[JoinCall | Wait]:
         core, operator, name = self.core, self.operator, f"operator set {entry.id}"
@@ -205,7 +219,9 @@ class Joining:
             yield Wait("admission", f"Ask the AVS to admit {operator} to {name}.")
             return
         strategies = await core.read("getStrategiesInOperatorSet", key)
-        held = {strategy: await core.read("getAllocation", operator, key, strategy) for strategy in strategies}
+        held = {
+            strategy: await core.read("getAllocation", operator, key, strategy) for strategy in strategies
+        }
         async for step in self._allocate(entry, held):
             yield step
         if is_member:
@@ -218,11 +234,17 @@ class Joining:
                 share = Fraction(magnitude, max(maximum, 1))
                 earlier = f"an earlier allocation of {float(share):.2%} of strategy {strategy}"
                 if share > self._chosen_share(entry, strategy):
-                    yield Wait("allocation", f"Joining {name} makes {earlier} slashable. --allocate must cover it.")
+                    yield Wait(
+                        "allocation", f"Joining {name} makes {earlier} slashable. --allocate must cover it."
+                    )
                     return
                 description += f", which makes {earlier} slashable"
         yield core.call(
-            "allocation_manager", description, "registerForOperatorSets", operator, (core.avs, [entry.id], b"")
+            "allocation_manager",
+            description,
+            "registerForOperatorSets",
+            operator,
+            (core.avs, [entry.id], b""),
         )
 
     async def _is_admitted(self) -> bool:
@@ -230,24 +252,32 @@ class Joining:
         chain, registrar = self.core.chain, await self.core.read("getAVSRegistrar", self.core.avs)
         if await optional_view(chain, registrar, "isOpen()", "bool") is not False:
             return True
-        return await optional_view(chain, registrar, "isAdmitted(address)", "bool", self.operator) is not False
+        return (
+            await optional_view(chain, registrar, "isAdmitted(address)", "bool", self.operator) is not False
+        )
 
     def _chosen_share(self, entry: OperatorSetConfig, strategy: Address) -> Fraction:
         """Return the chosen share. It is zero for a strategy that the AVS added after writing the invitation."""
         chosen = self.choices.strategies or frozenset(map(Address.parse, entry.strategies))
         return (self.choices.share if strategy in chosen else None) or Fraction(0)
 
-    async def _allocate(self, entry: OperatorSetConfig, held: Mapping[Address, Any]) -> AsyncIterator[JoinCall | Wait]:
+    async def _allocate(
+        self, entry: OperatorSetConfig, held: Mapping[Address, Any]
+    ) -> AsyncIterator[JoinCall | Wait]:
         core, operator, name = self.core, self.operator, f"operator set {entry.id}"
         key = OperatorSetId(core.avs, entry.id)
         shares = await core.read("getOperatorShares", operator, list(held), of="delegation_manager")
         staked = {strategy: amount for strategy, amount in zip(held, shares, strict=True) if amount}
         if not staked:
             listing = ", ".join(map(str, held))
-            yield Wait("stake", f"Nobody has delegated a strategy of {name} to the operator. Strategies: {listing}.")
+            yield Wait(
+                "stake", f"Nobody has delegated a strategy of {name} to the operator. Strategies: {listing}."
+            )
             return
         if not (await core.view("allocation_manager", "getAllocationDelay", operator))[0]:
-            yield Wait("allocation delay", "EigenLayer has not activated the operator's allocation delay yet.")
+            yield Wait(
+                "allocation delay", "EigenLayer has not activated the operator's allocation delay yet."
+            )
             return
         is_allocated = False
         for strategy, amount in staked.items():
@@ -260,7 +290,9 @@ class Joining:
                 text = f"The allocation of strategy {strategy} to {name} changes in {blocks:,} blocks."
                 yield Wait("allocation delay", text)
             elif wanted > current:
-                if wanted > (most := current + await core.read("getAllocatableMagnitude", operator, strategy)):
+                if wanted > (
+                    most := current + await core.read("getAllocatableMagnitude", operator, strategy)
+                ):
                     raise _refuse(
                         f"At most {most * 10_000 // maximum / 100:g}% of strategy {strategy} is free for {name}: "
                         "lower --allocate."
@@ -273,7 +305,9 @@ class Joining:
                 change = [(key, [strategy], [wanted])]
                 yield core.call("allocation_manager", description, "modifyAllocations", operator, change)
         if not is_allocated:
-            listing = ", ".join(f"{format_shares(amount)} of {strategy}" for strategy, amount in staked.items())
+            listing = ", ".join(
+                f"{format_shares(amount)} of {strategy}" for strategy, amount in staked.items()
+            )
             advice = "To let the AVS slash a part of it, pass --allocate, such as `--allocate 10%`."
             yield Wait("allocation", f"Nothing is allocated to {name}. The operator has {listing}. {advice}")
 

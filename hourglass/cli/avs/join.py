@@ -31,16 +31,21 @@ class JoinContext(SafeContext):
 async def join(
     context: JoinContext,
     file: Annotated[Path, typer.Argument(metavar="INVITATION", help="The invitation that the AVS sent you.")],
-    folder: Annotated[Path, typer.Option(help="The folder for the keys and the agent's settings.")] = Path("operator"),
+    folder: Annotated[Path, typer.Option(help="The folder for the keys and the agent's settings.")] = Path(
+        "operator"
+    ),
     rpc_url: Annotated[
-        str | None, typer.Option(help="Your endpoint of the state machine's chain. Required on the first run.")
+        str | None,
+        typer.Option(help="Your endpoint of the state machine's chain. Required on the first run."),
     ] = None,
     stake_rpc_url: Annotated[
         str | None, typer.Option(help="Your archive endpoint of the stake chain. Default: --rpc-url.")
     ] = None,
     key: Annotated[
         Path | None,
-        typer.Option(help="The operator's key: a keystore, or a file with 64 hexadecimal digits. Default: a new key."),
+        typer.Option(
+            help="The operator's key: a keystore, or a file with 64 hexadecimal digits. Default: a new key."
+        ),
     ] = None,
     password_file: KeyPassword = None,
     operator_sets: Annotated[
@@ -56,15 +61,20 @@ async def join(
     ] = None,
     strategies: Annotated[
         list[str] | None,
-        typer.Option("--strategy", help="Allocate only this strategy. Repeatable. Default: those in the invitation."),
+        typer.Option(
+            "--strategy", help="Allocate only this strategy. Repeatable. Default: those in the invitation."
+        ),
     ] = None,
     allocation_delay: Annotated[
-        int, typer.Option(min=0, max=2**24, help="For a new operator: blocks until an allocation takes effect.")
+        int,
+        typer.Option(min=0, max=2**24, help="For a new operator: blocks until an allocation takes effect."),
     ] = 0,
     metadata_uri: Annotated[str, typer.Option(help="For a new operator: the URL of its description.")] = "",
     admin: Annotated[
         str | None,
-        typer.Option(metavar="ADDRESS", help="Invite a Safe to control the operator. It continues with --safe."),
+        typer.Option(
+            metavar="ADDRESS", help="Invite a Safe to control the operator. It continues with --safe."
+        ),
     ] = None,
     yes: YesOption = False,
     output: Output = Format.table,
@@ -104,7 +114,9 @@ def _parse_share(text: str | None) -> Fraction | None:
     if text is None:
         return None
     if not (matched := PERCENTAGE.fullmatch(text)) or not 0 < (share := Fraction(matched[1]) / 100) <= 1:
-        raise invalid_config_error(f"--allocate {text}: expected a percentage above 0% and up to 100%, such as 10%.")
+        raise invalid_config_error(
+            f"--allocate {text}: expected a percentage above 0% and up to 100%, such as 10%."
+        )
     return share
 
 
@@ -114,7 +126,9 @@ def _choose_sets(invitation: Invitation, numbers: list[int]) -> list[OperatorSet
         raise invalid_config_error("The invitation lists an operator set twice: ask the AVS for a new one.")
     if not offered.keys() >= set(numbers) or (not numbers and len(offered) > 1):
         listing = ", ".join(map(str, offered))
-        raise invalid_config_error(f"The invitation has the operator sets {listing}: choose with --operator-set.")
+        raise invalid_config_error(
+            f"The invitation has the operator sets {listing}: choose with --operator-set."
+        )
     return [offered[number] for number in dict.fromkeys(numbers or offered)]
 
 

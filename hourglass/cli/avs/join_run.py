@@ -58,14 +58,20 @@ class JoinRun:
             source = await stack.enter_async_context(EvmChain.connect(config.chain, monotonic=True))
             stake = self._stake_settings(config.chain)
             rpc = await open_endpoints(stake, stack, monotonic=True)
-            core = Core(EvmChain(rpc, ChainId(stake.chain_id), ZERO_ADDRESS, source.machine), self.home.invitation)
+            core = Core(
+                EvmChain(rpc, ChainId(stake.chain_id), ZERO_ADDRESS, source.machine), self.home.invitation
+            )
             await await_with_progress("Verifying the invitation", self._verify(source, core))
             self.home.save(values, config)
             joining = await self._open_joining(core, config, stack)
             assert config.operator_key is not None, "the keys were opened"
             account = self.safe or load_account(config.operator_key)
-            waits = await self._send_missing(joining, create_payer(account, core.chain, NetworkConfig(chain=stake)))
-            waits += await await_with_progress("Checking the tables and the bus", self._waits(joining, source, config))
+            waits = await self._send_missing(
+                joining, create_payer(account, core.chain, NetworkConfig(chain=stake))
+            )
+            waits += await await_with_progress(
+                "Checking the tables and the bus", self._waits(joining, source, config)
+            )
         seed_file = config.bus.nkey_seed_file
         return {
             "operator": str(joining.operator),
@@ -102,13 +108,17 @@ class JoinRun:
 
     async def _open_joining(self, core: Core, config: AgentConfig, stack: AsyncExitStack) -> Joining:
         keys = await stack.enter_async_context(open_keys(config, default_backend()))
-        operator, key_data = keys.address, {}
+        operator, key_data = keys.account.address, {}
         for entry in self.sets:
             key = OperatorSetId(core.avs, entry.id)
             if key not in (keys.bls if entry.curve == "bn254" else keys.ecdsa):
-                raise invalid_config_error(f"{self.home.settings_file} has no {entry.curve} key for set {entry.id}.")
+                raise invalid_config_error(
+                    f"{self.home.settings_file} has no {entry.curve} key for set {entry.id}."
+                )
             is_bls = entry.curve == "bn254"
-            key_data[entry.id] = keys.bls[key].public_key.key_data if is_bls else bytes(keys.ecdsa[key].address)
+            key_data[entry.id] = (
+                keys.bls[key].public_key.key_data if is_bls else bytes(keys.ecdsa[key].address)
+            )
         curves = {entry.id: entry.curve for entry in self.sets}
 
         async def prove(key: OperatorSetId) -> KeyRegistration:
@@ -117,7 +127,9 @@ class JoinRun:
                 return await asyncio.to_thread(bn254_registration, *terms, keys.bls[key])
             return await asyncio.to_thread(ecdsa_registration, *terms, keys.ecdsa[key])
 
-        return Joining(core, operator, self.safe.address if self.safe else operator, self.choices, key_data, prove)
+        return Joining(
+            core, operator, self.safe.address if self.safe else operator, self.choices, key_data, prove
+        )
 
     async def _send_missing(self, joining: Joining, payer: Payer) -> list[Wait]:
         calls, waits = await await_with_progress("Reading EigenLayer", joining.next_steps())
@@ -137,7 +149,9 @@ class JoinRun:
 
     async def _waits(self, joining: Joining, source: EvmChain, config: AgentConfig) -> list[Wait]:
         keys = [OperatorSetId(joining.core.avs, entry.id) for entry in self.sets]
-        joined = [key for key in keys if await joining.core.read("isMemberOfOperatorSet", joining.operator, key)]
+        joined = [
+            key for key in keys if await joining.core.read("isMemberOfOperatorSet", joining.operator, key)
+        ]
         waits = [wait async for wait in _await_tables(source, joining.operator, joined)]
         invited = self.home.invitation.bus
         if "url" not in config.bus.model_fields_set:
@@ -148,7 +162,9 @@ class JoinRun:
         # The AVS chose the bus's host, so it is contacted only once the operator has agreed to join.
         problem = await _try_bus(config.bus) if joined else ""
         if problem is not None:
-            waits.append(Wait("bus credentials", f"{_bus_request(config.bus, joining.operator)} {problem}".strip()))
+            waits.append(
+                Wait("bus credentials", f"{_bus_request(config.bus, joining.operator)} {problem}".strip())
+            )
         return waits
 
 
@@ -162,10 +178,14 @@ def _announce(calls: Sequence[JoinCall], payer: Payer) -> None:
     for number, step in enumerate(calls, 1):
         _note(f"  {number}. {step.contract.title().replace('_', '')} {step.call.to}: {step.description}.")
     if chain_id not in BUILT_IN:
-        _note(f"! EigenLayer's addresses on chain {chain_id} are not built in. Verify these with another source.")
+        _note(
+            f"! EigenLayer's addresses on chain {chain_id} are not built in. Verify these with another source."
+        )
 
 
-async def _await_tables(source: EvmChain, operator: Address, sets: Sequence[OperatorSetId]) -> AsyncIterator[Wait]:
+async def _await_tables(
+    source: EvmChain, operator: Address, sets: Sequence[OperatorSetId]
+) -> AsyncIterator[Wait]:
     for key in sets:
         name = f"operator set {key.number}"
         try:
@@ -174,7 +194,9 @@ async def _await_tables(source: EvmChain, operator: Address, sets: Sequence[Oper
             yield Wait("table", f"The table of {name} could not be read: {error}")
             continue
         if state.table is None and any(state.total_weights):
-            yield Wait("table", f"The table of {name} could not be rebuilt: `hourglass doctor agent` says why.")
+            yield Wait(
+                "table", f"The table of {name} could not be rebuilt: `hourglass doctor agent` says why."
+            )
         elif state.table is None or operator not in state.table.members:
             text = f"The operator is not in the table of {name}. EigenLayer's next table includes its allocated stake."
             yield Wait("table", text)

@@ -60,7 +60,9 @@ class OperatorFolder:
     def draft(self, given: Given, sets: Sequence[OperatorSetConfig]) -> tuple[dict[str, Any], AgentConfig]:
         """Return the settings with these operator sets, raw and validated. Writes nothing. Raises ConfigError."""
         exists, joined = self.settings_file.exists(), self.joined_sets()
-        values: Any = deepcopy(read_raw_settings(self.settings_file).values) if exists else self._new_settings(given)
+        values: Any = (
+            deepcopy(read_raw_settings(self.settings_file).values) if exists else self._new_settings(given)
+        )
         if given.rpc_url:
             values["chain"]["rpc_url"] = given.rpc_url
         if given.stake_rpc_url:
@@ -68,7 +70,10 @@ class OperatorFolder:
         values["operator_sets"] += [self._set_entry(entry) for entry in sets if entry.id not in joined]
         config = check_settings(RawSettings(values, None), AgentConfig)
         invited = self.invitation.chain
-        if (config.chain.chain_id, config.chain.state_machine) != (invited.chain_id, invited.contracts.state_machine):
+        if (config.chain.chain_id, config.chain.state_machine) != (
+            invited.chain_id,
+            invited.contracts.state_machine,
+        ):
             raise invalid_config_error(f"{self.settings_file} belongs to another AVS: pass another --folder.")
         if given.key and given.key.absolute() != (config.operator_key and config.operator_key.file):
             raise invalid_config_error(
@@ -117,7 +122,10 @@ class OperatorFolder:
 
     def _set_entry(self, entry: OperatorSetConfig) -> dict[str, Any]:
         setting, field = ("bls_key", "keystore") if entry.curve == "bn254" else ("ecdsa_key", "file")
-        key = {field: str(self._signing_key(entry.id, entry.curve)), "password_file": str(self._password_file)}
+        key = {
+            field: str(self._signing_key(entry.id, entry.curve)),
+            "password_file": str(self._password_file),
+        }
         return {"avs": self.invitation.avs, "number": entry.id, setting: key}
 
     def _new_settings(self, given: Given) -> dict[str, Any]:
@@ -125,16 +133,22 @@ class OperatorFolder:
         if given.rpc_url is None:
             raise invalid_config_error(f"Pass --rpc-url with your endpoint of chain {source.chain_id}.")
         if given.stake_rpc_url is None and stake.chain_id != source.chain_id:
-            raise invalid_config_error(f"Pass --stake-rpc-url with your archive endpoint of chain {stake.chain_id}.")
+            raise invalid_config_error(
+                f"Pass --stake-rpc-url with your archive endpoint of chain {stake.chain_id}."
+            )
         key_file, password_file = (
-            (given.key, given.password_file) if given.key else (self.path / "operator.json", self._password_file)
+            (given.key, given.password_file)
+            if given.key
+            else (self.path / "operator.json", self._password_file)
         )
         files = {"file": key_file, "password_file": password_file}
         return {
             "chain": {
                 "chain_id": source.chain_id,
                 **source.contracts.model_dump(include=AGENT_CONTRACTS, exclude_none=True),
-                "confirmations": max(invitation.confirmations, MIN_CONFIRMATIONS * (source.chain_id in BUILT_IN)),
+                "confirmations": max(
+                    invitation.confirmations, MIN_CONFIRMATIONS * (source.chain_id in BUILT_IN)
+                ),
                 "eigenlayer": stake.eigenlayer.model_dump(include={"key_registrar", "cross_chain_registry"}),
             },
             "bus": self._bus_settings(),
