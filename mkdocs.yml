@@ -90,6 +90,7 @@ nav:
           - developers/slashing-and-rewards.md
       - For operators:
           - operators.md
+          - operators/join-an-avs.md
           - operators/run-an-agent.md
           - operators/releases.md
           - operators/sandbox.md
