@@ -30,7 +30,7 @@ def written_commands(project: Path) -> tuple[dict[str, str], list[list[str]]]:
 
 
 def write_down(network: LocalNetwork, project: Path) -> None:
-    """What the README asks for: the network, and its owner's key."""
+    """What the README asks for: the network, the policy's owner, and the creator's key. The delay is shortened."""
     settings = yaml.safe_load((project / "network.yaml").read_text("utf-8"))
     deployed = network.deployment
     settings["chain"] |= {
@@ -43,6 +43,9 @@ def write_down(network: LocalNetwork, project: Path) -> None:
     }
     settings["bus"] = {"url": network.nats.url}
     (project / "network.yaml").write_text(yaml.safe_dump(settings), "utf-8")
+    rules = (project / "hourglass.yaml").read_text("utf-8").replace("delay: 2d", "delay: 3s")
+    owners = f'owners: {{{CHAIN_ID}: "{network.anvil.accounts[1].address}"}}'
+    (project / "hourglass.yaml").write_text(rules.replace("owners: {}", owners), "utf-8")
     key = project / "owner.key"
     key.write_text(deployed.admin.secret.hex())
     key.chmod(0o600)

@@ -15,6 +15,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.project.contracts import deploy_contracts, deploy_locally
 from hourglass.cli.project.new import write_project
 from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.project.contract_addresses import contract_address, read_addresses, write_addresses
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import OperatorRegistration, deploy_local
@@ -54,14 +55,25 @@ async def test_what_has_an_address_stays_and_the_rest_is_deployed_once(tmp_path:
                 await deploy_contracts(folder, chain, sender, deployed.deliveries)
 
             write_addresses(folder, CHAIN_ID, {"Vault": VAULT})
-            vault, guard = await deploy_contracts(folder, chain, sender, deployed.deliveries)
+            with pytest.raises(ConfigError, match="need an owner on this chain"):
+                await deploy_contracts(folder, chain, sender, deployed.deliveries)
+
+            settings, owner = folder / "hourglass.yaml", anvil.accounts[2].address
+            settings.write_text(
+                settings.read_text().replace("owners: {}", f'owners: {{{CHAIN_ID}: "{owner}"}}')
+            )
+            policy, vault, guard = await deploy_contracts(folder, chain, sender, deployed.deliveries)
             assert (vault.address, vault.gas_used) == (VAULT, 0)
             assert guard.gas_used > 0
             assert await chain.view(load_contract("FixedCall"), guard.address, "target") == (VAULT,)
-            assert read_addresses(folder, CHAIN_ID) == {"Vault": VAULT, "Guard": guard.address}
+            addresses = {"Policy": policy.address, "Vault": VAULT, "Guard": guard.address}
+            assert read_addresses(folder, CHAIN_ID) == addresses
+            state = await TrustPolicy(chain, policy.address).state()
+            assert (state.owner, state.proposer) == (owner, deployed.admin.address)
+            assert state.rules.delay_s == 2 * 86_400
 
             again = await deploy_contracts(folder, chain, sender, deployed.deliveries)
-            assert [one.gas_used for one in again] == [0, 0]
+            assert [one.gas_used for one in again] == [0, 0, 0]
 
 
 async def test_a_contract_s_library_is_deployed_before_it(tmp_path: Path) -> None:
