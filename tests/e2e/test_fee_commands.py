@@ -89,6 +89,13 @@ def test_who_signed_claims_its_share_by_stake_and_takes_it_out(shell: Shell) -> 
     assert shell.ask("fees", "withdraw", *mine, code=1) == []
 
 
+def test_dev_with_fees_charges_the_initiator_and_pays_the_operator(tmp_path: Path) -> None:
+    with local_network(tmp_path, f"{SINGLE}:single", operators=1, fees=True) as paid:
+        (claimed,) = paid.ask("fees", "claim", executed(paid), "--key", operator_key(paid, 1))
+        assert 0 < _wei(claimed["share"]) < POOL_WEI
+        assert paid.ask("fees", "show", operator(paid, 1))["to execute, by the phase"] == FEE
+
+
 def test_anybody_claims_for_an_operator_and_nobody_for_somebody_else(shell: Shell) -> None:
     execution = executed(shell)
     (for_another,) = shell.ask("fees", "claim", execution, "--operator", operator(shell, 1))
