@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from hourglass.avs.deployment import TIMELOCK, AvsDeployment, open_deployment
+from hourglass.cli.avs.check import check
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
 from hourglass.cli.avs.init import init
 from hourglass.cli.avs.join import join
@@ -125,4 +126,5 @@ def _show_result(
 
 
 app.command()(join)
+app.command()(check)
 app.command()(rehearse)

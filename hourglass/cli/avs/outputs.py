@@ -89,7 +89,16 @@ def read_network_settings(path: Path, deployment: AvsDeployment) -> dict[str, An
 
 def write_network_file(path: Path, deployment: AvsDeployment) -> None:
     """Write the network file, keeping the settings that the AVS file does not determine. Raises ConfigError."""
-    config, source, before = deployment.config, deployment.source, read_network_settings(path, deployment)
+    before = read_network_settings(path, deployment)
+    settings = network_settings(deployment, before)
+    if settings != before:
+        # RPC URLs often contain API keys.
+        _write(path, NETWORK_HEADER, settings, is_secret=True)
+
+
+def network_settings(deployment: AvsDeployment, before: dict[str, Any]) -> dict[str, Any]:
+    """Return the settings `before`, updated with the deployment's endpoints and addresses."""
+    config, source = deployment.config, deployment.source
     chain = before.get("chain", {}) | _connection(source.config)
     chain |= source.contracts.model_dump(include=SOURCE_ROLES, exclude_none=True)
     if config.operator_sets:
@@ -105,9 +114,7 @@ def write_network_file(path: Path, deployment: AvsDeployment) -> None:
     if config.bus and "bus" not in settings:
         tls = {"tls": {"ca_file": str(config.bus.ca_file)}} if config.bus.ca_file else {}
         settings["bus"] = {"url": config.bus.url, **tls}
-    if settings != before:
-        # RPC URLs often contain API keys.
-        _write(path, NETWORK_HEADER, settings, is_secret=True)
+    return settings
 
 
 def _connection(chain: AvsChain) -> dict[str, Any]:

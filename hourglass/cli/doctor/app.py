@@ -5,7 +5,7 @@ import importlib.util
 import json
 import logging
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from enum import Enum
 from pathlib import Path
 from typing import Annotated, Any
@@ -87,8 +87,13 @@ def doctor(
             if node is DoctorTarget.contracts
             else _check_node(NodeType(node.value), config)
         )
+    report(findings, Format.json if as_json else output, {grade: grade.value for grade in Grade})
+
+
+def report(findings: Sequence[CheckResult], output: Format, summaries: Mapping[Grade, str]) -> Grade:
+    """Print the results and return their grade. Exits with code 1 for the grades D and F."""
     node_grade = compute_grade(findings)
-    if as_json or output is Format.json:
+    if output is Format.json:
         typer.echo(
             json.dumps(
                 {"grade": node_grade.name, "checks": [_finding_to_json(finding) for finding in findings]},
@@ -96,9 +101,10 @@ def doctor(
             )
         )
     else:
-        _print_report(findings, node_grade)
+        _print_report(findings, node_grade, summaries[node_grade])
     if not node_grade.is_ready:
         raise typer.Exit(Exit.FAILED)
+    return node_grade
 
 
 def check_shadowed_packages() -> list[CheckResult]:
@@ -164,7 +170,7 @@ def _finding_to_json(finding: CheckResult) -> dict[str, str | None]:
     }
 
 
-def _print_report(findings: Sequence[CheckResult], node_grade: Grade) -> None:
+def _print_report(findings: Sequence[CheckResult], node_grade: Grade, summary: str) -> None:
     table = Table.grid("", "", Column(overflow="fold"), padding=(0, 2))
     for finding in findings:
         text = Text(f"{finding.about}: {finding.seen}" if finding.about else finding.seen)
@@ -174,4 +180,4 @@ def _print_report(findings: Sequence[CheckResult], node_grade: Grade) -> None:
     # When the output is piped, do not wrap lines, so that grep can match them.
     Screen(width=None if out.is_terminal else UNLIMITED_WIDTH).print(table)
     style = "green" if node_grade is Grade.A else "yellow" if node_grade.is_ready else "bold red"
-    out.print(Text.assemble("\nGrade ", (node_grade.name, style), f": {node_grade.value}"))
+    out.print(Text.assemble("\nGrade ", (node_grade.name, style), f": {summary}"))

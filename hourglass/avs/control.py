@@ -1,0 +1,101 @@
+"""Finds out who controls an account: one key, a Safe, a timelock, or a contract of an unknown kind."""
+
+from dataclasses import dataclass
+from enum import IntEnum
+from functools import partial
+
+from hourglass.avs.deployment import Site
+from hourglass.avs.optional_views import optional_view
+from hourglass.avs.steps.ownership import OWNER_ROLES
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.port import ChainLog
+from hourglass.chain.roles import ROLES
+from hourglass.chain.timelock import Timelock
+from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, BlockNumber
+
+DELEGATION_PREFIX = bytes.fromhex("ef0100")
+"""The start of an EIP-7702 account's code. The account's key keeps its full power."""
+FIRST_MODULE = Address((1).to_bytes(ADDRESS_BYTES, "big"))
+"""The sentinel at which a Safe's list of modules starts."""
+MAX_DEPTH = 4
+MAX_OWNERS = 50
+
+
+class Strength(IntEnum):
+    """The protection of an account, from the weakest to the strongest."""
+
+    ONE_KEY = 0
+    UNKNOWN = 1
+    MULTISIG = 2
+    DELAYED_MULTISIG = 3
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Control:
+    """The easiest way to act as an account."""
+
+    strength: Strength
+    description: str
+    """A noun phrase, such as "a single key"."""
+
+
+async def find_control(site: Site, account: Address, depth: int = 0) -> Control:
+    """Return the weakest way to act as an account. Contracts are recognized by their views. Raises ChainError."""
+    if not (code := await site.chain.code(account)):
+        return Control(Strength.ONE_KEY, "a single key, or a contract that is not deployed on this chain")
+    if code.startswith(DELEGATION_PREFIX):
+        return Control(Strength.ONE_KEY, "a single key with delegated code (EIP-7702)")
+    if depth == MAX_DEPTH:
+        return Control(Strength.UNKNOWN, "a contract that is nested too deeply to follow")
+    if threshold := await optional_view(site.chain, account, "getThreshold()", "uint256"):
+        return await _control_of_safe(site, account, threshold, depth)
+    if timelock := await Timelock.find(site.chain, account):
+        return await _control_of_timelock(site, timelock, depth)
+    return Control(Strength.UNKNOWN, "a contract that is neither a Safe nor a timelock")
+
+
+async def _control_of_safe(site: Site, safe: Address, threshold: int, depth: int) -> Control:
+    owners = await optional_view(site.chain, safe, "getOwners()", "address[]") or ()
+    if not threshold <= len(owners) <= MAX_OWNERS:
+        return Control(Strength.UNKNOWN, "a multisig whose owners could not be listed")
+    name = f"a {threshold}-of-{len(owners)} Safe"
+    ways = [Control(Strength.MULTISIG, name)]
+    if threshold == 1:
+        ways = [await _through(site, f"{name} whose owner", owner, depth) for owner in owners]
+    asked = "getModulesPaginated(address,uint256)", "address[]", FIRST_MODULE, 1
+    if (modules := await optional_view(site.chain, safe, *asked)) is None or modules:
+        ways.append(Control(Strength.UNKNOWN, f"{name} in which a module may act without the owners"))
+    return min(ways)
+
+
+async def _control_of_timelock(site: Site, timelock: Timelock, depth: int) -> Control:
+    delay_s, topics = await timelock.delay_s(), (timelock.contract.event_topic("RoleGranted"),)
+    name = f"a timelock with a delay of {delay_s:,} s" if delay_s else "a timelock without a delay"
+    # The constructor makes the timelock its own admin. A search that finds this event has missed no other.
+    for first in dict.fromkeys((site.record.first_block or 0, 0)):
+        logs = await logs_since(site, first, timelock.address, topics)
+        granted = [(log.topics[1], Address(log.topics[2][-ADDRESS_BYTES:])) for log in logs]
+        if (ROLES["admin"], timelock.address) in granted:
+            break
+    else:
+        return Control(Strength.UNKNOWN, f"{name}, whose proposers the endpoint's logs do not show")
+    powers, ways = {ROLES["admin"]: "admin", OWNER_ROLES["proposer"]: "proposer"}, []
+    for role, account in dict.fromkeys(granted):
+        if role in powers and account != timelock.address and await timelock.read_one("hasRole", role, account):
+            ways.append(await _through(site, f"{name}, whose {powers[role]}", account, depth))
+    weakest = min(ways, default=Control(Strength.UNKNOWN, f"{name} and no proposer"))
+    if delay_s and weakest.strength is Strength.MULTISIG:
+        return Control(Strength.DELAYED_MULTISIG, weakest.description)
+    return weakest
+
+
+async def _through(site: Site, relation: str, account: Address, depth: int) -> Control:
+    inner = await find_control(site, account, depth + 1)
+    return Control(inner.strength, f"{relation} {account} is {inner.description}")
+
+
+async def logs_since(site: Site, first: int, emitter: Address, topics: tuple[bytes, ...]) -> list[ChainLog]:
+    """Return a contract's matching logs from a block on. Raises ChainError."""
+    read, last = partial(site.chain.logs_matching, emitter, topics), (await site.chain.head()).number
+    ranges = read_in_ranges(read, BlockNumber(first), last, size=sparse_search_range_size())
+    return [log async for _, logs in ranges for log in logs]

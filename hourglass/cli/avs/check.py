@@ -1,0 +1,59 @@
+"""`hourglass avs check`: grades a live deployment."""
+
+from typing import Annotated
+
+import typer
+from pydantic import TypeAdapter, ValidationError
+
+from hourglass.avs.deployment import open_deployment
+from hourglass.avs.values import Amount
+from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.output import Format, Output
+from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.doctor.results import Grade
+
+SUMMARIES = {
+    Grade.A: "everything passes.",
+    Grade.B: "one or two warnings or unknown results.",
+    Grade.C: "several warnings or unknown results.",
+    Grade.D: "the AVS is unsafe, or cannot do part of its work.",
+    Grade.F: "the AVS is not deployed.",
+}
+
+
+async def check(
+    file: AvsFile = DEFAULT_AVS_FILE,
+    value_at_risk: Annotated[
+        str | None,
+        typer.Option(
+            metavar="AMOUNT",
+            help="The most that false results could take from consumers, in the unit of `min_stake`, such as "
+            "`500 ether`. Default: unknown.",
+        ),
+    ] = None,
+    strict: Annotated[bool, typer.Option("--strict", help="Exit with 1 for every grade but A.")] = False,
+    check_timeout: Annotated[float, typer.Option(min=0, help="Seconds after which a check's result is unknown.")] = 120,
+    output: Output = Format.table,
+) -> None:
+    """Grade a live AVS: its roles, admission, stake, operator tables, funds and contract versions. Needs no key.
+
+    The grades and exit codes are those of `hourglass doctor`: 0 for A to C, and 1 for D and F. An unknown result counts
+    as a warning, so it rules out an A.
+    """
+    from hourglass.cli.avs.checks import run_checks
+    from hourglass.cli.doctor.app import report
+
+    value = None if value_at_risk is None else _parse_amount(value_at_risk)
+    async with open_deployment(*load_avs(file)) as deployment:
+        findings = await run_checks(deployment, value, check_timeout)
+    if report(findings, output, SUMMARIES) is not Grade.A and strict:
+        raise typer.Exit(Exit.FAILED)
+
+
+def _parse_amount(text: str) -> int:
+    try:
+        # A bare number would be read as wei, and almost any stake would then pass.
+        return TypeAdapter(Amount).validate_python(text)
+    except ValidationError:
+        raise invalid_config_error(f"--value-at-risk {text}: expected an amount with a unit, such as `500 ether`.") from None

@@ -1,0 +1,129 @@
+"""Lists the checks of `hourglass avs check`, and runs them."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import replace
+
+from hourglass.avs.deployment import MANAGER, AvsDeployment
+from hourglass.avs.optional_views import optional_view
+from hourglass.avs.steps import make_plan
+from hourglass.chain.client import EvmChain
+from hourglass.chain.fees.tokens import ETHER
+from hourglass.cli.avs.outputs import network_settings
+from hourglass.cli.avs.role_checks import check_contract_roles, check_delays, check_eigenlayer_roles
+from hourglass.cli.avs.stake_checks import StakeChecks
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.doctor.account import LOW_BALANCE_WEI
+from hourglass.cli.doctor.contracts import CHECK_NAME, check_contracts
+from hourglass.cli.doctor.results import CheckResult, fails, passes, stops, unclear, warns
+from hourglass.errors import HourglassError
+from hourglass.reasons import Reason
+
+APPLY_ADVICE = "Run `hourglass avs apply`."
+
+
+async def run_checks(deployment: AvsDeployment, value_at_risk: int | None, timeout_s: float) -> list[CheckResult]:
+    """Run every check. Raises ChainError if the source chain is unreachable."""
+    machine = deployment.source.addresses["state_machine"]
+    if not await deployment.source.chain.has_code(machine):
+        return [stops(f"There is no state machine at {machine}.", advice=APPLY_ADVICE, check="deployment")]
+    network = NetworkConfig.model_validate(network_settings(deployment, {}))
+    async with EvmChain.connect(network.chain, monotonic=True) as source:
+        checks = [
+            ("deployment", "", _check_applied(deployment)),
+            ("roles", "", check_contract_roles(deployment)),
+            ("roles", "", check_eigenlayer_roles(deployment)),
+            ("timelock", "", check_delays(deployment)),
+            ("admission", "", _check_admission(deployment)),
+        ]
+        for entry in deployment.config.operator_sets:
+            stake, about = StakeChecks(deployment, source, entry, value_at_risk), f"operator set {entry.id}"
+            checks += [
+                ("minimum stake", about, stake.check_minimum()),
+                ("tables", about, stake.check_tables()),
+                ("concentration", about, stake.check_concentration()),
+                ("value at risk", about, stake.check_value_at_risk()),
+            ]
+        checks += [
+            ("confirmations", "", _check_confirmations(deployment)),
+            ("funds", "", _check_funds(deployment, source)),
+            (CHECK_NAME, "", check_contracts(source, network.chain, network.chains)),
+        ]
+        return [
+            replace(result, check=name, about=result.about or about)
+            for name, about, results in checks
+            for result in await await_with_progress(f"Checking {name}", _collect(results, timeout_s))
+        ]
+
+
+async def _collect(check: AsyncIterator[CheckResult], timeout_s: float) -> list[CheckResult]:
+    """Return a check's results. A check that fails to finish ends with an unknown result."""
+    results: list[CheckResult] = []
+    try:
+        async with asyncio.timeout(timeout_s):
+            async for result in check:
+                results.append(result)  # noqa: PERF401  # keep the results yielded before an error
+    except HourglassError as error:
+        results.append(unclear(f"The check did not finish: {error.detail or error.reason.summary}", error.reason))
+    except TimeoutError:
+        results.append(unclear(f"The check did not finish within {timeout_s:g} s.", advice="Raise --check-timeout."))
+    return results
+
+
+async def _check_applied(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
+    for site in (deployment.source, *deployment.destinations):
+        if await site.read("Guard", site.addresses["guard"], "stopped"):
+            yield fails(f"Deliveries and feeds are stopped on chain {site.chain_id}.", advice="The owner can resume them.")
+    machine = deployment.source.addresses["state_machine"]
+    if await optional_view(deployment.source.chain, machine, "paused()", "bool"):
+        yield fails("The state machine is paused.", advice="Run `hourglass admin unpause`.")
+    if changes := (await make_plan(deployment)).changes:
+        seen = f"The chains differ from the file. First of {len(changes)} missing changes: {changes[0].description}."
+        yield warns(seen, advice="Run `hourglass avs plan`.")
+    else:
+        yield passes("The chains match the file.")
+
+
+async def _check_admission(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
+    if not deployment.config.operator_sets:
+        yield unclear("The file has no operator sets, so stake was not checked.", advice="Add `operator_sets`.")
+        return
+    site = deployment.stake
+    registrar = await site.read(MANAGER, site.eigenlayer("allocation_manager"), "getAVSRegistrar", deployment.avs)
+    is_open = await optional_view(site.chain, registrar, "isOpen()", "bool")
+    if is_open is None:
+        yield unclear(f"The registrar {registrar} is of an unknown kind.", advice="Review by hand whom it admits.")
+    elif is_open:
+        seen = "Anyone can join the operator sets, and then halt them or outvote the other operators."
+        yield fails(seen, advice="Set `open_registration: false`, list `operators`, and run `hourglass avs apply`.")
+    else:
+        yield passes("Only admitted operators can join.")
+
+
+async def _check_confirmations(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
+    if confirmations := deployment.config.chain.confirmations:
+        yield passes(f"The invitation asks agents to wait for {confirmations} confirmations.")
+    else:
+        seen = "The invitation asks for no confirmations, so agents may sign for blocks that a reorg removes."
+        yield warns(seen, advice="Set `chain.confirmations`, and tell the operators.")
+
+
+async def _check_funds(deployment: AvsDeployment, source: EvmChain) -> AsyncIterator[CheckResult]:
+    aggregators = await source.aggregators()
+    for site in (deployment.source, *deployment.destinations):
+        accounts = [("aggregator", account) for account in aggregators]
+        guardian = await site.read("Guard", site.addresses["guard"], "guardian")
+        # A Safe's transactions are paid by whoever sends them.
+        if guardian and any(guardian) and not await site.chain.has_code(guardian):
+            accounts.append(("guardian", guardian))
+        balances = {account: await site.chain.balance(account) for _, account in accounts}
+        # On a destination chain, an aggregator may pay from another account.
+        is_halted = site is deployment.source and not any(balances[account] for account in aggregators)
+        about, low = f"chain {site.chain_id}", [pair for pair in accounts if balances[pair[1]] < LOW_BALANCE_WEI]
+        for role, account in low:
+            seen = f"The {role} {account} has {ETHER.format_amount(balances[account])}."
+            verdict = fails if is_halted and role == "aggregator" else warns
+            yield verdict(seen, Reason.INSUFFICIENT_FUNDS, "Send ether to the account.", about)
+        if not low:
+            yield passes(f"Each account that pays gas has {ETHER.format_amount(LOW_BALANCE_WEI)} or more.", about=about)

@@ -1,0 +1,118 @@
+"""The checks of `hourglass avs check` that grade who holds each role."""
+
+from collections import defaultdict
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+
+from hourglass.avs.control import Control, Strength, find_control, logs_since
+from hourglass.avs.deployment import MANAGER, PERMISSIONS, TABLE_REGISTRY, TIMELOCK, AvsDeployment, Site
+from hourglass.avs.optional_views import optional_view
+from hourglass.chain.roles import role_holders, role_name
+from hourglass.cli.doctor.results import CheckResult, fails, passes, unclear, warns
+from hourglass.common.keccak import keccak
+from hourglass.workflow.abi import decode
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
+
+LIMITED_ROLES = frozenset({"pauser", "workflow-creator", "trigger-source", "guardian"})
+"""The roles that cannot change the AVS's rules, and need no delay."""
+APPOINTEE_SET = keccak(b"AppointeeSet(address,address,address,bytes4)")
+SHORT_DELAY_S = 86_400
+MULTISIG_ADVICE = "Use a Safe that needs at least two signatures, and run `hourglass avs apply`."
+
+
+@dataclass(frozen=True, slots=True)
+class Holder:
+    """An account that has a role."""
+
+    site: Site
+    role: str
+    account: Address
+
+
+async def check_contract_roles(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
+    """Grade the holders of the state machine's roles, and each guard's owner and guardian."""
+    source = deployment.source
+    held = await role_holders(source.chain.for_state_machine(source.addresses["state_machine"]))
+    holders = [Holder(source, role_name(role), account) for role, account in held]
+    if not any(holder.role == "admin" for holder in holders):
+        yield unclear("The endpoint's logs show no admin of the state machine, so they may be incomplete.")
+    for site in (source, *deployment.destinations):
+        for function, role in (("owner", "guard owner"), ("guardian", "guardian")):
+            account = await site.read("Guard", site.addresses["guard"], function)
+            if account and any(account):
+                holders.append(Holder(site, role, account))
+            else:
+                yield warns(f"Chain {site.chain_id} has no {role}.", advice="Run `hourglass avs apply`.")
+    async for result in _grade(holders):
+        yield result
+
+
+async def check_eigenlayer_roles(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
+    """Grade the AVS's admins and appointees in EigenLayer, and each set's slasher and table owner."""
+    if not deployment.config.operator_sets:
+        return
+    site, avs, holders = deployment.stake, deployment.avs, []
+    controller, manager = site.eigenlayer("permission_controller"), site.eigenlayer("allocation_manager")
+    for function, role in (("getAdmins", "AVS admin"), ("getPendingAdmins", "invited AVS admin")):
+        holders += [Holder(site, role, account) for account in await site.read(PERMISSIONS, controller, function, avs)]
+    for entry in deployment.config.operator_sets:
+        key = avs, entry.id
+        owner, _ = await site.read(TABLE_REGISTRY, site.eigenlayer("cross_chain_registry"), "getOperatorSetConfig", key)
+        accounts = {"table owner": owner}
+        # Before EigenLayer 1.9 there are no slashers, and the admins and appointees slash.
+        for function, role in (("getSlasher", "slasher"), ("getPendingSlasher", "next slasher")):
+            accounts[role] = await site.read_if_supported(MANAGER, manager, function, key)
+        holders += [Holder(site, f"{role} of set {entry.id}", a) for role, a in accounts.items() if a and any(a)]
+    async for result in _grade(holders):
+        yield result
+    # This search comes last, because it covers the whole chain for an adopted AVS and may time out.
+    async for result in _grade([Holder(site, "AVS appointee", account) for account in await _appointees(deployment)]):
+        yield result
+
+
+async def _appointees(deployment: AvsDeployment) -> list[Address]:
+    site, avs, found = deployment.stake, deployment.avs, []
+    controller, first = site.eigenlayer("permission_controller"), site.record.first_block or 0
+    is_new = avs == site.timelock and site.config.contracts.timelock is None
+    for log in await logs_since(site, first if is_new else 0, controller, (APPOINTEE_SET, avs.rjust(WORD_BYTES, b"\0"))):
+        account = Address(log.topics[2][-ADDRESS_BYTES:])
+        asked = avs, account, *decode(["address", "bytes4"], log.data)
+        if await optional_view(site.chain, controller, "canCall(address,address,address,bytes4)", "bool", *asked):
+            found.append(account)
+    return found
+
+
+async def _grade(holders: list[Holder]) -> AsyncIterator[CheckResult]:
+    """Yield one result for each account."""
+    grouped: defaultdict[tuple[int, Address], list[Holder]] = defaultdict(list)
+    for holder in holders:
+        grouped[holder.site.chain_id, holder.account].append(holder)
+    for (chain_id, account), group in grouped.items():
+        roles = list(dict.fromkeys(holder.role for holder in group))
+        control = await find_control(group[0].site, account)
+        yield _grade_control(control, roles, f"{account} on chain {chain_id}")
+
+
+def _grade_control(control: Control, roles: list[str], about: str) -> CheckResult:
+    seen, is_limited = f"Holds {', '.join(roles)}. It is {control.description}.", LIMITED_ROLES.issuperset(roles)
+    if control.strength is Strength.UNKNOWN:
+        return unclear(seen, advice="Review by hand who can act through that contract.", about=about)
+    if control.strength is Strength.ONE_KEY:
+        return (warns if is_limited else fails)(seen, advice=MULTISIG_ADVICE, about=about)
+    if control.strength is Strength.MULTISIG and not is_limited:
+        advice = "Its changes take effect at once. Run `hourglass avs apply` to put a timelock's delay before them."
+        return warns(seen, advice=advice, about=about)
+    return passes(seen, about=about)
+
+
+async def check_delays(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
+    """Check that each timelock leaves time to react."""
+    for site in deployment.sites.values():
+        delay_s = await site.read_if_supported(TIMELOCK, site.timelock, "getMinDelay")
+        about, advice = f"chain {site.chain_id}", "Set `timelock_delay_s` to a day or more, and run `hourglass avs apply`."
+        if not delay_s:
+            yield fails("The owner's changes take effect without a delay.", advice=advice, about=about)
+        elif delay_s < SHORT_DELAY_S:
+            yield warns(f"Consumers have only {delay_s:,} s to react to a change.", advice=advice, about=about)
+        else:
+            yield passes(f"The owner's changes wait {delay_s:,} s.", about=about)

@@ -1,0 +1,177 @@
+"""The checks of `hourglass avs check` that grade operator sets, their tables and their stake."""
+
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass, replace
+
+from hourglass.avs.config import OperatorSetConfig
+from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, AvsDeployment, Site
+from hourglass.avs.optional_views import optional_view
+from hourglass.avs.values import format_shares
+from hourglass.certificate.operator_set_checks import table_lifetime
+from hourglass.chain.client import EvmChain
+from hourglass.chain.roles import logs_since_start
+from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.cli.doctor.results import CheckResult, fails, passes, unclear, warns
+from hourglass.reasons import Reason
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.identifiers import OperatorSetId, PhaseIndex, WorkflowId
+
+BASIS_POINTS = 10_000
+DEFAULT_THRESHOLD = 6_667
+"""The threshold that is assumed for a set that no workflow or destination chain uses yet."""
+MORE_STAKE_ADVICE = "Admit more operators, or ask operators to allocate more stake."
+
+
+@dataclass(frozen=True, slots=True)
+class Use:
+    """A workflow or a destination chain that accepts an operator set's signatures."""
+
+    name: str
+    threshold: int
+    min_stake: int
+
+
+@dataclass(slots=True)
+class StakeChecks:
+    """The checks of one operator set."""
+
+    deployment: AvsDeployment
+    source: EvmChain
+    """A client of the state machine that can rebuild operator tables."""
+    entry: OperatorSetConfig
+    value_at_risk: int | None
+    _uses: list[Use] | None = None
+
+    @property
+    def key(self) -> OperatorSetId:
+        """The operator set's ID."""
+        return OperatorSetId(self.deployment.avs, self.entry.id)
+
+    @property
+    def destinations(self) -> list[Site]:
+        """The destination chains that accept this set."""
+        chains = self.deployment.config.chains
+        return [self.deployment.sites[chain.chain_id] for chain in chains if chain.operator_set == self.entry.id]
+
+    async def uses(self) -> list[Use]:
+        """Return the on-chain requirements of the destination chains and the workflows' latest versions."""
+        if self._uses is None:
+            uses = [
+                Use(f"workflow {workflow.definition.name}", phase.consensus_threshold, phase.required_stake)
+                for workflow in await _latest_workflows(self.source)
+                for index, phase in enumerate(workflow.definition.phases)
+                if phase.consensus_threshold and workflow.operator_set(PhaseIndex(index)) == self.key
+            ]
+            for site in self.destinations:
+                threshold, least = [await _read_deliveries(site, name) for name in ("threshold", "minStake")]
+                if threshold:
+                    uses.append(Use(f"chain {site.chain_id}", threshold, least))
+            self._uses = uses
+        return self._uses
+
+    async def thresholds(self) -> list[int]:
+        """Return the thresholds in use, in ascending order."""
+        return sorted(use.threshold for use in await self.uses()) or [DEFAULT_THRESHOLD]
+
+    async def check_minimum(self) -> AsyncIterator[CheckResult]:
+        """Check that nothing accepts signatures from a table with almost no stake."""
+        uses = await self.uses()
+        if lacking := list(dict.fromkeys(use.name for use in uses if not use.min_stake)):
+            yield warns(
+                f"No minimum stake is required by {', '.join(lacking)}. If operators leave, the last one decides alone.",
+                advice="Require stake in each phase, and replace a deliveries contract that has no minimum.",
+            )
+        elif uses:
+            yield passes("Every workflow and destination chain requires a minimum stake.")
+        else:
+            yield unclear("No workflow uses the set yet.", advice="Run this command again after registering one.")
+
+    async def check_tables(self) -> AsyncIterator[CheckResult]:
+        """Check on each chain that the latest table exists, expires, is still valid and has enough stake."""
+        stake, source = self.deployment.stake, self.deployment.source
+        registry = stake.eigenlayer("cross_chain_registry")
+        _, next_staleness_s = await stake.read(TABLE_REGISTRY, registry, "getOperatorSetConfig", self.key)
+        for site in (source, *self.destinations):
+            verifier, where = site.eigenlayer(f"{self.entry.curve}_verifier"), f"on chain {site.chain_id}"
+            if not (timestamp := await site.read("OperatorTable", verifier, "latestReferenceTimestamp", self.key)):
+                yield fails(f"There is no table {where}.", Reason.TABLE_UNAVAILABLE, MORE_STAKE_ADVICE)
+                continue
+            staleness_s = await site.read("OperatorTable", verifier, "maxOperatorTableStaleness", self.key)
+            holder = site.addresses["state_machine" if site is source else "deliveries"]
+            own_s = await optional_view(site.chain, holder, "maxTableAge()", "uint256") or 0
+            age_s = (await site.chain.head()).timestamp - timestamp
+            yield grade_expiry(where, age_s, (staleness_s, next_staleness_s), own_s)
+            totals = await site.read_if_supported("OperatorTable", verifier, "getTotalStakeWeights", self.key, timestamp)
+            if (total := totals[0] if totals else 0) < self.entry.min_stake:
+                seen = f"The table {where} has {format_shares(total)}, less than `min_stake`."
+                yield fails(seen, advice=MORE_STAKE_ADVICE)
+
+    async def check_concentration(self) -> AsyncIterator[CheckResult]:
+        """Check the largest operator's share of the latest table."""
+        state = await operator_set_state(self.source, self.key)
+        if state.is_disabled:
+            yield fails("EigenLayer has disabled the latest table.", Reason.TABLE_DISABLED)
+        elif state.table is None:
+            yield unclear("There is no table whose operators could be listed.")
+        else:
+            weights = [operator.weights[0] for operator in state.table.operators]
+            yield grade_concentration(weights, await self.thresholds())
+
+    async def check_value_at_risk(self) -> AsyncIterator[CheckResult]:
+        """Compare the value at risk with the stake that a quorum could lose, without stake that is leaving."""
+        site = self.deployment.stake
+        manager = site.eigenlayer("allocation_manager")
+        members, strategies = [
+            await site.read(MANAGER, manager, name, self.key) for name in ("getMembers", "getStrategiesInOperatorSet")
+        ]
+        block = (await site.chain.head()).number + await site.read(MANAGER, manager, "DEALLOCATION_DELAY") + 1
+        rows = await site.read(MANAGER, manager, "getMinimumSlashableStake", self.key, members, strategies, block)
+        result = grade_value(sum(map(sum, rows)), (await self.thresholds())[0], self.value_at_risk)
+        if len(strategies) > 1:
+            result = replace(result, seen=f"{result.seen} The strategies' shares are added without weights.")
+        yield result
+
+
+def grade_expiry(where: str, age_s: int, staleness_s: tuple[int, int], own_limit_s: int) -> CheckResult:
+    """Grade a table by the verifier's current and next limit, and by the limit of the AVS's own contract."""
+    lifetime_s, advice = table_lifetime(staleness_s[0], own_limit_s), "Set `max_staleness_s` and `max_table_age_s`."
+    if lifetime_s and age_s > lifetime_s:
+        return fails(f"The table {where} expired {age_s - lifetime_s:,} s ago.", Reason.TABLE_STALE)
+    if all(staleness_s):
+        return passes(f"The table {where} expires in {lifetime_s - age_s:,} s.")
+    if own_limit_s:
+        return warns(f"Tables {where} never expire for contracts that call the verifier directly.", advice=advice)
+    return fails(f"Tables {where} never expire, so stake that has left can still sign.", advice=advice)
+
+
+def grade_concentration(weights: Sequence[int], thresholds: Sequence[int]) -> CheckResult:
+    """Grade the largest weight. Like the verifier, this rounds the required stake down."""
+    largest, total = max(weights), sum(weights)
+    seen = f"The largest of {len(weights)} operators has {largest / max(total, 1):.1%} of the stake"
+    if largest >= total * min(thresholds) // BASIS_POINTS:
+        return fails(f"{seen}, and can sign any result alone.", advice=MORE_STAKE_ADVICE)
+    if total - largest < total * max(thresholds) // BASIS_POINTS:
+        return warns(f"{seen}, and can halt the set alone.", advice=MORE_STAKE_ADVICE)
+    return passes(f"{seen}, and can neither sign nor halt alone.")
+
+
+def grade_value(slashable: int, threshold: int, value_at_risk: int | None) -> CheckResult:
+    """Compare the value at risk with the slashable stake of the smallest quorum."""
+    at_stake = slashable * threshold // BASIS_POINTS
+    seen = f"{format_shares(slashable)} are slashable, and a {threshold / 100:g}% quorum risks {format_shares(at_stake)}."
+    if value_at_risk is None:
+        advice = "Pass --value-at-risk with the most that false results could take from all consumers."
+        return unclear(f"{seen} The value at risk is unknown.", advice=advice)
+    seen = f"{seen} The value at risk is {format_shares(value_at_risk)}."
+    return passes(seen) if at_stake > value_at_risk else fails(seen, advice=MORE_STAKE_ADVICE)
+
+
+async def _read_deliveries(site: Site, function: str) -> int:
+    return await optional_view(site.chain, site.addresses["deliveries"], f"{function}()", "uint256") or 0
+
+
+async def _latest_workflows(chain: EvmChain) -> list[RegisteredWorkflow]:
+    logs = await logs_since_start(chain, chain.state_machine, (chain.machine.event_topic("WorkflowRegistered"),))
+    events = filter(None, (chain.machine.event(list(log.topics), log.data) for log in logs))
+    latest = {(fields["creator"], fields["name"]): WorkflowId(fields["workflowId"]) for _, fields in events}
+    return list(filter(None, [await chain.workflow(workflow_id) for workflow_id in latest.values()]))
