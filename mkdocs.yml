@@ -85,6 +85,7 @@ nav:
           - developers/pay-for-gas.md
           - developers/approvals.md
           - developers/safe-and-guardian.md
+          - developers/check-an-avs.md
           - developers/replay.md
           - developers/performers.md
           - developers/slashing-and-rewards.md

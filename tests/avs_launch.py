@@ -11,7 +11,9 @@ from typing import Any
 import yaml
 from typer.testing import CliRunner
 
-from hourglass.avs.deployment import open_deployment
+from hourglass.avs.deployment import KEYS, MANAGER, open_deployment
+from hourglass.bls.signatures import SecretKey, default_backend, sign
+from hourglass.certificate.digests import key_registration_digest
 from hourglass.chain.calls import Account
 from hourglass.chain.codec import load_contract
 from hourglass.cli.app import app
@@ -19,8 +21,8 @@ from hourglass.cli.avs.files import load_avs
 from hourglass.cli.avs.rehearse import ACCOUNTS, write_rehearsal_files
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import SETUP_GAS, DeploymentScript
-from hourglass.testing.rehearsal import Rehearsal, start_rehearsal
-from hourglass.workflow.identifiers import Address
+from hourglass.testing.rehearsal import STRATEGY, Rehearsal, start_rehearsal
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, OperatorSetId
 
 
 @dataclass
@@ -94,3 +96,30 @@ def changes(plan: Any) -> list[str]:
 
 def waits(answer: Any) -> list[tuple[int, str]]:
     return sorted((wait["chain"], wait["for"]) for wait in answer["waiting"] if wait["for"] != "table")
+
+
+async def join(launch: Launch, name: str, avs: Address, number: int = 1, is_ecdsa: bool = False) -> None:
+    """Register an operator with half of its stake, as its own tools would."""
+    account, addresses, operator_set = (
+        launch.account(name),
+        launch.rehearsal.addresses,
+        OperatorSetId(avs, number),
+    )
+    manager, operator = addresses.allocation_manager, account.address
+    if not await launch.view(MANAGER, manager, "isOperator", operator):
+        await launch.send(account, MANAGER, manager, "registerAsOperator", ZERO_ADDRESS, 0, "")
+    if is_ecdsa:
+        data = bytes(operator)
+        asked = "getECDSAKeyRegistrationMessageHash", operator, operator_set, operator
+        proof = account.sign(await launch.view(KEYS, addresses.key_registrar, *asked))
+    else:
+        key, keys = SecretKey(int.from_bytes(operator)), Address.parse(str(addresses.key_registrar))
+        data = key.public_key(default_backend()).key_data
+        digest = key_registration_digest(keys, ChainId(launch.source.chain_id), operator, operator_set, data)
+        proof = sign(key, digest, default_backend()).to_bytes()
+    await launch.send(
+        account, KEYS, addresses.key_registrar, "registerKey", operator, operator_set, data, proof
+    )
+    allocation = [(operator_set, [STRATEGY], [5 * 10**17])]
+    await launch.send(account, MANAGER, manager, "modifyAllocations", operator, allocation)
+    await launch.send(account, MANAGER, manager, "registerForOperatorSets", operator, (avs, [number], b""))

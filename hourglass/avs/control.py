@@ -81,7 +81,11 @@ async def _control_of_timelock(site: Site, timelock: Timelock, depth: int) -> Co
         return Control(Strength.UNKNOWN, f"{name}, whose proposers the endpoint's logs do not show")
     powers, ways = {ROLES["admin"]: "admin", OWNER_ROLES["proposer"]: "proposer"}, []
     for role, account in dict.fromkeys(granted):
-        if role in powers and account != timelock.address and await timelock.read_one("hasRole", role, account):
+        if (
+            role in powers
+            and account != timelock.address
+            and await timelock.read_one("hasRole", role, account)
+        ):
             ways.append(await _through(site, f"{name}, whose {powers[role]}", account, depth))
     weakest = min(ways, default=Control(Strength.UNKNOWN, f"{name} and no proposer"))
     if delay_s and weakest.strength is Strength.MULTISIG:

@@ -33,7 +33,9 @@ async def check(
         ),
     ] = None,
     strict: Annotated[bool, typer.Option("--strict", help="Exit with 1 for every grade but A.")] = False,
-    check_timeout: Annotated[float, typer.Option(min=0, help="Seconds after which a check's result is unknown.")] = 120,
+    check_timeout: Annotated[
+        float, typer.Option(min=0, help="Seconds after which a check's result is unknown.")
+    ] = 120,
     output: Output = Format.table,
 ) -> None:
     """Grade a live AVS: its roles, admission, stake, operator tables, funds and contract versions. Needs no key.
@@ -56,4 +58,6 @@ def _parse_amount(text: str) -> int:
         # A bare number would be read as wei, and almost any stake would then pass.
         return TypeAdapter(Amount).validate_python(text)
     except ValidationError:
-        raise invalid_config_error(f"--value-at-risk {text}: expected an amount with a unit, such as `500 ether`.") from None
+        raise invalid_config_error(
+            f"--value-at-risk {text}: expected an amount with a unit, such as `500 ether`."
+        ) from None

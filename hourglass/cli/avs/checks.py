@@ -23,7 +23,9 @@ from hourglass.reasons import Reason
 APPLY_ADVICE = "Run `hourglass avs apply`."
 
 
-async def run_checks(deployment: AvsDeployment, value_at_risk: int | None, timeout_s: float) -> list[CheckResult]:
+async def run_checks(
+    deployment: AvsDeployment, value_at_risk: int | None, timeout_s: float
+) -> list[CheckResult]:
     """Run every check. Raises ChainError if the source chain is unreachable."""
     machine = deployment.source.addresses["state_machine"]
     if not await deployment.source.chain.has_code(machine):
@@ -65,16 +67,23 @@ async def _collect(check: AsyncIterator[CheckResult], timeout_s: float) -> list[
             async for result in check:
                 results.append(result)  # noqa: PERF401  # keep the results yielded before an error
     except HourglassError as error:
-        results.append(unclear(f"The check did not finish: {error.detail or error.reason.summary}", error.reason))
+        results.append(
+            unclear(f"The check did not finish: {error.detail or error.reason.summary}", error.reason)
+        )
     except TimeoutError:
-        results.append(unclear(f"The check did not finish within {timeout_s:g} s.", advice="Raise --check-timeout."))
+        results.append(
+            unclear(f"The check did not finish within {timeout_s:g} s.", advice="Raise --check-timeout.")
+        )
     return results
 
 
 async def _check_applied(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
     for site in (deployment.source, *deployment.destinations):
         if await site.read("Guard", site.addresses["guard"], "stopped"):
-            yield fails(f"Deliveries and feeds are stopped on chain {site.chain_id}.", advice="The owner can resume them.")
+            yield fails(
+                f"Deliveries and feeds are stopped on chain {site.chain_id}.",
+                advice="The owner can resume them.",
+            )
     machine = deployment.source.addresses["state_machine"]
     if await optional_view(deployment.source.chain, machine, "paused()", "bool"):
         yield fails("The state machine is paused.", advice="Run `hourglass admin unpause`.")
@@ -87,16 +96,24 @@ async def _check_applied(deployment: AvsDeployment) -> AsyncIterator[CheckResult
 
 async def _check_admission(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
     if not deployment.config.operator_sets:
-        yield unclear("The file has no operator sets, so stake was not checked.", advice="Add `operator_sets`.")
+        yield unclear(
+            "The file has no operator sets, so stake was not checked.", advice="Add `operator_sets`."
+        )
         return
     site = deployment.stake
-    registrar = await site.read(MANAGER, site.eigenlayer("allocation_manager"), "getAVSRegistrar", deployment.avs)
+    registrar = await site.read(
+        MANAGER, site.eigenlayer("allocation_manager"), "getAVSRegistrar", deployment.avs
+    )
     is_open = await optional_view(site.chain, registrar, "isOpen()", "bool")
     if is_open is None:
-        yield unclear(f"The registrar {registrar} is of an unknown kind.", advice="Review by hand whom it admits.")
+        yield unclear(
+            f"The registrar {registrar} is of an unknown kind.", advice="Review by hand whom it admits."
+        )
     elif is_open:
         seen = "Anyone can join the operator sets, and then halt them or outvote the other operators."
-        yield fails(seen, advice="Set `open_registration: false`, list `operators`, and run `hourglass avs apply`.")
+        yield fails(
+            seen, advice="Set `open_registration: false`, list `operators`, and run `hourglass avs apply`."
+        )
     else:
         yield passes("Only admitted operators can join.")
 
@@ -120,10 +137,15 @@ async def _check_funds(deployment: AvsDeployment, source: EvmChain) -> AsyncIter
         balances = {account: await site.chain.balance(account) for _, account in accounts}
         # On a destination chain, an aggregator may pay from another account.
         is_halted = site is deployment.source and not any(balances[account] for account in aggregators)
-        about, low = f"chain {site.chain_id}", [pair for pair in accounts if balances[pair[1]] < LOW_BALANCE_WEI]
+        about, low = (
+            f"chain {site.chain_id}",
+            [pair for pair in accounts if balances[pair[1]] < LOW_BALANCE_WEI],
+        )
         for role, account in low:
             seen = f"The {role} {account} has {ETHER.format_amount(balances[account])}."
             verdict = fails if is_halted and role == "aggregator" else warns
             yield verdict(seen, Reason.INSUFFICIENT_FUNDS, "Send ether to the account.", about)
         if not low:
-            yield passes(f"Each account that pays gas has {ETHER.format_amount(LOW_BALANCE_WEI)} or more.", about=about)
+            yield passes(
+                f"Each account that pays gas has {ETHER.format_amount(LOW_BALANCE_WEI)} or more.", about=about
+            )

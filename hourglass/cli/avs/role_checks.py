@@ -54,19 +54,27 @@ async def check_eigenlayer_roles(deployment: AvsDeployment) -> AsyncIterator[Che
     site, avs, holders = deployment.stake, deployment.avs, []
     controller, manager = site.eigenlayer("permission_controller"), site.eigenlayer("allocation_manager")
     for function, role in (("getAdmins", "AVS admin"), ("getPendingAdmins", "invited AVS admin")):
-        holders += [Holder(site, role, account) for account in await site.read(PERMISSIONS, controller, function, avs)]
+        holders += [
+            Holder(site, role, account) for account in await site.read(PERMISSIONS, controller, function, avs)
+        ]
     for entry in deployment.config.operator_sets:
         key = avs, entry.id
-        owner, _ = await site.read(TABLE_REGISTRY, site.eigenlayer("cross_chain_registry"), "getOperatorSetConfig", key)
+        owner, _ = await site.read(
+            TABLE_REGISTRY, site.eigenlayer("cross_chain_registry"), "getOperatorSetConfig", key
+        )
         accounts = {"table owner": owner}
         # Before EigenLayer 1.9 there are no slashers, and the admins and appointees slash.
         for function, role in (("getSlasher", "slasher"), ("getPendingSlasher", "next slasher")):
             accounts[role] = await site.read_if_supported(MANAGER, manager, function, key)
-        holders += [Holder(site, f"{role} of set {entry.id}", a) for role, a in accounts.items() if a and any(a)]
+        holders += [
+            Holder(site, f"{role} of set {entry.id}", a) for role, a in accounts.items() if a and any(a)
+        ]
     async for result in _grade(holders):
         yield result
     # This search comes last, because it covers the whole chain for an adopted AVS and may time out.
-    async for result in _grade([Holder(site, "AVS appointee", account) for account in await _appointees(deployment)]):
+    async for result in _grade(
+        [Holder(site, "AVS appointee", account) for account in await _appointees(deployment)]
+    ):
         yield result
 
 
@@ -74,10 +82,14 @@ async def _appointees(deployment: AvsDeployment) -> list[Address]:
     site, avs, found = deployment.stake, deployment.avs, []
     controller, first = site.eigenlayer("permission_controller"), site.record.first_block or 0
     is_new = avs == site.timelock and site.config.contracts.timelock is None
-    for log in await logs_since(site, first if is_new else 0, controller, (APPOINTEE_SET, avs.rjust(WORD_BYTES, b"\0"))):
+    for log in await logs_since(
+        site, first if is_new else 0, controller, (APPOINTEE_SET, avs.rjust(WORD_BYTES, b"\0"))
+    ):
         account = Address(log.topics[2][-ADDRESS_BYTES:])
         asked = avs, account, *decode(["address", "bytes4"], log.data)
-        if await optional_view(site.chain, controller, "canCall(address,address,address,bytes4)", "bool", *asked):
+        if await optional_view(
+            site.chain, controller, "canCall(address,address,address,bytes4)", "bool", *asked
+        ):
             found.append(account)
     return found
 
@@ -94,7 +106,10 @@ async def _grade(holders: list[Holder]) -> AsyncIterator[CheckResult]:
 
 
 def _grade_control(control: Control, roles: list[str], about: str) -> CheckResult:
-    seen, is_limited = f"Holds {', '.join(roles)}. It is {control.description}.", LIMITED_ROLES.issuperset(roles)
+    seen, is_limited = (
+        f"Holds {', '.join(roles)}. It is {control.description}.",
+        LIMITED_ROLES.issuperset(roles),
+    )
     if control.strength is Strength.UNKNOWN:
         return unclear(seen, advice="Review by hand who can act through that contract.", about=about)
     if control.strength is Strength.ONE_KEY:
@@ -109,10 +124,15 @@ async def check_delays(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
     """Check that each timelock leaves time to react."""
     for site in deployment.sites.values():
         delay_s = await site.read_if_supported(TIMELOCK, site.timelock, "getMinDelay")
-        about, advice = f"chain {site.chain_id}", "Set `timelock_delay_s` to a day or more, and run `hourglass avs apply`."
+        about, advice = (
+            f"chain {site.chain_id}",
+            "Set `timelock_delay_s` to a day or more, and run `hourglass avs apply`.",
+        )
         if not delay_s:
             yield fails("The owner's changes take effect without a delay.", advice=advice, about=about)
         elif delay_s < SHORT_DELAY_S:
-            yield warns(f"Consumers have only {delay_s:,} s to react to a change.", advice=advice, about=about)
+            yield warns(
+                f"Consumers have only {delay_s:,} s to react to a change.", advice=advice, about=about
+            )
         else:
             yield passes(f"The owner's changes wait {delay_s:,} s.", about=about)

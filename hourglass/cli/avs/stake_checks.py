@@ -51,7 +51,9 @@ class StakeChecks:
     def destinations(self) -> list[Site]:
         """The destination chains that accept this set."""
         chains = self.deployment.config.chains
-        return [self.deployment.sites[chain.chain_id] for chain in chains if chain.operator_set == self.entry.id]
+        return [
+            self.deployment.sites[chain.chain_id] for chain in chains if chain.operator_set == self.entry.id
+        ]
 
     async def uses(self) -> list[Use]:
         """Return the on-chain requirements of the destination chains and the workflows' latest versions."""
@@ -78,13 +80,15 @@ class StakeChecks:
         uses = await self.uses()
         if lacking := list(dict.fromkeys(use.name for use in uses if not use.min_stake)):
             yield warns(
-                f"No minimum stake is required by {', '.join(lacking)}. If operators leave, the last one decides alone.",
+                f"No minimum stake is required by {', '.join(lacking)}. The last operator to stay decides alone.",
                 advice="Require stake in each phase, and replace a deliveries contract that has no minimum.",
             )
         elif uses:
             yield passes("Every workflow and destination chain requires a minimum stake.")
         else:
-            yield unclear("No workflow uses the set yet.", advice="Run this command again after registering one.")
+            yield unclear(
+                "No workflow uses the set yet.", advice="Run this command again after registering one."
+            )
 
     async def check_tables(self) -> AsyncIterator[CheckResult]:
         """Check on each chain that the latest table exists, expires, is still valid and has enough stake."""
@@ -93,7 +97,9 @@ class StakeChecks:
         _, next_staleness_s = await stake.read(TABLE_REGISTRY, registry, "getOperatorSetConfig", self.key)
         for site in (source, *self.destinations):
             verifier, where = site.eigenlayer(f"{self.entry.curve}_verifier"), f"on chain {site.chain_id}"
-            if not (timestamp := await site.read("OperatorTable", verifier, "latestReferenceTimestamp", self.key)):
+            if not (
+                timestamp := await site.read("OperatorTable", verifier, "latestReferenceTimestamp", self.key)
+            ):
                 yield fails(f"There is no table {where}.", Reason.TABLE_UNAVAILABLE, MORE_STAKE_ADVICE)
                 continue
             staleness_s = await site.read("OperatorTable", verifier, "maxOperatorTableStaleness", self.key)
@@ -101,7 +107,9 @@ class StakeChecks:
             own_s = await optional_view(site.chain, holder, "maxTableAge()", "uint256") or 0
             age_s = (await site.chain.head()).timestamp - timestamp
             yield grade_expiry(where, age_s, (staleness_s, next_staleness_s), own_s)
-            totals = await site.read_if_supported("OperatorTable", verifier, "getTotalStakeWeights", self.key, timestamp)
+            totals = await site.read_if_supported(
+                "OperatorTable", verifier, "getTotalStakeWeights", self.key, timestamp
+            )
             if (total := totals[0] if totals else 0) < self.entry.min_stake:
                 seen = f"The table {where} has {format_shares(total)}, less than `min_stake`."
                 yield fails(seen, advice=MORE_STAKE_ADVICE)
@@ -122,10 +130,13 @@ class StakeChecks:
         site = self.deployment.stake
         manager = site.eigenlayer("allocation_manager")
         members, strategies = [
-            await site.read(MANAGER, manager, name, self.key) for name in ("getMembers", "getStrategiesInOperatorSet")
+            await site.read(MANAGER, manager, name, self.key)
+            for name in ("getMembers", "getStrategiesInOperatorSet")
         ]
         block = (await site.chain.head()).number + await site.read(MANAGER, manager, "DEALLOCATION_DELAY") + 1
-        rows = await site.read(MANAGER, manager, "getMinimumSlashableStake", self.key, members, strategies, block)
+        rows = await site.read(
+            MANAGER, manager, "getMinimumSlashableStake", self.key, members, strategies, block
+        )
         result = grade_value(sum(map(sum, rows)), (await self.thresholds())[0], self.value_at_risk)
         if len(strategies) > 1:
             result = replace(result, seen=f"{result.seen} The strategies' shares are added without weights.")
@@ -134,13 +145,18 @@ class StakeChecks:
 
 def grade_expiry(where: str, age_s: int, staleness_s: tuple[int, int], own_limit_s: int) -> CheckResult:
     """Grade a table by the verifier's current and next limit, and by the limit of the AVS's own contract."""
-    lifetime_s, advice = table_lifetime(staleness_s[0], own_limit_s), "Set `max_staleness_s` and `max_table_age_s`."
+    lifetime_s, advice = (
+        table_lifetime(staleness_s[0], own_limit_s),
+        "Set `max_staleness_s` and `max_table_age_s`.",
+    )
     if lifetime_s and age_s > lifetime_s:
         return fails(f"The table {where} expired {age_s - lifetime_s:,} s ago.", Reason.TABLE_STALE)
     if all(staleness_s):
         return passes(f"The table {where} expires in {lifetime_s - age_s:,} s.")
     if own_limit_s:
-        return warns(f"Tables {where} never expire for contracts that call the verifier directly.", advice=advice)
+        return warns(
+            f"Tables {where} never expire for contracts that call the verifier directly.", advice=advice
+        )
     return fails(f"Tables {where} never expire, so stake that has left can still sign.", advice=advice)
 
 
@@ -157,8 +173,8 @@ def grade_concentration(weights: Sequence[int], thresholds: Sequence[int]) -> Ch
 
 def grade_value(slashable: int, threshold: int, value_at_risk: int | None) -> CheckResult:
     """Compare the value at risk with the slashable stake of the smallest quorum."""
-    at_stake = slashable * threshold // BASIS_POINTS
-    seen = f"{format_shares(slashable)} are slashable, and a {threshold / 100:g}% quorum risks {format_shares(at_stake)}."
+    at_stake, quorum = slashable * threshold // BASIS_POINTS, f"a {threshold / 100:g}% quorum"
+    seen = f"{format_shares(slashable)} are slashable, and {quorum} risks {format_shares(at_stake)}."
     if value_at_risk is None:
         advice = "Pass --value-at-risk with the most that false results could take from all consumers."
         return unclear(f"{seen} The value at risk is unknown.", advice=advice)
@@ -171,7 +187,9 @@ async def _read_deliveries(site: Site, function: str) -> int:
 
 
 async def _latest_workflows(chain: EvmChain) -> list[RegisteredWorkflow]:
-    logs = await logs_since_start(chain, chain.state_machine, (chain.machine.event_topic("WorkflowRegistered"),))
+    logs = await logs_since_start(
+        chain, chain.state_machine, (chain.machine.event_topic("WorkflowRegistered"),)
+    )
     events = filter(None, (chain.machine.event(list(log.topics), log.data) for log in logs))
     latest = {(fields["creator"], fields["name"]): WorkflowId(fields["workflowId"]) for _, fields in events}
     return list(filter(None, [await chain.workflow(workflow_id) for workflow_id in latest.values()]))

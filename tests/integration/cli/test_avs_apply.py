@@ -8,13 +8,12 @@ from typing import Any
 
 import pytest
 import yaml
-from avs_launch import Launch, changes, start_launch, waits
+from avs_launch import Launch, changes, join, start_launch, waits
 from real_safe import RealSafe
 
 from hourglass.avs import costs
 from hourglass.avs.changes import Change
 from hourglass.avs.deployment import (
-    KEYS,
     MACHINE,
     MANAGER,
     PERMISSIONS,
@@ -25,8 +24,6 @@ from hourglass.avs.deployment import (
 )
 from hourglass.avs.steps import make_plan
 from hourglass.avs.steps.ownership import OWNER_ROLES
-from hourglass.bls.signatures import SecretKey, default_backend, sign
-from hourglass.certificate.digests import key_registration_digest
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
@@ -38,7 +35,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.errors import ChainError, ConfigError
 from hourglass.testing.deployment import DeploymentScript
 from hourglass.testing.rehearsal import STRATEGY
-from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
+from hourglass.workflow.identifiers import Address, OperatorSetId
 
 SOURCE, DESTINATION = 31_337, 31_338
 DELAY_S = 3_600
@@ -50,33 +47,6 @@ async def launch(tmp_path: Path) -> AsyncIterator[Launch]:
     async with start_launch(tmp_path) as started:
         started.edit(timelock_delay_s=DELAY_S)
         yield started
-
-
-async def join(launch: Launch, name: str, avs: Address, number: int = 1, is_ecdsa: bool = False) -> None:
-    """Register an operator with half of its stake, as its own tools would."""
-    account, addresses, operator_set = (
-        launch.account(name),
-        launch.rehearsal.addresses,
-        OperatorSetId(avs, number),
-    )
-    manager, operator = addresses.allocation_manager, account.address
-    if not await launch.view(MANAGER, manager, "isOperator", operator):
-        await launch.send(account, MANAGER, manager, "registerAsOperator", OTHER, 0, "")
-    if is_ecdsa:
-        data = bytes(operator)
-        asked = "getECDSAKeyRegistrationMessageHash", operator, operator_set, operator
-        proof = account.sign(await launch.view(KEYS, addresses.key_registrar, *asked))
-    else:
-        key, keys = SecretKey(int.from_bytes(operator)), Address.parse(str(addresses.key_registrar))
-        data = key.public_key(default_backend()).key_data
-        digest = key_registration_digest(keys, ChainId(SOURCE), operator, operator_set, data)
-        proof = sign(key, digest, default_backend()).to_bytes()
-    await launch.send(
-        account, KEYS, addresses.key_registrar, "registerKey", operator, operator_set, data, proof
-    )
-    allocation = [(operator_set, [STRATEGY], [5 * 10**17])]
-    await launch.send(account, MANAGER, manager, "modifyAllocations", operator, allocation)
-    await launch.send(account, MANAGER, manager, "registerForOperatorSets", operator, (avs, [number], b""))
 
 
 async def assert_only_timelocks_rule(launch: Launch, owner: Address, former: Address) -> None:

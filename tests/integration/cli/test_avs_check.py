@@ -1,0 +1,171 @@
+"""`hourglass avs check`: each finding appears when the chains have the fault, and only then."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from avs_launch import Launch, join, start_launch
+from real_safe import RealSafe, published
+from released_schedules import released
+from typer.testing import CliRunner
+
+from hourglass.avs.control import Strength, find_control
+from hourglass.avs.deployment import MACHINE, TIMELOCK
+from hourglass.chain.codec import load_contract
+from hourglass.cli.app import app
+from hourglass.cli.avs.stake_checks import grade_concentration, grade_expiry, grade_value
+from hourglass.testing.deployment import DeploymentScript
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+
+DAY_S = 86_400
+OTHER = Address(b"\x11" * 20)
+
+
+@pytest.fixture
+async def launch(tmp_path: Path) -> AsyncIterator[Launch]:
+    async with start_launch(tmp_path) as started:
+        yield started
+
+
+async def check(launch: Launch, *options: str, code: int = 1) -> Any:
+    words = ["avs", "check", str(launch.file), *options, "-o", "json"]
+    ran = await asyncio.to_thread(CliRunner().invoke, app, words, catch_exceptions=False)
+    assert ran.exit_code == code, ran.output
+    return json.loads(ran.stdout)
+
+
+def problems(answer: Any) -> list[str]:
+    rows = [row for row in answer["checks"] if row["verdict"] != "passes"]
+    return [f"{row['verdict']} {row['check']}: {row['seen']}" for row in rows]
+
+
+def assert_found(answer: Any, *expected: tuple[str, str]) -> None:
+    for start, text in expected:
+        assert any(line.startswith(start) and text in line for line in problems(answer)), problems(answer)
+
+
+def registration(required_stake: int) -> tuple[Any, ...]:
+    return "registerWorkflow", "price", [("fetch", 0, 60, [], b"", 1, b"", required_stake, 6_667)], []
+
+
+async def test_a_sound_avs_gets_an_a_until_it_decays(launch: Launch) -> None:
+    first = await RealSafe.deploy(launch.source)
+    safes = {31_337: first, 31_338: await RealSafe.deploy(launch.rehearsal.chains[1], first.owners)}
+    safe, chain = str(first.address), launch.settings()["chain"] | {"confirmations": 2}
+    launch.edit(owner=safe, guardian=safe, creators=[safe], timelock_delay_s=DAY_S, chain=chain)
+    assert (await check(launch))["grade"] == "F"
+    batches = (await launch.apply())["batches"]
+    assert_found(await check(launch), ("fails timelock", "without a delay"), ("warns roles", "without a delay"))
+    for batch in batches:
+        await safes[batch["chain"]].execute_file(batch["file"])
+    avs = Address.parse((await launch.apply())["avs"])
+    assert_found(await check(launch), ("fails tables", "no table"), ("unknown concentration", "no table"))
+    for number in range(1, 5):
+        await join(launch, f"operator-{number}", avs)
+    await launch.rehearsal.transport_tables()
+    async with launch.open() as found:
+        addresses = found.source.addresses
+    await first.execute(
+        [(addresses["state_machine"], 0, load_contract(MACHINE).encode_call(*registration(1)))]
+    )
+
+    answer = await check(launch, "--value-at-risk", "133 ether", "--strict", code=0)
+    assert (answer["grade"], problems(answer)) == ("A", [])
+    answer = await check(launch, "--strict")
+    assert (answer["grade"], [line[:21] for line in problems(answer)]) == ("B", ["unknown value at risk"])
+    assert (await check(launch, "--check-timeout", "0", code=0))["grade"] == "C"
+
+    await first.execute([(addresses["guard"], 0, load_contract("Guard").encode_call("stop"))])
+    await launch.source.request("anvil_setBalance", launch.address("aggregator"), "0x0")
+    await launch.pass_time(30 * DAY_S)
+    await launch.source.mine()
+    creation = released().encode_creation_code(str(addresses["state_machine"]))
+    sent = {"from": launch.address("deployer"), "data": "0x" + creation.hex()}
+    old = await launch.source.request("eth_sendTransaction", sent)
+    await launch.source.mine()
+    receipt = await launch.source.request("eth_getTransactionReceipt", old)
+    contracts = {"schedules": str(Address.parse(receipt["contractAddress"]))}
+    launch.edit(chain=chain | {"contracts": contracts}, pausers=[str(OTHER)])
+    assert_found(
+        await check(launch, "--value-at-risk", "134 ether"),
+        ("fails value at risk", "200 ether of shares are slashable"),
+        ("fails deployment", "stopped"),
+        ("warns deployment", "grant the pauser role"),
+        ("fails funds", "aggregator"),
+        ("fails tables", "expired"),
+        ("warns contract versions", "starting it early"),
+    )
+
+
+async def test_a_careless_avs_gets_a_d(launch: Launch) -> None:
+    settings = launch.settings()
+    launch.edit(
+        open_registration=True,
+        creators=[launch.address("deployer")],
+        guardian=str(OTHER),
+        chain=settings["chain"] | {"max_table_age_s": 0},
+        operator_sets=[settings["operator_sets"][0] | {"max_staleness_s": 0, "min_stake": "51 ether"}],
+    )
+    await join(launch, "operator-1", Address.parse((await launch.apply("owner"))["avs"]))
+    await launch.rehearsal.transport_tables()
+    async with launch.open() as found:
+        machine = found.source.addresses["state_machine"]
+    await launch.send(launch.account("deployer"), MACHINE, machine, *registration(0))
+    answer = await check(launch)
+    assert answer["grade"] == "D"
+    assert_found(
+        answer,
+        ("fails roles", f"proposer {launch.address('owner')} is a single key"),
+        ("fails roles", "AVS admin, table owner of set 1, slasher of set 1"),
+        ("warns roles", "Holds workflow-creator. It is a single key"),
+        ("warns timelock", "only 30 s"),
+        ("fails admission", "Anyone can join"),
+        ("warns minimum stake", "required by workflow price."),
+        ("fails tables", "chain 31337 never expire"),
+        ("warns tables", "chain 31338 never expire for contracts"),
+        ("fails tables", "less than `min_stake`"),
+        ("fails concentration", "sign any result alone"),
+        ("warns confirmations", "no confirmations"),
+        ("warns funds", f"guardian {OTHER}"),
+    )
+
+
+async def test_the_weakest_way_to_act_as_an_account_counts(launch: Launch) -> None:
+    safe, lone, extended = [await RealSafe.deploy(launch.source) for _ in range(3)]
+    await lone.execute([(lone.address, 0, published("Safe").encode_call("changeThreshold", 1))])
+    await extended.execute([(extended.address, 0, published("Safe").encode_call("enableModule", str(OTHER)))])
+    delegated = launch.account("guardian").address
+    await launch.source.request("anvil_setCode", str(delegated), "0xef0100" + safe.address.hex())
+    script = await DeploymentScript.for_account(launch.source, launch.account("deployer"))
+
+    def timelock(delay_s: int, proposers: list[Address], admin: Address = ZERO_ADDRESS) -> Address:
+        return script.deploy(TIMELOCK, delay_s, proposers, proposers, admin)
+
+    cases = [
+        (OTHER, Strength.ONE_KEY, "a single key"),
+        (delegated, Strength.ONE_KEY, "EIP-7702"),
+        (lone.address, Strength.ONE_KEY, "1-of-3"),
+        (safe.address, Strength.MULTISIG, "2-of-3"),
+        (extended.address, Strength.UNKNOWN, "module"),
+        (safe.multi_send, Strength.UNKNOWN, "neither"),
+        (timelock(60, [safe.address]), Strength.DELAYED_MULTISIG, "60 s"),
+        (timelock(0, [safe.address]), Strength.MULTISIG, "without a delay"),
+        (timelock(60, [safe.address, lone.address]), Strength.ONE_KEY, f"proposer {lone.address}"),
+        (timelock(60, [safe.address], OTHER), Strength.ONE_KEY, f"admin {OTHER}"),
+    ]
+    await script.run()
+    async with launch.open() as found:
+        for account, strength, text in cases:
+            control = await find_control(found.source, account)
+            assert (control.strength, text in control.description) == (strength, True), control
+
+
+def test_limits_are_graded_at_their_boundaries() -> None:
+    stakes = ([6_667, 3_333], [6_666, 3_334], [3_334, 3_333, 3_333], [3_333, 3_333, 3_333, 1])
+    graded = [grade_concentration(weights, [6_667]).verdict.value for weights in stakes]
+    assert graded == ["fails", "warns", "warns", "passes"]
+    assert [grade_value(100, 5_000, value).verdict.value for value in (49, 50)] == ["passes", "fails"]
+    assert [grade_expiry("", age_s, (20, 20), 10).verdict.value for age_s in (10, 11)] == ["passes", "fails"]
