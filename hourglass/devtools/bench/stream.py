@@ -166,8 +166,7 @@ class _Bench:
         )
         return _build_result_row(
             f"{number} stream{'s' if number > 1 else ''}, one value a second",
-            median_ms=round(statistics.median(latencies_ms)),
-            p99_ms=round(statistics.quantiles(latencies_ms, n=100, method="inclusive")[98]),
+            **_latency_cells(latencies_ms),
             missed=_format_missed_share(certified, due),
             **self._cpu_ms_per_value_since(used, certified * max(1, self.keys)),
         )
@@ -300,6 +299,14 @@ COLUMNS = {
 
 def _build_result_row(label: str, **cells: object) -> dict[str, Any]:
     return {"": label} | {title: cells.get(name, "") for name, title in COLUMNS.items()}
+
+
+def _latency_cells(latencies_ms: list[float]) -> dict[str, object]:
+    """Return the median and the 99th percentile. An overloaded machine may deliver too few values for them."""
+    if not latencies_ms[1:]:
+        return dict.fromkeys(("median_ms", "p99_ms"), "too few values")
+    p99 = statistics.quantiles(latencies_ms, n=100, method="inclusive")[98]
+    return {"median_ms": round(statistics.median(latencies_ms)), "p99_ms": round(p99)}
 
 
 def _format_missed_share(values: int, ticks: int) -> str:
