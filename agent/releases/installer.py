@@ -133,7 +133,7 @@ class Installer:
         return bundle
 
     async def install(
-        self, bundle: Bundle, index: str | None, max_bytes: int, wheels: tuple[str, ...] = ()
+        self, bundle: Bundle, index: str | None, room: Callable[[], int], wheels: tuple[str, ...] = ()
     ) -> Installation:
         """Verify the release's installation, and create it if it is missing or corrupt.
 
@@ -141,7 +141,7 @@ class Installer:
         cannot change accepted code by uploading another locked wheel.
 
         Raises:
-            ReleaseError: A dependency cannot be installed, or a new installation exceeds `max_bytes`.
+            ReleaseError: A dependency cannot be installed, or a new installation exceeds `room()`.
             OSError: The folder cannot be read or written.
         """
         digest = bundle.digest
@@ -155,16 +155,18 @@ class Installer:
         await self.budget.admit()
         try:
             await self.in_thread(unpack, bundle, installation.code)
-            chosen = await self._install_packages(installation, index, max_bytes)
+            chosen = await self._install_packages(installation, index, room)
             measured = await self.in_thread(seal.measure, installation.folder)
-            if measured.disk_bytes > max_bytes:
-                raise _no_room(measured.disk_bytes, max_bytes)
+            # Nothing is awaited between the check and the reservation, so concurrent jobs cannot share the same room.
+            if measured.disk_bytes > (left := room()):
+                raise _no_room(measured.disk_bytes, left)
+            self.installed[digest] = measured.disk_bytes
             await self.in_thread(seal.write_seal, installation.folder, measured)
             self._fingerprints[digest] = await self.in_thread(seal.fingerprint, installation.folder)
         except BaseException:
+            self.installed.pop(digest, None)
             await self.in_thread(shutil.rmtree, installation.folder, True)
             raise
-        self.installed[digest] = measured.disk_bytes
         return replace(installation, wheels=tuple(f"{PLATFORM} {sha256}" for sha256 in chosen))
 
     def room(self, config: CreatorConfig, in_use: Collection[bytes], waiting: Collection[bytes]) -> int:
@@ -172,8 +174,8 @@ class Installer:
 
         The bundles that are `waiting` for review do not count, so that they cannot crowd out an accepted release.
         """
-        used = sum(self.installed.get(digest, 0) + self._bundles.get(digest, 0) for digest in in_use)
-        return max(config.disk_mib * MIB + self._bundle_bytes(waiting) - used, 0)
+        installed = sum(self.installed.get(digest, 0) for digest in in_use)
+        return max(config.disk_mib * MIB - installed - self._bundle_bytes(set(in_use).difference(waiting)), 0)
 
     def room_for_review(self, config: CreatorConfig, waiting: Collection[bytes]) -> int:
         """Return the bytes left for bundles that await review. They have a second allowance of `disk_mib`."""
@@ -192,19 +194,19 @@ class Installer:
         """Delete unused releases to stay within the creator's limits.
 
         Releases that are missing from `used_at` are always deleted. Others are deleted as needed, least recently used
-        first. Raises OSError.
+        first. The bundles that are `waiting` for review stay. Raises OSError.
         """
         idle = {*self.installed, *self._bundles}.difference(in_use)
         forgotten = idle.difference(used_at)
         uninstall, delete = evictions(
             sorted(idle, key=lambda digest: used_at.get(digest, 0)),
             self.installed,
-            self._bundles,
+            {digest: size for digest, size in self._bundles.items() if digest not in waiting},
             config.max_releases,
-            config.disk_mib * MIB + self._bundle_bytes(waiting),
+            config.disk_mib * MIB,
         )
         # Nothing is awaited until the files are out of the way, so no task can start to use them meanwhile.
-        for digest in forgotten.union(delete).intersection(self._bundles):
+        for digest in forgotten.union(delete).difference(waiting).intersection(self._bundles):
             self.folder.bundle_file(digest).unlink(missing_ok=True)
             del self._bundles[digest]
         if not (evicted := forgotten.union(uninstall).intersection(self.installed)):
@@ -219,19 +221,19 @@ class Installer:
         await self.in_thread(shutil.rmtree, trash, True)
 
     async def _install_packages(
-        self, installation: Installation, index: str | None, max_bytes: int
+        self, installation: Installation, index: str | None, room: Callable[[], int]
     ) -> tuple[str, ...]:
         if not installation.manifest.dependencies:
             installation.packages.mkdir()
             return ()
         dependencies = await self.in_thread(_with_earlier_wheels, installation)
-        limits = InstallLimits()
-        limits = replace(
-            limits,
-            download_bytes=min(limits.download_bytes, max_bytes),
-            unpacked_bytes=min(limits.unpacked_bytes, max_bytes),
-        )
         async with self._wheels:
+            limits, max_bytes = InstallLimits(), room()
+            limits = replace(
+                limits,
+                download_bytes=min(limits.download_bytes, max_bytes),
+                unpacked_bytes=min(limits.unpacked_bytes, max_bytes),
+            )
             return await install_dependencies(
                 dependencies, installation.packages, index, limits, work=self.budget
             )

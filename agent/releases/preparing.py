@@ -123,7 +123,7 @@ class Preparer:
             return None
         wheels = self._state.records[job.digest].wheels
         installation = await self._state.installer.install(
-            bundle, self._state.shared.index, self._room(), wheels
+            bundle, self._state.shared.index, self._room, wheels
         )
         self._state.update(job.digest, wheels=installation.wheels)
         return installation
@@ -150,7 +150,7 @@ class Preparer:
             job.may_use_mirrors = False
 
     def _room(self) -> int:
-        return self._state.installer.room(self._state.config, self._state.pinned(), self._state.waiting())
+        return self._state.installer.room(self._state.config, self._state.in_use(), self._state.waiting())
 
     def _keep_warm(self, job: Job) -> bool:
         """Keep the job's process running if it belongs to the latest release, which is likely to be called soon.

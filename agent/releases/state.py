@@ -130,9 +130,9 @@ class CreatorState:
         """Return the release's job, unless it is ending."""
         return next((job for job in self.jobs if job.digest == digest and job.is_active), None)
 
-    def pinned(self) -> set[bytes]:
-        """Return the releases that must stay on disk: those in use, and those that await the operator's review."""
-        return {*self.waiting(), *(job.digest for job in self.jobs)}
+    def in_use(self) -> set[bytes]:
+        """Return the releases that have a job, and must therefore stay on disk."""
+        return {job.digest for job in self.jobs}
 
     def waiting(self) -> set[bytes]:
         """Return the releases that await the operator's review."""

@@ -63,7 +63,7 @@ class FolderKeeper:
         }
         try:
             await self._state.installer.evict(
-                self._state.config, used_at, self._state.pinned() | unknown, self._state.waiting()
+                self._state.config, used_at, self._state.in_use() | unknown, self._state.waiting()
             )
         except OSError:
             await self._save_records()

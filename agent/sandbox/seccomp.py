@@ -24,7 +24,7 @@ UNRESTRICTED = {
     "file metadata": "stat lstat fstat newfstatat statx access faccessat faccessat2 readlink readlinkat "
     "getdents64 getcwd chdir fchdir",
     "memory": "brk munmap mremap mprotect",
-    "waiting": "poll ppoll select pselect6 futex nanosleep clock_nanosleep pause sched_yield restart_syscall",
+    "waiting": "poll ppoll select pselect6 futex nanosleep pause sched_yield restart_syscall",
     # The only sockets are connected stream pairs, which ignore or reject a destination address.
     "socket pairs": "sendto recvfrom getsockname getpeername shutdown",
     "threads": "set_robust_list set_tid_address rseq exit exit_group",
@@ -32,7 +32,7 @@ UNRESTRICTED = {
     "own signals": "rt_sigaction rt_sigprocmask rt_sigreturn rt_sigpending rt_sigsuspend rt_sigtimedwait "
     "sigaltstack alarm setitimer getitimer",
     "information": "getpid getppid gettid getuid geteuid getgid getegid getrandom uname sysinfo getrusage times "
-    "getrlimit getcpu sched_getaffinity clock_gettime clock_getres gettimeofday time",
+    "getrlimit getcpu sched_getaffinity gettimeofday time",
 }
 """The calls that are allowed with any arguments. A name that the architecture lacks is ignored."""
 
@@ -53,6 +53,8 @@ PRCTL_OPTIONS = (15, 16)
 """The allowed `prctl` options, which set and get a thread's name: PR_SET_NAME and PR_GET_NAME."""
 MEMORY_ADVICE = (0, 1, 2, 3, 4, 8, 14, 15, 16, 17)
 """The allowed `madvise` values. None of them can evict or corrupt memory pages shared with other processes."""
+CLOCK_OF_TASK, CLOCK_OF_THREAD = 0x80000000, 0x4
+"""Bits of a clock ID that names a task. The kernel shows any process's CPU clock, but only the caller's threads'."""
 OWN_SIGNALS = ("SIGABRT", "SIGALRM", "SIGINT", "SIGKILL", "SIGSEGV", "SIGTERM", "SIGUSR1", "SIGUSR2")
 
 
@@ -133,6 +135,10 @@ def _conditional_rules(allow_truncate_flag: bool) -> Iterator[tuple[str, tuple[C
     yield "clone", (_masked(0, CLONE_THREAD_FLAGS | CLONE_NAMESPACE_FLAGS, CLONE_THREAD_FLAGS),)
     # asyncio needs a pair to wake its loop. A datagram pair could send to any named socket.
     yield "socketpair", (_equal(0, AF_UNIX), _masked(1, SOCKET_TYPE_MASK, SOCK_STREAM))
+    own_thread = CLOCK_OF_TASK | CLOCK_OF_THREAD
+    for name in ("clock_gettime", "clock_getres", "clock_nanosleep"):
+        yield name, (_masked(0, CLOCK_OF_TASK, 0),)
+        yield name, (_masked(0, own_thread, own_thread),)
     yield "prlimit64", (_equal(0, 0), _equal(2, 0))
     for name, argument, values in (
         ("fcntl", 1, FCNTL_COMMANDS),

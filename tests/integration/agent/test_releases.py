@@ -469,10 +469,10 @@ async def test_failed_read_deletes_no_installation(
 
     async def verify() -> None:
         await restarted.scan()
-        await restarted.install(ONE, None, 2**20)
+        await restarted.install(ONE, None, lambda: 2**20)
 
     try:
-        installation = await before.install(ONE, None, 2**20)
+        installation = await before.install(ONE, None, lambda: 2**20)
         fail_reads(monkeypatch, name, times=1)
         with pytest.raises(OSError, match=os.strerror(errno.EMFILE)):
             await verify()
@@ -807,3 +807,51 @@ async def test_failed_settings_change_removes_creators_and_is_retried(world: Wor
         await until(lambda: not manager.states())
         shutil.copy(certifi.where(), ca_file)
         await until(lambda: set(manager.states()) == {BOB})
+
+
+def releases_with_a_large_wheel(world, count):
+    wheel = write_wheel(world.directory / "wheels", "alpha", {"alpha.bin": bytes(800_000)})
+    return [release(f"r{n}", dependencies=(locked(wheel),)) for n in range(count)]
+
+
+async def test_concurrent_installations_stay_within_disk_mib(world):
+    bundles = releases_with_a_large_wheel(world, 4)
+    async with world.agent(disk_mib=1):
+        for bundle in bundles:
+            world.publish(bundle)
+        await until(lambda: len(world.manager.states()[ALICE]) == len(bundles))
+        await asyncio.gather(*(world.call(bundle) for bundle in bundles))
+        await until(lambda: len(list(world.folder.installed.glob("*/seal"))) == 1)
+
+
+async def test_installation_that_awaits_review_again_leaves_room_for_an_approved_release(world):
+    old, new = releases_with_a_large_wheel(world, 2)
+    world.publish(old)
+    async with world.agent(disk_mib=1):
+        await world.reaches(ReleaseStatus.READY, old)
+    async with world.agent(disk_mib=1, delay_s=None):
+        await world.reaches(ReleaseStatus.WAITING_FOR_APPROVAL, old)
+        world.folder.write_decision(new.digest, Decision.APPROVED)
+        world.publish(new)
+        await world.reaches(ReleaseStatus.READY, new)
+        assert world.folder.bundle_file(old.digest).exists()
+
+
+READS_CPU_CLOCKS = """
+
+def clock(pid):
+    import threading, time
+    time.clock_gettime(time.pthread_getcpuclockid(threading.get_ident())), time.process_time()
+    try:
+        return b"%d ns" % time.clock_gettime_ns((~pid << 3) | 2)
+    except OSError:
+        return b"denied"
+"""
+
+
+async def test_handler_reads_only_its_own_cpu_clocks(world):
+    bundle = release("x", code=source("clock(int(ctx.payload))") + READS_CPU_CLOCKS)
+    world.publish(bundle)
+    async with world.agent():
+        await world.reaches(ReleaseStatus.READY, bundle)
+        assert await world.call(bundle, payload=b"%d" % os.getpid()) == b"denied"
