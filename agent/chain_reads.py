@@ -110,6 +110,7 @@ class ChainReads:
     # ── Internals ─────────────────────────────────────────────────────────────────────────────────────
 
     async def _read(self, read: Callable[[Block], Awaitable[T]]) -> T:
+        self.point.on_read()
         self.reads += 1
         if self.reads > MAX_READS:
             raise ChainReadError(

@@ -158,6 +158,13 @@ class ChainSnapshot:
     """
     release: ReleaseId | None = None
     """The release (published code bundle) that must run the phase. None if the on-chain definition names no release."""
+    cause_checked_at: tuple[BlockNumber, ChainTime] | None = None
+    """The earlier block whose check of the execution's cause still applies. Set only for a stream."""
+
+    @property
+    def cause_head(self) -> tuple[BlockNumber, ChainTime]:
+        """The number and timestamp of the block at which the execution's cause must have been verified."""
+        return self.cause_checked_at or (self.view.block, self.view.as_of)
 
     @property
     def is_speculative(self) -> bool:

@@ -44,6 +44,7 @@ from agent.series_checks import (
     encode_proposed_series,
 )
 from agent.signer.port import SigningHistory
+from agent.stream_values import StreamCount
 from agent.verification.pipeline import PipelineIO, SigningPermit, verify
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
@@ -140,7 +141,7 @@ class OperatorIO(PipelineIO, Protocol):
         """Return this phase's completed state if a speculative phase has used its result, otherwise None."""
         ...
 
-    def record_stream_count(self, series: ObservationSlot, count: int) -> None:
+    def record_stream_count(self, series: ObservationSlot, count: StreamCount) -> None:
         """Record how many values a stream has certified. The stream's next observation includes this count."""
         ...
 
@@ -204,7 +205,8 @@ class Duty:
     """The on-chain values that the signatures of the stored ticks commit to. These values can change if a reorg
     restarts the attempt.
     """
-    _is_stream: bool = False
+    _stream_count: StreamCount | None = None
+    """Set once a certificate has shown that the series is a stream."""
     _is_release: bool = False
     """True once the chain has shown that a release runs the phase."""
 
@@ -474,7 +476,7 @@ class Duty:
         response.
         """
         tick = certificate.certified
-        is_superseded = self._is_stream and tick.tick <= max(self._ticks, default=0)
+        is_superseded = self._stream_count is not None and not self._stream_count.is_new(tick.tick)
         if is_superseded or self._ticks.get(tick.tick) == tick:
             return
         verified = await self._verify(certificate)
@@ -482,22 +484,17 @@ class Duty:
             self.io.log_rejection(self.slot, verified)
         if not isinstance(verified, SigningPermit):
             return
-        scope, self._is_stream = (
-            build_tick_scope(self.slot, verified.snapshot),
-            verified.snapshot.phase.is_stream,
-        )
+        scope = build_tick_scope(self.slot, verified.snapshot)
         if self._scope != scope:
             self._scope, self._ticks = scope, {}
-        if self._is_stream:
-            self._store_latest_tick(tick)
-        else:
+            self._stream_count = StreamCount() if verified.snapshot.phase.is_stream else None
+        if self._stream_count is None:
             self._ticks.setdefault(tick.tick, tick)
-
-    def _store_latest_tick(self, tick: CertifiedTick) -> None:
-        """Store a stream's tick unless a later tick arrived while its signature was being verified."""
+            return
+        self._stream_count.add(tick.tick, StreamValue.decode(tick.value).count)
+        self.io.record_stream_count(self.slot, self._stream_count)
         if tick.tick > max(self._ticks, default=0):
             self._ticks = {tick.tick: tick}
-            self.io.record_stream_count(self.slot, StreamValue.decode(tick.value).count)
 
     def _known_certified_ticks(self, scope: TickScope) -> Mapping[Tick, CertifiedTick]:
         return self._ticks if self._scope == scope else {}

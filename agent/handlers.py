@@ -1,7 +1,7 @@
 """Runs workflow code for a verified request: builds the inputs, and enforces timeouts and size limits."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from agent.chain_reads import ChainReads
@@ -55,8 +55,10 @@ class Invocation:
     """The block at which the code reads the chain. None if the code has no chain access."""
     awaited: SeenEvent | None = None
     """The event that satisfied the phase's trigger condition."""
-    stream_count: int = 0
-    """The number of certified values that this operator has seen in the stream."""
+    stream_count: Callable[[], int] = int
+    """Returns the number of earlier values that this operator has seen certified in the stream. It is called after the
+    handler, because the previous tick's certificate may arrive while the handler runs.
+    """
 
     def to_performer_call(self, timeout_s: float, ends: ChainTime | None = None) -> PerformerCall:
         """Build the input for a performer. `ends` overrides the phase's deadline."""
@@ -216,7 +218,9 @@ def _encode_stream_observation(observed: TickValue, code: Invocation) -> bytes:
         check_vector(observed.value, plan.max_keys)
         max_bytes, format = snapshot.observation_limit - HEADER_BYTES, StreamFormat.KEYED
     due = snapshot.schedule.due_time(code.request.slot.tick)
-    return encode_stream_observation(observed.value, observed.stop, due, code.stream_count, max_bytes, format)
+    return encode_stream_observation(
+        observed.value, observed.stop, due, code.stream_count(), max_bytes, format
+    )
 
 
 def _has_stop_quorum(proposal: Proposal, snapshot: ChainSnapshot) -> bool:

@@ -325,6 +325,9 @@ class AgentNode:
     async def _run_duty_task(self, duty: Duty, work: Callable[[], Awaitable[None]]) -> None:
         try:
             await work()
+            if duty.slot.tick:
+                # The response is already published, so the tick does not wait for this read.
+                await self.io.refresh_stream(duty.slot)
         except Exception:
             # Isolate the failure from other phases. The duty is recreated on the next request.
             log.exception(

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 import structlog
 
@@ -22,9 +23,10 @@ from agent.self_check.missed_phases import MissedPhases
 from agent.signer.port import OperatorSigner, SigningHistory
 from agent.signer.queue import SigningQueue
 from agent.slot_reader import SlotReader
+from agent.stream_values import StreamCount
 from agent.timed_steps import timed_step
 from agent.tracing import AgentSpans
-from agent.verification.pipeline import ExecutionOrigin, Message
+from agent.verification.pipeline import ExecutionOrigin, Message, origin_of
 from agent.verification.signing import NodeSigning
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.port import Bus
@@ -38,6 +40,7 @@ from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import BusError, ChainError, HandlerError, SignerError
 from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
+from hourglass.reasons import Reason
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
 from messages.subjects import subject_of
@@ -97,7 +100,7 @@ class NodeIO:
         default_factory=lambda: BoundedCache(MAX_SPECULATION_BASES)
     )
     """The most recent phase results that speculative phases have used as inputs."""
-    _stream_counts: BoundedCache[ObservationSlot, int] = field(
+    _stream_counts: BoundedCache[ObservationSlot, StreamCount] = field(
         default_factory=lambda: BoundedCache(MAX_STREAMS)
     )
     """The number of certified values in each recently active stream."""
@@ -112,7 +115,10 @@ class NodeIO:
 
     def __post_init__(self) -> None:
         self.reader = SlotReader(
-            self.connections.chain, self.connections.mailbox, is_committed=self.identity.is_committed_to_judge
+            self.connections.chain,
+            self.connections.mailbox,
+            is_committed=self.identity.is_committed_to_judge,
+            confirmations=self.identity.confirmations,
         )
         self.missed_phases = MissedPhases(self.connections.chain)
         self.spans = AgentSpans(self.identity.operator, self.tracer)
@@ -150,16 +156,26 @@ class NodeIO:
     async def check_cause(self, origin: ExecutionOrigin) -> bytes | Rejection | None:
         """Verify the event and the account that started the execution."""
         try:
-            if origin.release is None:
-                return await self._causes.check(origin)
-            chain, creator = await self._chain_for(origin.release), origin.release.creator
-            causes = self._creator_causes.get(creator)
-            if causes is None or causes.chain is not chain:
-                causes = self._create_cause_checks(chain)
-                self._creator_causes.put_most_recent(creator, causes)
-            return await causes.check(origin)
+            return await self._check_cause(origin)
         except ChainError as error:
             return Rejection(error.reason, error.detail)
+
+    async def refresh_stream(self, slot: ObservationSlot) -> None:
+        """Read the state of the slot's stream again if that is due. A failure is logged, and retried after a tick."""
+        try:
+            await self.reader.refresh_stream(slot, lambda newer: self._check_cause(origin_of(slot, newer)))
+        except ChainError as error:
+            self.refusals.record(error.reason, error.detail, slot=slot, advice=error.advice)
+
+    async def _check_cause(self, origin: ExecutionOrigin) -> bytes | Rejection | None:
+        if origin.release is None:
+            return await self._causes.check(origin)
+        chain, creator = await self._chain_for(origin.release), origin.release.creator
+        causes = self._creator_causes.get(creator)
+        if causes is None or causes.chain is not chain:
+            causes = self._create_cause_checks(chain)
+            self._creator_causes.put_most_recent(creator, causes)
+        return await causes.check(origin)
 
     def _create_cause_checks(self, chain: Chain) -> CauseChecks:
         initiators = self.connections.initiators
@@ -227,7 +243,11 @@ class NodeIO:
                     point = await read_point_of(
                         request.slot, snapshot, chain, met.held_since, identity.confirmations
                     )
-                count = self._stream_counts.get(request.slot.at_tick(Tick(0)), 0)
+                if point is not None and snapshot.phase.is_stream:
+                    point = replace(
+                        point, on_read=partial(self.reader.streams.record_chain_read, request.slot)
+                    )
+                count = partial(self._count_values_before, request.slot)
                 return await self.connections.handlers.run(
                     Invocation(request, snapshot, identity.operator, point, met.awaited, count)
                 )
@@ -262,13 +282,17 @@ class NodeIO:
         """Return the latest state recorded for this phase by `record_speculation_base`."""
         return self._speculation_bases.get((slot.execution_id, slot.phase_index))
 
-    def record_stream_count(self, series: ObservationSlot, count: int) -> None:
+    def record_stream_count(self, series: ObservationSlot, count: StreamCount) -> None:
         """Remember how many values a stream has certified.
 
         The count is kept only in memory. After a restart, the stream relies on the other operators' counts until this
         agent receives the next tick certificate.
         """
         self._stream_counts.put_most_recent(series, count)
+
+    def _count_values_before(self, slot: ObservationSlot) -> int:
+        count = self._stream_counts.get(slot.at_tick(Tick(0)))
+        return 0 if count is None else count.before(slot.tick)
 
     def attach_values(self, attestation: Attestation) -> Attestation:
         """Return the attestation with the values behind its root, if it is for a recent tick of a keyed stream."""
@@ -293,4 +317,6 @@ class NodeIO:
 
     def log_rejection(self, slot: ObservationSlot, rejection: Rejection) -> None:
         """Count and log a rejection."""
+        if rejection.reason is Reason.WRONG_PROPOSER:
+            self.reader.streams.refresh_soon(slot)  # The list of aggregators may have changed.
         self.refusals.record(rejection.reason, rejection.detail, slot=slot, advice=rejection.advice)

@@ -5,8 +5,8 @@ this is the block in which the attempt started. A CONDITIONAL phase uses the blo
 trigger that it waited for.
 """
 
-from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
 
 from agent.checks import ChainSnapshot
 from hourglass.certificate.slots import ContractKind, ObservationSlot
@@ -50,6 +50,8 @@ class ReadPoint:
     """Number of confirmations that the block needs before a handler reads it. Waiting keeps a reorg from giving
     operators different state.
     """
+    on_read: Callable[[], None] = field(default=lambda: None, compare=False)
+    """Called before each read."""
 
 
 def latest_read_point(chain: Chain, view: PhaseView) -> ReadPoint:

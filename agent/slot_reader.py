@@ -1,12 +1,12 @@
 """Reads a slot's state from the chain, and tracks how long the agent has seen the slot open."""
 
 import asyncio
-from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 
 from agent.checks import ChainSnapshot, check_tick
 from agent.releases.port import ReleaseId
+from agent.stream_snapshots import MAX_AGE_S, RETRY_S, StreamSnapshots
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.chain.port import Chain, PhaseView
@@ -16,8 +16,8 @@ from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode
-from hourglass.workflow.execution import PhaseStatus
-from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, InputsHash, Tick
+from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, InputsHash
 from hourglass.workflow.release import release_of
 from hourglass.workflow.tick_clock import TickClock
 
@@ -25,9 +25,9 @@ MAX_EXECUTIONS = 1_024
 """Maximum number of cached execution start times."""
 MAX_SLOTS = 4_096
 """Maximum number of open slots tracked. Matches the node's limit on duties."""
-SNAPSHOT_REUSE_S = 1.0
-"""Seconds for which the later steps of a stream's tick may reuse the first step's chain read. An RPC endpoint normally
-lags by at least this much anyway.
+LATE_TICK_S = 3.0
+"""Seconds after a tick's window in which its messages may still use the stream's known state. For a later message, only
+a new block can show whether the window is closed.
 """
 
 
@@ -43,6 +43,8 @@ class SlotReader:
     """True if the `committed_to_judge` setting is enabled. The reader then also fetches
     `ChainSnapshot.speculation_since`, which costs one RPC request per execution.
     """
+    confirmations: int = 0
+    streams: StreamSnapshots = field(default_factory=StreamSnapshots)
     _open_since: BoundedCache[ObservationSlot, float] = field(default_factory=lambda: BoundedCache(MAX_SLOTS))
     """The loop time at which the chain first showed each slot as open."""
     _triggered: BoundedCache[ObservationSlot, tuple[InputsHash, BlockNumber]] = field(
@@ -55,8 +57,6 @@ class SlotReader:
         default_factory=lambda: BoundedCache(MAX_EXECUTIONS)
     )
     """The start times of the latest executions with speculative phases."""
-    _streams: OrderedDict[ObservationSlot, tuple[ChainSnapshot, float]] = field(default_factory=OrderedDict)
-    """Each stream's latest snapshot and the loop time at which it was read, oldest first."""
 
     def evict_slot(self, slot: ObservationSlot) -> None:
         """Drop the cached state for a slot."""
@@ -70,7 +70,7 @@ class SlotReader:
 
         Args:
             slot: The phase attempt, tick or task.
-            follows_tick: True if the tick's first step has already run. A stream can then reuse that step's read.
+            follows_tick: True for a proposal or a tick certificate. No handler runs, so no new block is needed.
             certified: Unverified certificates of earlier phases. If submitting them would start this phase, the
                 phase's simulated state is returned. Otherwise they are ignored.
 
@@ -81,17 +81,67 @@ class SlotReader:
             speculative = await self._read_speculative_snapshot(slot, certified)
             if speculative is not None:
                 return speculative
-        snapshot = self._cached_stream_snapshot(slot) if follows_tick else None
+        snapshot = self._known_stream_snapshot(slot, follows_tick) if slot.tick or follows_tick else None
         if snapshot is None:
+            began = asyncio.get_running_loop().time()
             snapshot = await (
                 self._read_task(slot) if slot.kind is ContractKind.TASK else self._read_phase(slot)
             )
-            clock = self.tick_clock.now(self.chain.clock(), snapshot.view.as_of)
-        else:
-            # Another read may have seen a newer block meanwhile.
-            clock = self.tick_clock.now_from_last_head(self.chain.clock())
-        snapshot = replace(snapshot, clock=clock)
+            if self._is_running_stream(slot, snapshot):
+                self.streams.put(slot, snapshot, began)
+            else:
+                self.streams.drop(slot)
+            snapshot = replace(snapshot, clock=self.tick_clock.now(self.chain.clock(), snapshot.view.as_of))
         return replace(snapshot, open_for_s=self._seconds_since_slot_opened(slot, snapshot))
+
+    async def refresh_stream(
+        self, slot: ObservationSlot, check_cause: Callable[[ChainSnapshot], Awaitable[object]]
+    ) -> None:
+        """Read a stream's state again if that is due. Ticks use the earlier state meanwhile, and after a failure.
+
+        `check_cause` runs before the new state is used, so that ticks find its result cached. Raises ChainError.
+        """
+        known, loop = self.streams.get(slot), asyncio.get_running_loop()
+        if known is None or known.is_refreshing or (began := loop.time()) < known.refresh_at:
+            return
+        known.is_refreshing, known.refresh_at = True, began + RETRY_S
+        try:
+            snapshot = known.keep_cause(await self._read_phase(slot))
+            self.tick_clock.now(self.chain.clock(), snapshot.view.as_of)
+            if not self._is_running_stream(slot, snapshot):
+                self.streams.drop(slot)
+                return
+            await check_cause(snapshot)
+            if self.streams.get(slot) is known:
+                self.streams.put(slot, snapshot, began)
+        finally:
+            known.is_refreshing = False
+
+    def _known_stream_snapshot(self, slot: ObservationSlot, follows_tick: bool) -> ChainSnapshot | None:
+        """Return a stream's known state if it is recent enough for this message, and the tick is current."""
+        known = self.streams.get(slot)
+        if known is None or asyncio.get_running_loop().time() > known.read_at + MAX_AGE_S:
+            return None
+        if known.reads_chain and not follows_tick:
+            return None
+        # Another read may have seen a newer block meanwhile.
+        snapshot = replace(known.snapshot, clock=self.tick_clock.now_from_last_head(self.chain.clock()))
+        if not slot.tick:
+            return snapshot
+        is_current = (
+            check_tick(slot.tick, snapshot) is None
+            and snapshot.tick_time < snapshot.schedule.close_time(slot.tick) + LATE_TICK_S
+        )
+        return snapshot if is_current else None
+
+    def _is_running_stream(self, slot: ObservationSlot, snapshot: ChainSnapshot) -> bool:
+        view = snapshot.view
+        return (
+            snapshot.phase.is_stream
+            and _is_open(slot, view)
+            and view.execution_status is ExecutionStatus.RUNNING
+            and view.block >= view.started_block + self.confirmations
+        )
 
     async def _read_speculative_snapshot(
         self, slot: ObservationSlot, certified: Sequence[PhaseCertificate]
@@ -148,27 +198,19 @@ class SlotReader:
     async def _read_phase(self, slot: ObservationSlot) -> ChainSnapshot:
         view = await self.chain.phase(slot.execution_id, slot.phase_index)
         if view is None:
+            self.streams.drop(slot)
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         snapshot = await self._build_snapshot(slot, view)
         # Only pending phases are signed speculatively, so only the first attempt is affected.
         if self.is_committed and slot.tick == 0 and slot.attempt == 1:
             snapshot = replace(snapshot, speculation_since=await self._execution_start(slot.execution_id))
-        if slot.tick and slot.attempt == view.attempt and snapshot.phase.is_stream:
-            now = asyncio.get_running_loop().time()
-            self._streams[slot.at_tick(Tick(0))] = snapshot, now
-            self._streams.move_to_end(slot.at_tick(Tick(0)))
-            while next(iter(self._streams.values()))[1] < now - SNAPSHOT_REUSE_S:
-                self._streams.popitem(last=False)
         return snapshot
-
-    def _cached_stream_snapshot(self, slot: ObservationSlot) -> ChainSnapshot | None:
-        snapshot, read_at = self._streams.get(slot.at_tick(Tick(0)), (None, 0.0))
-        return snapshot if asyncio.get_running_loop().time() <= read_at + SNAPSHOT_REUSE_S else None
 
     async def _build_snapshot(self, slot: ObservationSlot, view: PhaseView) -> ChainSnapshot:
         table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
         workflow = await self.chain.workflow(view.workflow_id)
         if workflow is None or workflow.definition_hash != view.definition_hash:
+            self.streams.drop(slot)
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         phase = workflow.definition.phases[slot.phase_index]
         if phase.options.trigger_mode is TriggerMode.SOURCE:

@@ -7,16 +7,54 @@ produced, and earlier values need not be stored.
 
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import dataclass, field
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainTime, StakeWeight, Tick
 from hourglass.workflow.reducers import Weighed, stake_weighted_median
 from hourglass.workflow.series import TickSchedule, TickValue
-from hourglass.workflow.streams import MAX_STREAM_VALUE_BYTES, StreamFormat, StreamValue
+from hourglass.workflow.streams import MAX_STREAM_VALUE_BYTES, RETAINED_TICKS, StreamFormat, StreamValue
 
 WeightedObservation = tuple[bytes, StakeWeight]
 """An operator's encoded observation, and its stake."""
+
+
+@dataclass(slots=True)
+class StreamCount:
+    """A lower bound on a stream's number of values, from the verified certificates that one operator has seen.
+
+    The count in a certificate misses the ticks that were still in flight when it was observed. Counting each
+    certificate as well keeps that shortfall from accumulating.
+    """
+
+    _recent: dict[Tick, int] = field(default_factory=dict)
+    """The signed count of each recent certified tick."""
+    _settled_tick: int = 0
+    _settled_count: int = 0
+    """The number of values up to and including `_settled_tick`."""
+
+    def is_new(self, tick: Tick) -> bool:
+        """Return True if a certificate for this tick would add to the count."""
+        return tick > self._settled_tick and tick not in self._recent
+
+    def add(self, tick: Tick, signed_count: int) -> None:
+        """Count a certified tick. Certificates may arrive twice, or out of order."""
+        if self.is_new(tick):
+            self._recent[tick] = signed_count
+        if len(self._recent) > RETAINED_TICKS:
+            self._settled_tick = oldest = min(self._recent)
+            self._settled_count = max(self._settled_count + 1, self._recent.pop(oldest))
+
+    def before(self, tick: Tick) -> int:
+        """Return the number of values whose tick is lower than this one."""
+        if tick <= self._settled_tick:
+            return max(0, self._settled_count - (self._settled_tick - tick + 1))
+        count = self._settled_count
+        for earlier in sorted(self._recent):
+            if earlier < tick:
+                count = max(count + 1, self._recent[earlier])
+        return count
 
 
 def encode_stream_observation(

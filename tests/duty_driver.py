@@ -11,9 +11,11 @@ from agent.condition import ConditionMet
 from agent.duty import Duty, Response
 from agent.signer.port import SigningHistory
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
+from agent.stream_values import StreamCount
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Tick
 from messages.types import Attestation, Observation, Refusal
 
 ME = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE)
@@ -131,9 +133,9 @@ class Operator:
     def get_speculation_base(self, slot):
         return self.completed
 
-    def record_stream_count(self, series: ObservationSlot, count: int) -> None:
+    def record_stream_count(self, series: ObservationSlot, count: StreamCount) -> None:
         assert series == self.duty.slot
-        self.counted = count
+        self.counted = count.before(Tick(2**32))
 
     def attach_values(self, attestation: Attestation) -> Attestation:
         return attestation

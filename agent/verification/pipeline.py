@@ -226,9 +226,15 @@ def _execution_origin(
         return ExecutionOrigin(slot.kind, snapshot.execution_id, snapshot.head, snapshot.payload)
     # The rules have compared a request's payload with the inputs hash on the chain.
     payload = message.payload if isinstance(message, PhaseRequest) else None
-    head = snapshot.view.block, snapshot.view.as_of
+    return origin_of(slot, snapshot, payload)
+
+
+def origin_of(
+    slot: ObservationSlot, snapshot: ChainSnapshot, payload: bytes | None = None
+) -> ExecutionOrigin:
+    """Return the origin of a phase's execution. `payload` must have been verified against the snapshot."""
     return ExecutionOrigin(
-        slot.kind, slot.execution_id, head, payload, snapshot.phase.is_stream, snapshot.release
+        slot.kind, slot.execution_id, snapshot.cause_head, payload, snapshot.phase.is_stream, snapshot.release
     )
 
 

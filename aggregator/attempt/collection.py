@@ -34,6 +34,7 @@ from aggregator.attempt.events import (
     SignSeries,
 )
 from aggregator.attempt.pacing import GracePeriod, SlotTimers
+from aggregator.attempt.presence import StreamPresence
 from aggregator.attempt.rounds import LeaderRounds, RoundSchedule
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.tree_recovery import TreeRecovery
@@ -112,6 +113,8 @@ class ResponseCollector:
     agreement: AgreementMode
     rounds: RoundSchedule
     opened_at: float
+    presence: StreamPresence | None = None
+    """The operators that take part, if the slot is a tick of a stream with a stake threshold."""
     tally: Tally = field(init=False)
     timers: SlotTimers = field(init=False)
     _leader_rounds: LeaderRounds = field(init=False)
@@ -538,6 +541,8 @@ class ResponseCollector:
         if self.slot.tick:
             # Tick certificates stay off-chain, except when someone submits a stream's value.
             is_streamed = self._tick_schedule.keeps_latest
+            if self.presence is not None:
+                missing -= self.presence.signers.absent_at(self.slot.tick)
             return (
                 not is_streamed
                 or not missing
@@ -633,8 +638,10 @@ class ResponseCollector:
         """
         if not self._is_quorum(self.observed_weight):
             return False
-        everybody = len(self.observations) == len(self.terms.table.operators)
-        return everybody or self.timers.has_grace_period_expired(GracePeriod.LAST_OBSERVATIONS, now)
+        missing = self.terms.table.members - self.observations.keys()
+        if missing and self.presence is not None:
+            missing -= self.presence.observers.absent_at(self.slot.tick)
+        return not missing or self.timers.has_grace_period_expired(GracePeriod.LAST_OBSERVATIONS, now)
 
     def _is_round_used(self, round: Round) -> bool:
         """Return True if operators' signatures show that a proposal was already sent in this round.

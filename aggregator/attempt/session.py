@@ -51,6 +51,7 @@ from aggregator.attempt.events import (
     TimerFired,
     WakeAfter,
 )
+from aggregator.attempt.presence import Presence, StreamPresence
 from aggregator.attempt.rounds import RoundSchedule
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.ticks import TickResponses, TickTracker, summarize_responses
@@ -110,10 +111,14 @@ class PhaseSession:
     _reverted: int = 0
     """Number of transactions that passed simulation but reverted on-chain, each of which cost gas."""
     _was_submitted: bool = False
+    _presence: StreamPresence | None = None
 
     def __post_init__(self) -> None:
         if self.terms.plan.ticks:
             self.tick_tracker = TickTracker(self.terms)
+        if self.terms.phase.is_stream and self.terms.phase.consensus_threshold:
+            members = self.terms.table.members
+            self._presence = StreamPresence(Presence(members), Presence(members))
 
     def receive(self, event: Event, now: float) -> Effects:
         """Apply one event at event loop time `now`, and return the effects to execute."""
@@ -157,6 +162,8 @@ class PhaseSession:
         tick = tick_of(message.slot)
         if isinstance(message, Observation) and self._is_nearly_due(tick):
             self._open_tick(tick, now)
+        if tick and not isinstance(message, Refusal):
+            self._record_presence(message, tick)
         collection = self.collections.get(tick)
         if collection is None:
             return self._reject_unexpected_response(message)
@@ -173,6 +180,14 @@ class PhaseSession:
                 if member and tick == WHOLE_PHASE and message.reason_code == Reason.TICK_LEFT_OUT.code:
                     self._reopen_missed_ticks(now)
                 return collection.add_refusal(message)
+
+    def _record_presence(self, message: Observation | Attestation, tick: Tick) -> None:
+        if self._presence is None or self.tick_tracker is None:
+            return
+        # Otherwise an operator could be awaited in all future ticks, by naming the last one.
+        if tick <= self.tick_tracker.schedule.tick_at(self._tick_time + TOLERANCE_S):
+            seen = self._presence.observers if isinstance(message, Observation) else self._presence.signers
+            seen.record(message.operator, tick)
 
     def _reject_unexpected_response(self, message: Observation | Attestation | Refusal) -> Effects:
         """Reject a response for a slot that is not collecting responses.
@@ -386,7 +401,9 @@ class PhaseSession:
     ) -> None:
         if tick not in self.collections:
             slot = self.terms.slot.at_tick(tick)
-            self.collections[tick] = ResponseCollector(self.terms, self.pace, slot, agreement, rounds, now)
+            self.collections[tick] = ResponseCollector(
+                self.terms, self.pace, slot, agreement, rounds, now, self._presence if tick else None
+            )
 
     def _settle_ticks(self, now: float) -> Effects:
         """Abandon ticks that expired without quorum, and release the collectors of finished ticks."""

@@ -1,6 +1,6 @@
 """The work source for workflow phases, which builds execution state from `WorkflowStateMachine` events."""
 
-from collections.abc import Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -8,6 +8,7 @@ from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.sources.chain_cache import ChainCache
 from aggregator.sources.port import OpenWork
+from aggregator.sources.stream_hints import StreamHints
 from aggregator.sponsorship import Initiators, SponsorshipResolver
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.slots import ObservationSlot, phase_slot
@@ -59,6 +60,9 @@ class PhaseSource:
     initiators: Initiators | None = None
     causes: SponsorshipResolver = field(init=False)
     """Determines who sponsors each execution."""
+    _hints: StreamHints = field(default_factory=StreamHints)
+    _unread_before: BlockNumber = BlockNumber(0)
+    """The first block whose events are known, or 0 once no earlier block can have started an open attempt."""
     _workflows: dict[WorkflowId, RegisteredWorkflow] = field(default_factory=dict)
     _sequences: set[WorkflowId] = field(default_factory=set)
     """Workflows whose phases run strictly in sequence."""
@@ -86,6 +90,8 @@ class PhaseSource:
             names=self.history.names, max_ended=MAX_ENDED, max_packed_bytes=MAX_ENDED_BYTES
         )
         self.history.is_backfilled = False
+        self._unread_before = first
+        self._hints.clear()
         self.times = ChainCache(self._read_block_time)
         for started in before:
             try:
@@ -110,8 +116,33 @@ class PhaseSource:
             (logged.block, logged.event) for logged in earlier.events if isinstance(logged, LoggedEvent)
         ]
         self.history.add_backfilled(own_events)
+        self._unread_before = BlockNumber(0) if earlier.is_old else earlier.first
         if earlier.is_last and not self.history.unread:
             self.history.is_backfilled = True
+
+    def add_hint(self, operator: Address, slot: ObservationSlot) -> None:
+        """Note that an operator has responded to a tick of an attempt that has no session."""
+        is_ours = (slot.chain_id, slot.state_machine) == (self.chain.chain_id, self.chain.state_machine)
+        if self._unread_before and is_ours and slot.execution_id not in self.history.executions:
+            self._hints.add(operator, slot)
+
+    async def follow_hints(self, on_found: Callable[[], None]) -> None:
+        """Add the hinted attempts that are open on-chain and older than the known events. Runs until cancelled."""
+
+        async def check(slot: ObservationSlot) -> None:
+            first = self._unread_before
+            view = await self.chain.phase(slot.execution_id, slot.phase_index) if first else None
+            if view is None:
+                return
+            if view.block < first or self._unread_before > first:
+                # The attempt may have ended between the block of the view and the first known event.
+                raise ChainError(Reason.ENDPOINT_LAGS)
+            started = read_open_attempt(slot.execution_id, slot.phase_index, view)
+            if started is not None and view.started_block < self._unread_before:
+                self.history.add_open_attempt(view.started_block, started)
+                on_found()
+
+        await self._hints.check_all(check)
 
     def rewind(self, first_removed: BlockNumber) -> None:
         """Undo the events from block `first_removed` onward, and invalidate the affected caches."""

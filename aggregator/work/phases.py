@@ -7,7 +7,7 @@ delays its session until the nodes ahead of it in the leader rotation have had t
 
 import asyncio
 from collections import Counter, OrderedDict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Coroutine, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import takewhile
@@ -21,6 +21,7 @@ from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
 from aggregator.leader_rotation import SESSION_RETRY_POLICY, FailoverTracker, RetryState, retry_forever
 from aggregator.session_driver import ResponseEvent, SessionDependencies, SessionDriver
+from aggregator.sources.phases import PhaseSource
 from aggregator.sources.port import OpenWork, WorkSource
 from aggregator.work.base import Work
 from aggregator.work.speculation import SpeculativeExecutor
@@ -133,7 +134,16 @@ class PhaseWork(Work[OpenAttempt]):
     def add_backfilled(self, earlier: BackfillBatch[Any]) -> None:
         """Apply backfilled events, which may reveal more open attempts."""
         self.source.add_backfilled(earlier)
-        if earlier.events and self.chain_time is not None:
+        if earlier.events:
+            self._on_attempts_found()
+
+    def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
+        """Return the task that finds running streams before the backfill reaches their start."""
+        source = self.source
+        return (source.follow_hints(self._on_attempts_found),) if isinstance(source, PhaseSource) else ()
+
+    def _on_attempts_found(self) -> None:
+        if self.chain_time is not None:
             self._reconcile(self.chain_time)
 
     def rewind(self, first_removed: BlockNumber) -> None:
@@ -434,6 +444,8 @@ class PhaseWork(Work[OpenAttempt]):
                 log.exception("a session failed", execution=slot.execution_id.hex(), phase=slot.phase_index)
                 self._evict_closed_session(slot)
         elif slot not in self.attempts:
+            if response.message.slot.tick and isinstance(self.source, PhaseSource):
+                self.source.add_hint(response.message.operator, slot)
             return self.source.missing_session_reason(slot)
         return None
 

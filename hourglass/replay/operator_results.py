@@ -17,6 +17,7 @@ from agent.releases.port import ReleaseId
 from agent.series_checks import build_tick_scope
 from agent.signer.port import SigningHistory
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
+from agent.stream_values import StreamCount
 from agent.verification.pipeline import ExecutionOrigin, Message
 from hourglass.bls.curve import Backend
 from hourglass.bls.signatures import COEFFICIENT_BYTES
@@ -230,7 +231,7 @@ class ReplayIO:
         self.result = unsigned.result
         return unsigned.with_signature(self.me.operator, b"")
 
-    def record_stream_count(self, series: ObservationSlot, count: int) -> None:
+    def record_stream_count(self, series: ObservationSlot, count: StreamCount) -> None:
         """Do nothing, because a replay takes observations from the recording."""
 
     def attach_values(self, attestation: Attestation) -> Attestation:

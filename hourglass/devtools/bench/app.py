@@ -176,6 +176,17 @@ def stream(
         ),
     ] = None,
     operators: Annotated[int, typer.Option(min=3, max=25, help="Number of operators.")] = 5,
+    network_delay: Annotated[
+        str | None,
+        typer.Option(
+            metavar="MIN,MAX",
+            help="Round trips in ms between the bus and the nearest and farthest agent, such as 40,120. "
+            "Measures one stream on virtual time, and nothing else.",
+        ),
+    ] = None,
+    absent: Annotated[
+        int, typer.Option(min=0, help="With --network-delay, the number of operators that stop.")
+    ] = 1,
     output: Output = Format.table,
 ) -> None:
     """Measure the latency and cost of streams that produce one value per second, on a local network.
@@ -184,6 +195,22 @@ def stream(
     compared with a COORDINATION phase for the same value; the gas used by `StreamFeed.update`; and the memory of the
     nodes' Python objects during one long stream, simulated on virtual time.
     """
+    if network_delay is not None:
+        trips_s = sorted(trip_ms / 1_000 for trip_ms in _parse_int_list(network_delay))
+        if keys is not None or len(trips_s) > 2 or not 0 <= trips_s[0] <= trips_s[-1] <= 2:
+            raise typer.BadParameter(
+                "Expected one or two round trips of up to 2000 ms, without --keys.",
+                param_hint="--network-delay",
+            )
+        if 3 * absent >= operators:
+            raise typer.BadParameter(
+                f"With {absent} of {operators} operators absent, there is no quorum.", param_hint="--absent"
+            )
+        distant = _import_benchmark("stream_distance")
+        with show_progress("Streaming on virtual time"):
+            rows = distant.measure(distant.Distances((trips_s[0], trips_s[-1])), operators, absent, seconds)
+        print_rows(output, "Streams", rows)
+        return
     bench = _import_benchmark("stream")
     if keys is not None:
         sizes, room = _parse_int_list(keys), keys_that_fit(operators)

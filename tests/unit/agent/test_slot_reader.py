@@ -4,16 +4,20 @@ import asyncio
 from dataclasses import dataclass, replace
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import samples
 
 from agent.checks import Identity, check_confirmations
-from agent.slot_reader import SNAPSHOT_REUSE_S, SlotReader
+from agent.slot_reader import SlotReader
+from agent.stream_snapshots import CAUSE_REFRESH_S, MAX_AGE_S, REFRESH_S, UNFINALIZED_S
 from hourglass.chain.port import PhaseView
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import PhaseDefinition, PhaseOptions, TriggerMode
+from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, InputsHash, Tick
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.series import tick_schedule_of
 
 CAREFUL = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE, confirmations=6)
 TRIGGERED = samples.phase(PhaseType.CONDITIONAL, options=PhaseOptions(trigger_mode=TriggerMode.SOURCE))
@@ -59,24 +63,46 @@ async def test_what_a_trigger_has_fixed_is_worked_once_enough_blocks_stand_on_th
     assert await works(110, others) is False, "an endpoint that is behind"
 
 
-def test_the_steps_of_a_stream_s_tick_share_one_read_for_a_second() -> None:
-    async def reads_for(definition: PhaseDefinition) -> list[int]:
+def current_tick(chain: Endpoint) -> Any:
+    schedule = tick_schedule_of(chain.definition.metadata, chain.view.started_at, chain.view.deadline)
+    return samples.OBSERVATION_SLOT.at_tick(Tick(schedule.tick_at(chain.view.as_of)))
+
+
+def test_only_the_current_ticks_of_a_confirmed_stream_share_a_read() -> None:
+    async def reads_for(definition: PhaseDefinition, confirmations: int = 0) -> list[int]:
         chain = Endpoint(samples.view(PhaseType.CONTINUOUS), definition)
-        reader, counted = SlotReader(cast("Any", chain), None), []
-        for wait_s, tick, follows_tick in (
-            (0, 1, False),
-            (0.1, 1, True),
-            (0.1, 0, True),
-            (0, 2, False),
-            (SNAPSHOT_REUSE_S + 0.1, 2, True),
-        ):
+        reader, counted = SlotReader(cast("Any", chain), None, confirmations=confirmations), []
+        for wait_s, tick in ((0, 1), (REFRESH_S, 1), (0, 0), (0, 50), (MAX_AGE_S + 1, 1)):
             await asyncio.sleep(wait_s)
-            await reader.read(samples.OBSERVATION_SLOT.at_tick(Tick(tick)), follows_tick)
+            await reader.read(samples.OBSERVATION_SLOT.at_tick(Tick(tick)))
             counted.append(chain.reads)
         return counted
 
-    assert run_simulated(lambda: reads_for(samples.streaming()), 0) == [1, 1, 1, 2, 3]
+    assert run_simulated(lambda: reads_for(samples.streaming()), 0) == [1, 1, 2, 3, 4]
+    assert run_simulated(lambda: reads_for(samples.streaming(), 10**6), 0) == [1, 2, 3, 4, 5]
     assert run_simulated(lambda: reads_for(samples.continuous()), 0) == [1, 2, 3, 4, 5]
+
+
+def test_a_refresh_repeats_the_cause_check_while_the_start_is_recent_and_then_rarely() -> None:
+    async def main() -> None:
+        chain, check = Endpoint(samples.view(PhaseType.CONTINUOUS), samples.streaming()), AsyncMock()
+        reader, began = SlotReader(cast("Any", chain), None), chain.view.started_at
+        await reader.read(current_tick(chain))
+        checked = []
+        ages = [100, UNFINALIZED_S, UNFINALIZED_S + 100, UNFINALIZED_S + CAUSE_REFRESH_S]
+        for age_s in ages:
+            await asyncio.sleep(REFRESH_S + 1)
+            chain.view = replace(chain.view, as_of=began + age_s)
+            await reader.refresh_stream(samples.OBSERVATION_SLOT, check)
+            checked.append(check.call_args.args[0].cause_head[1] - began)
+        assert checked == [ages[0], ages[1], ages[1], ages[3]]
+
+        await asyncio.sleep(REFRESH_S + 1)
+        chain.view = replace(chain.view, execution_status=ExecutionStatus.CANCELLED)
+        await reader.refresh_stream(samples.OBSERVATION_SLOT, check)
+        assert reader.streams.get(samples.OBSERVATION_SLOT) is None
+
+    run_simulated(main, 0)
 
 
 async def test_a_shared_read_does_not_set_the_time_of_ticks_back() -> None:
@@ -85,4 +111,4 @@ async def test_a_shared_read_does_not_set_the_time_of_ticks_back() -> None:
     await reader.read(tick)
     chain.view = replace(chain.view, as_of=chain.view.as_of + 100)
     await reader.read(samples.OBSERVATION_SLOT)
-    assert (await reader.read(tick, follows_tick=True)).tick_time == chain.view.as_of
+    assert (await reader.read(samples.OBSERVATION_SLOT, follows_tick=True)).tick_time == chain.view.as_of

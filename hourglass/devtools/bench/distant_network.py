@@ -1,0 +1,222 @@
+"""Runs production nodes with one stream on virtual time, with network delays between them.
+
+Computing takes no virtual time, so the results show only the protocol's round trips and waits, whatever the machine.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+
+from agent import node as agent_node
+from agent.handlers import Handlers
+from agent.node_io import Connections
+from agent.signer.signer import OperatorKeys, Signer
+from aggregator import node as aggregator_node
+from aggregator.streams import ProvenStreamValue, StreamKey
+from hourglass.bls.signatures import default_backend
+from hourglass.certificate.digests import definition_hash
+from hourglass.chain.calls import Account, ExecuteWorkflow, RegisterWorkflow
+from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
+from hourglass.devtools.bench.memory import AcceptAllBackend
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.testing.direct_performer import DirectPerformer
+from hourglass.testing.fakes.bus import Link, MemoryBus, MemoryHub
+from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
+from hourglass.testing.fakes.chain.rules import StateMachineSettings
+from hourglass.testing.fakes.journal import MemoryJournal
+from hourglass.testing.memory_settings import (
+    agent_settings,
+    aggregator_settings,
+    memory_chain_settings,
+    operator_table_rows,
+)
+from hourglass.testing.node_files import new_account, operator_keys
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.context import Context
+from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
+
+BLOCK_S = 12
+WARM_UP_S = BLOCK_S + 7
+CACHED_METHODS = frozenset({"workflow", "operator_table"})
+"""The real chain client requests these only once."""
+
+
+@dataclass(frozen=True, slots=True)
+class Distances:
+    """The round-trip times of a network, in seconds."""
+
+    agents_s: tuple[float, float] = (0.04, 0.12)
+    """Between the bus and the nearest and farthest agent. The other agents are spread evenly between them."""
+    aggregator_s: float = 0.03
+    endpoint_s: float = 0.08
+    source_s: float = 0.0
+    """The time that the handler takes."""
+
+
+@dataclass(slots=True)
+class DistantBus(MemoryBus):
+    """A bus client whose messages and acknowledgements also take time on their way to the server and back."""
+
+    async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
+        """Publish a message after the link's delay, and return after the same delay again."""
+        await asyncio.sleep(self.link.delay_s[0])
+        await MemoryBus.publish(self, subject, data, traceparent)
+        await asyncio.sleep(self.link.delay_s[0])
+
+
+@dataclass(slots=True)
+class DistantChain(CountingChain):
+    """One node's RPC endpoint, which can be down."""
+
+    epoch: float = 0.0
+    """The Unix time that corresponds to event loop time 0."""
+    is_down: bool = False
+
+    def clock(self) -> float:
+        """Return the current Unix time."""
+        return self.epoch + asyncio.get_running_loop().time()
+
+    async def _count_and_delay(self, method: str) -> None:
+        if method not in CACHED_METHODS:
+            await CountingChain._count_and_delay(self, method)
+            if self.is_down:
+                raise ChainError(Reason.CHAIN_UNREACHABLE)
+
+
+@dataclass(frozen=True, slots=True)
+class DistantNode:
+    """A running agent or aggregator."""
+
+    chain: DistantChain
+    task: asyncio.Task[None]
+
+    async def stop(self) -> None:
+        """Kill the node."""
+        self.task.cancel()
+        await asyncio.gather(self.task, return_exceptions=True)
+
+
+@dataclass(slots=True)
+class DistantNetwork:
+    """Agents with equal stakes and one aggregator."""
+
+    ledger: LongLedger
+    distances: Distances
+    admin: Account
+    submitter: Account
+    epoch: float
+    hub: MemoryHub = field(default_factory=MemoryHub)
+    agents: list[DistantNode] = field(default_factory=list)
+    aggregator: DistantNode = field(init=False)
+    latencies_ms: dict[int, float] = field(default_factory=dict)
+    """For each value's timestamp, the time until the aggregator had its proof."""
+    count: int = 0
+    """The signed count of the latest value."""
+
+    @property
+    def now(self) -> float:
+        """The current Unix time."""
+        return self.epoch + asyncio.get_running_loop().time()
+
+    async def measure(self, seconds: int) -> list[float]:
+        """Wait for the values that are due in the next `seconds`, and return the latencies of those that arrived."""
+        first = int(self.now) + 1
+        await asyncio.sleep(seconds + 3)
+        return [self.latencies_ms[due] for due in range(first, first + seconds) if due in self.latencies_ms]
+
+    def start_aggregator(self, max_block_range: int = 10_000) -> None:
+        """Start the aggregator, with an endpoint that limits log queries to this many blocks."""
+        chain = self._endpoint()
+        chain.max_block_range = max_block_range
+        running = aggregator_node.run(
+            aggregator_settings(memory_chain_settings(chain.chain_id, chain.state_machine)),
+            chain,
+            self._bus(self.distances.aggregator_s),
+            self.submitter,
+            self._follow,
+            aggregator_node.Contracts(get_execution_number=MemoryDeliveries(chain).get_execution_number),
+        )
+        self.aggregator = DistantNode(chain, asyncio.create_task(running))
+
+    def start_agent(self, keys: OperatorKeys, served: Workflow, round_trip_s: float) -> None:
+        """Start an operator's agent with an empty journal."""
+        chain, signer = self._endpoint(), Signer(MemoryJournal(), keys)
+        signer.record_heartbeat(self.ledger.head.timestamp)
+        config = agent_settings(memory_chain_settings(chain.chain_id, chain.state_machine), keys.bls)
+        performer = DirectPerformer({definition_hash(served.compile()): served})
+        connections = Connections(
+            chain, self._bus(round_trip_s), signer, Handlers(performer, config.handler_timeout_s)
+        )
+        self.agents.append(DistantNode(chain, asyncio.create_task(agent_node.run(config, connections))))
+
+    async def mine(self) -> None:
+        """Mine a block every BLOCK_S until cancelled."""
+        while True:
+            await asyncio.sleep(self.ledger.head.timestamp + BLOCK_S - self.now)
+            self.ledger.mine(BLOCK_S)
+
+    def _endpoint(self) -> DistantChain:
+        return DistantChain(self.ledger, latency_s=self.distances.endpoint_s, epoch=self.epoch)
+
+    def _bus(self, round_trip_s: float) -> DistantBus:
+        return DistantBus(self.hub, link=Link(delay_s=(round_trip_s / 2, round_trip_s / 2)))
+
+    def _follow(self, node: aggregator_node.AggregatorNode) -> None:
+        assert node.edges.streams is not None
+        node.edges.streams.certified.connect(self._record)
+
+    def _record(self, _key: StreamKey, value: ProvenStreamValue) -> None:
+        self.latencies_ms.setdefault(value.time, 1_000 * (self.now - value.time))
+        self.count = value.proof.signed.count
+
+
+def ticker_workflow(source_s: float) -> Workflow:
+    """Return a workflow with a stream whose handler takes this long."""
+    ticker = Workflow("bench-distance")
+
+    @ticker.continuous(operator_set=1, threshold="66.67%", timeout="7d", interval="1s", keep="latest")
+    async def price(ctx: Context) -> int:
+        await asyncio.sleep(source_s)
+        return 500_100
+
+    return ticker
+
+
+@asynccontextmanager
+async def run_distant_network(
+    distances: Distances, operators: int, age_s: int = 0, served: Workflow | None = None
+) -> AsyncIterator[DistantNetwork]:
+    """Start a network, and wait until its stream produces values. The stream's execution began `age_s` earlier."""
+    served = served or ticker_workflow(distances.source_s)
+    admin, submitter = new_account(), new_account()
+    machine, avs = Address(b"\xaa" * 20), Address(b"\xbb" * 20)
+    settings = StateMachineSettings(
+        ChainId(31_337), machine, avs, admin.address, AcceptAllBackend(default_backend())
+    )
+    ledger, operator_set = LongLedger(settings, (submitter.address,), auto_mine=False), OperatorSetId(avs, 1)
+    keys = [operator_keys(new_account(), [operator_set], ()) for _ in range(operators)]
+    ledger.publish_table(operator_set, operator_table_rows(operator_set, [100] * operators, keys))
+    ledger.send(RegisterWorkflow(served.compile()), admin)
+    ledger.mine()
+    (workflow,) = ledger.latest_block.state.workflows
+    ledger.send(ExecuteWorkflow(workflow, b""), admin)
+    if age_s:
+        ledger.mine()
+        ledger.skip_empty_blocks(age_s // BLOCK_S, BLOCK_S)
+    epoch = ledger.head.timestamp - asyncio.get_running_loop().time()
+    network = DistantNetwork(ledger, distances, admin, submitter, epoch)
+    network.start_aggregator()
+    nearest_s, farthest_s = distances.agents_s
+    for number, own in enumerate(keys):
+        network.start_agent(own, served, nearest_s + (farthest_s - nearest_s) * number / (operators - 1))
+    mining = asyncio.create_task(network.mine())
+    try:
+        await asyncio.sleep(WARM_UP_S + 0.5)
+        yield network
+    finally:
+        mining.cancel()
+        await asyncio.gather(
+            mining, *(node.stop() for node in (*network.agents, network.aggregator)), return_exceptions=True
+        )

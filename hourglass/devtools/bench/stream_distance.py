@@ -1,0 +1,89 @@
+"""Measures a stream whose nodes are far apart: latency, RPC requests, outages and restarts. Uses virtual time."""
+
+import asyncio
+import logging
+import statistics
+from dataclasses import replace
+from typing import Any
+
+from hourglass.chain.quorum_limits import DAY_S
+from hourglass.cli.common.log_setup import set_up_logs
+from hourglass.devtools.bench.distant_network import Distances, DistantNetwork, run_distant_network
+from hourglass.testing.virtual_time import run_simulated
+
+SETTLE_S = 3
+"""Time for the aggregator to notice that an operator is absent."""
+OUTAGE_S = 70
+AGE_DAYS, LOG_RANGE, DOWN_S = 6, 10, 5
+RESTART_TIMEOUT_S = 600
+SLOW_SOURCE_S = 0.9
+
+
+def measure(distances: Distances, operators: int, absent: int, seconds: int) -> list[dict[str, Any]]:
+    """Return one row per measurement. `absent` agents are stopped for the second latency measurement."""
+    set_up_logs(logging.ERROR)
+    rows = run_simulated(lambda: _measure(distances, operators, absent, seconds), 0)
+    return [{"": label, "result": result} for label, result in rows]
+
+
+async def _measure(distances: Distances, operators: int, absent: int, seconds: int) -> list[tuple[str, str]]:
+    async with run_distant_network(distances, operators) as network:
+        rows = [("due time to proof", _describe(await network.measure(seconds), seconds))]
+        if absent:
+            await stop_nearest_agents(network, absent)
+            rows.append((f"the same, {absent} absent", _describe(await network.measure(seconds), seconds)))
+        requests = await count_daily_requests(network, seconds)
+        rows.append(("RPC requests that the stream adds to an agent", f"{requests:,} a day"))
+        rows.append(("values continue with every endpoint down", f"{await survive_outage(network)} s"))
+    async with run_distant_network(replace(distances, source_s=SLOW_SOURCE_S), operators) as network:
+        await network.measure(seconds)
+        counted = f"{network.count} of {len(network.latencies_ms)} values"
+        rows.append((f"signed count, with a handler that takes {SLOW_SOURCE_S} s", counted))
+    async with run_distant_network(distances, operators, AGE_DAYS * DAY_S) as network:
+        label = f"first value after a restart, at {AGE_DAYS} days with {LOG_RANGE}-block log ranges"
+        rows.append((label, f"{await restart_aggregator(network):.1f} s"))
+    return rows
+
+
+async def stop_nearest_agents(network: DistantNetwork, number: int) -> None:
+    """Stop the agents whose absence hurts most: the others then wait for the farthest."""
+    for agent in network.agents[:number]:
+        await agent.stop()
+    await asyncio.sleep(SETTLE_S)
+
+
+async def count_daily_requests(network: DistantNetwork, seconds: int) -> int:
+    """Return an agent's RPC requests per day, except the reads of the head block that an idle agent also makes."""
+    counts = network.agents[-1].chain.request_counts
+    counts.clear()
+    await asyncio.sleep(seconds)
+    return (counts.total() - counts["head"]) * DAY_S // seconds
+
+
+async def survive_outage(network: DistantNetwork) -> int:
+    """Take all endpoints down for OUTAGE_S, and return the number of values that were certified meanwhile."""
+    nodes = (*network.agents, network.aggregator)
+    for node in nodes:
+        node.chain.is_down = True
+    values = len(await network.measure(OUTAGE_S))
+    for node in nodes:
+        node.chain.is_down = False
+    return values
+
+
+async def restart_aggregator(network: DistantNetwork) -> float:
+    """Kill the aggregator, start it again, and return the seconds until it has a value that was due after its start."""
+    await network.aggregator.stop()
+    await asyncio.sleep(DOWN_S)
+    began = network.now
+    network.start_aggregator(LOG_RANGE)
+    while max(network.latencies_ms, default=0) < began and network.now < began + RESTART_TIMEOUT_S:
+        await asyncio.sleep(0.1)
+    return network.now - began
+
+
+def _describe(latencies_ms: list[float], ticks: int) -> str:
+    if not latencies_ms:
+        return "no values"
+    median, missed = statistics.median(latencies_ms), ticks - len(latencies_ms)
+    return f"median {median:.0f} ms, maximum {max(latencies_ms):.0f} ms, {missed} missed"

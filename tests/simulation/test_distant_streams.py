@@ -1,0 +1,110 @@
+"""A stream whose nodes are far apart keeps its pace, and depends little on RPC endpoints. Runs on virtual time."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from agent.stream_snapshots import REFRESH_S
+from hourglass.chain.calls import CancelExecution
+from hourglass.devtools.bench import stream_distance as steps
+from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, DistantNetwork, run_distant_network
+from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.context import Context
+from hourglass.workflow.tick_clock import LEAD_S
+from messages.subjects import RESPONSES
+from messages.types import Observation
+from messages.wire import decode
+
+FAR = Distances()
+
+
+def run(script: Callable[[DistantNetwork], Awaitable[None]], far: Distances = FAR, **terms: Any) -> None:
+    async def main() -> None:
+        async with run_distant_network(far, 4, **terms) as network:
+            await script(network)
+
+    run_simulated(main, 0)
+
+
+def observed_ticks(network: DistantNetwork) -> list[int]:
+    messages = (decode(stored.data) for stored in network.hub.streams[RESPONSES.name].messages)
+    return [message.slot.tick for message in messages if isinstance(message, Observation)]
+
+
+def test_a_tick_takes_three_hops_with_or_without_an_absent_operator() -> None:
+    async def script(network: DistantNetwork) -> None:
+        present = await network.measure(10)
+        await steps.stop_nearest_agents(network, 1)
+        absent = await network.measure(10)
+        assert len(present) == len(absent) == 10
+        assert 225 <= min(present) <= max(present) <= 240, "three hops of 75 ms, all after the timestamp"
+        assert max(absent) <= max(present) + 20
+        assert 0 < await steps.count_daily_requests(network, 30) <= 8_000
+
+    run(script)
+
+
+def test_a_stream_survives_an_outage_of_all_endpoints_for_a_bounded_time() -> None:
+    async def script(network: DistantNetwork) -> None:
+        assert 30 <= await steps.survive_outage(network) <= LEAD_S
+        await asyncio.sleep(20)
+        assert len(await network.measure(5)) == 5
+
+    run(script)
+
+
+def test_agents_notice_a_cancellation_without_an_aggregator() -> None:
+    async def script(network: DistantNetwork) -> None:
+        await network.aggregator.stop()
+        (execution,) = network.ledger.latest_block.state.executions
+        network.ledger.send(CancelExecution(execution), network.admin)
+        await asyncio.sleep(network.ledger.head.timestamp + BLOCK_S - network.now)
+        last = max(observed_ticks(network))
+        await asyncio.sleep(2 * REFRESH_S)
+        assert max(observed_ticks(network)) <= last + REFRESH_S + 2
+
+    run(script)
+
+
+def test_a_handler_that_reads_the_chain_gets_the_latest_block() -> None:
+    workflow, ages = Workflow("reader"), []
+
+    @workflow.continuous(operator_set=1, threshold="66.67%", timeout="1d", interval="1s", keep="latest")
+    async def balance(ctx: Context) -> int:
+        ages.append(ctx.deadline - ctx.chain.time)
+        return await ctx.chain.balance(ctx.operator)
+
+    async def script(network: DistantNetwork) -> None:
+        ages.clear()
+        assert len(await network.measure(20)) == 20
+        assert max(ages) <= BLOCK_S + 1
+
+    run(script, served=workflow)
+
+
+def test_count_includes_every_value_when_the_handler_is_slow() -> None:
+    async def script(network: DistantNetwork) -> None:
+        assert min(await network.measure(10)) > 1_000
+        assert network.count == len(network.latencies_ms)
+
+    run(script, Distances(source_s=0.9))
+
+
+def test_count_lacks_only_the_ticks_in_flight_when_the_network_is_slow() -> None:
+    async def script(network: DistantNetwork) -> None:
+        assert min(await network.measure(10)) > 1_000
+        assert len(network.latencies_ms) - 1 <= network.count <= len(network.latencies_ms)
+
+    run(script, Distances(agents_s=(0.7, 0.7)))
+
+
+def test_a_restarted_aggregator_finds_an_old_stream_without_its_events() -> None:
+    async def script(network: DistantNetwork) -> None:
+        assert await steps.restart_aggregator(network) < 3
+        (execution,) = network.ledger.latest_block.state.executions
+        network.ledger.send(CancelExecution(execution), network.admin)
+        await asyncio.sleep(BLOCK_S + 2)
+        assert await network.measure(3) == [], "the end of a stream that was found this way is noticed"
+
+    run(script, age_s=6 * 86_400)
