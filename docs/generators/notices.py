@@ -4,6 +4,18 @@ The error reference uses an entry from this module only if the error's source ha
 """
 
 OPEN_ZEPPELIN = {
+    "SafeCastOverflowedUintDowncast(uint8 bits, uint256 value)": "An amount does not fit in its storage field.",
+    "TimelockInvalidOperationLength(uint256 targets, uint256 payloads, uint256 values)": (
+        "The lists of a timelock batch differ in length."
+    ),
+    "TimelockInsufficientDelay(uint256 delay, uint256 minDelay)": (
+        "The operation's delay is shorter than the timelock's minimum."
+    ),
+    "TimelockUnexpectedOperationState(bytes32 operationId, bytes32 expectedStates)": (
+        "The operation is already scheduled, not yet due, or done. `hourglass admin operations` shows its state."
+    ),
+    "TimelockUnexecutedPredecessor(bytes32 predecessorId)": "An earlier operation must be executed first.",
+    "TimelockUnauthorizedCaller(address caller)": "Only the timelock itself can change its delay.",
     "AccessControlUnauthorizedAccount(address account, bytes32 neededRole)": (
         "The caller does not have the required role. Ask the contract's admin to grant the role."
     ),

@@ -604,6 +604,11 @@ components:
                 allOf:
                 - $ref: '#/components/schemas/signature'
                 description: 'The unverified signature: a 64-byte G1 point for BN254, or 65 bytes for ECDSA.'
+              values:
+                allOf:
+                - $ref: '#/components/schemas/keyed_values'
+                description: The keys, values and confidences behind the root of a keyed stream's tick. They are
+                  unsigned, and are attached only for a request that names the operator.
     refusal:
       name: refusal
       title: Refusal
@@ -687,11 +692,18 @@ components:
       format: binary
       minLength: 0
       maxLength: 131072
+    keyed_values:
+      oneOf:
+      - type: string
+        format: binary
+        minLength: 0
+        maxLength: 130004
+      - type: 'null'
     observed:
       type: string
       format: binary
       minLength: 0
-      maxLength: 16384
+      maxLength: 114017
     ecdsa_signature:
       type: string
       format: binary
