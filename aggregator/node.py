@@ -10,7 +10,7 @@ aggregators or the next run pick up the rest. The caller owns the bus and chain 
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -38,6 +38,7 @@ from aggregator.sources.phases import PhaseSource
 from aggregator.sources.tasks import TaskResultSender, TaskSource
 from aggregator.sponsorship import Initiators
 from aggregator.status_report import NodeReport
+from aggregator.stream_tables import StreamTables
 from aggregator.streams import SequenceNumberReader, Streams
 from aggregator.tracing import AggregatorSpans
 from aggregator.work.phases import PhaseWork
@@ -52,6 +53,7 @@ from hourglass.chain.calls import SigningAccount
 from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.past_events import AllEvents, EventContract
 from hourglass.chain.port import Block, Chain
+from hourglass.chain.tables.acceptance import TableCheck
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.monitoring.alerts.watch import send_alerts
@@ -60,7 +62,7 @@ from hourglass.monitoring.readiness import NodeDependencies, Readiness, Readines
 from hourglass.monitoring.tracing import Tracer
 from hourglass.monitoring.tracing_setup import open_tracer
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, BlockNumber
+from hourglass.workflow.identifiers import Address, BlockNumber, ChainId
 from messages.subjects import STREAMS
 
 GAS_COST_TTL_S = 10.0
@@ -93,6 +95,8 @@ class Contracts:
 
     Proofs of stream values need this number. If None, streams still run, but the API serves no proofs.
     """
+    table_checks: Mapping[ChainId, TableCheck] = field(default_factory=dict)
+    """For each chain, starting with the source chain, a function that checks a stream's operator table."""
 
 
 async def run(
@@ -177,7 +181,7 @@ def _build_node(
     source = PhaseSource(chain, turns, initiators=contracts.initiators)
     order = SendingOrder(metrics.instrument_send(sender.send), source.causes.classify_sponsor)
     speculation = SpeculativeExecutor(source, order.send_urgent, forecast.emit)
-    streams = Streams(chain, contracts.get_execution_number)
+    streams = Streams(chain, contracts.get_execution_number, StreamTables(contracts.table_checks))
     edges = SessionDependencies(
         bus,
         speculation.submit,
@@ -328,6 +332,8 @@ class AggregatorNode:
                 main_group.create_task(self.answers.receive_all(), name="answers"),
                 *(main_group.create_task(job.run(group), name=job.name) for job in self.jobs),
             )
+            if (streams := self.edges.streams) is not None and streams.tables.checks:
+                self.main_tasks += (main_group.create_task(streams.tables.run(), name="stream tables"),)
             if self.conflicts is not None:
                 self.main_tasks += (main_group.create_task(self.conflicts.run(), name="conflicts"),)
             log.info("aggregator up", address=str(self.turns.me), api_port=self.port)

@@ -13,15 +13,17 @@ import structlog
 from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptContext
 from aggregator.signals import Signal
+from aggregator.stream_tables import StreamTables
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.port import Chain
+from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.transactions.measured_gas import max_certificate_gas
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.feed_updates import UpdateRule
-from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, PhaseIndex, WorkflowId
 from hourglass.workflow.keyed.keys import parse_chosen_keys
 from hourglass.workflow.keyed.tree import KeyedTree, values_to_json
 from hourglass.workflow.series import decode_continuous_metadata
@@ -110,6 +112,14 @@ class _ExecutionStart:
     initiator: Address
 
 
+@dataclass(frozen=True, slots=True)
+class _ChainView:
+    """The values that were chosen for one chain."""
+
+    certified: Signal[[StreamKey, ProvenStreamValue]] = field(default_factory=Signal)
+    times: BoundedCache[StreamKey, int] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
+
+
 @dataclass(slots=True)
 class Streams:
     """The latest value of each stream on this node. Use it only from the event loop."""
@@ -120,21 +130,29 @@ class Streams:
 
     Proofs of stream values need this number. If None, no values are published.
     """
+    tables: StreamTables = field(default_factory=StreamTables)
     latest: BoundedCache[StreamKey, ProvenStreamValue] = field(
         default_factory=lambda: BoundedCache(MAX_STREAMS)
     )
     closed: bool = False
     """True once the node is shutting down and subscribers should exit."""
     certified: Signal[[StreamKey, ProvenStreamValue]] = field(default_factory=Signal)
-    """A signal that is emitted for each newly certified stream value."""
+    """A signal that is emitted for each newly certified stream value. Of overlapping executions, it prefers the one
+    whose table the most chains accept.
+    """
     attested: Signal[[AttemptContext, Attestation]] = field(default_factory=Signal)
     """A signal that is emitted for each unverified attestation of a stream's tick, also after its certificate."""
     decided: Signal[[AttemptContext, Decision]] = field(default_factory=Signal)
     """A signal that is emitted for each certified tick of any stream, even if its value is not published."""
+    _views: dict[ChainId, _ChainView] = field(default_factory=dict)
     _starts: BoundedCache[ExecutionId, _ExecutionStart] = field(
         default_factory=lambda: BoundedCache(MAX_STREAMS)
     )
     _waiting: dict[StreamKey, set[asyncio.Future[None]]] = field(default_factory=dict)
+
+    def certified_for(self, chain_id: ChainId) -> Signal[[StreamKey, ProvenStreamValue]]:
+        """Return a signal like `certified`, which prefers the execution whose table this chain accepts."""
+        return self._views.setdefault(chain_id, _ChainView()).certified
 
     async def publish(self, terms: AttemptContext, decision: Decision, tree: KeyedTree | None = None) -> None:
         """Build the proof for a certified value and publish it. The value is skipped if a required chain read fails."""
@@ -159,18 +177,24 @@ class Streams:
             tree=tree,
         )
         key = start.workflow_id, slot.phase_index, keccak(terms.payload)
+        plan = decode_continuous_metadata(terms.phase.metadata)
+        new = ProvenStreamValue(
+            slot.execution_id,
+            terms.phase.name,
+            proof,
+            start.creator,
+            plan.interval_s,
+            plan.deliver_when,
+            max_certificate_gas(decision.certificate, len(terms.table.operators)),
+        )
+        table = TableId(terms.operator_set, terms.started.reference_timestamp)
+        self.tables.record_value(key, table, new.time, plan.interval_s)
+        for chain_id, view in self._views.items():
+            if view.times.get(key, 0) < new.time and self.tables.is_preferred(key, table, chain_id):
+                view.times.put_most_recent(key, new.time)
+                view.certified.emit(key, new)
         before = self.latest.get(key)
-        if before is None or before.time < proof.signed.time:
-            plan = decode_continuous_metadata(terms.phase.metadata)
-            new = ProvenStreamValue(
-                slot.execution_id,
-                terms.phase.name,
-                proof,
-                start.creator,
-                plan.interval_s,
-                plan.deliver_when,
-                max_certificate_gas(decision.certificate, len(terms.table.operators)),
-            )
+        if (before is None or before.time < new.time) and self.tables.is_preferred(key, table):
             self.latest.put_most_recent(key, new)
             self._notify(key)
             self.certified.emit(key, new)

@@ -29,7 +29,7 @@ async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> 
     from hourglass.certificate.operator_set_checks import OperatorSetState
 
     contract = load_contract("OperatorTable")
-    verifier, newest, is_ecdsa = await _latest_table_info(chain, operator_set)
+    verifier, newest, is_ecdsa = await latest_table_info(chain, operator_set)
     keys_end = await read_bn254_cutoff(chain) if newest and not is_ecdsa else None
     (staleness_s,) = await chain.view(contract, verifier, "maxOperatorTableStaleness", operator_set)
     if not newest:
@@ -55,7 +55,7 @@ async def require_valid_tables(chain: "EvmChain", workflow: "RegisteredWorkflow"
     The state machine does not check this, so it would start a phase that can never be certified.
     """
     for operator_set in {workflow.operator_set(phase) for phase in workflow.definition.first_phases}:
-        verifier, newest, _ = await _latest_table_info(chain, operator_set)
+        verifier, newest, _ = await latest_table_info(chain, operator_set)
         timestamp = ReferenceTimestamp(newest)
         if newest and await root_is_disabled(chain, verifier, timestamp):
             raise ChainError(
@@ -82,7 +82,7 @@ async def max_table_age(chain: "EvmChain") -> int | None:
     return int(age_s)
 
 
-async def _latest_table_info(chain: "EvmChain", operator_set: OperatorSetId) -> tuple[Address, int, bool]:
+async def latest_table_info(chain: "EvmChain", operator_set: OperatorSetId) -> tuple[Address, int, bool]:
     """Return the set's verifier, the timestamp of its latest table (0 if none), and whether it uses ECDSA keys."""
     (bn254,) = await chain.view(chain.machine, chain.state_machine, "verifier")
     if newest := await _latest_timestamp(chain, bn254, operator_set):

@@ -4,7 +4,7 @@ Computing takes no virtual time, so the results show only the protocol's round t
 """
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
@@ -13,10 +13,11 @@ from agent.handlers import Handlers
 from agent.node_io import Connections
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
-from aggregator.streams import ProvenStreamValue, StreamKey
+from aggregator.streams import ProvenStreamValue, StreamKey, Streams
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account, ExecuteWorkflow, RegisterWorkflow
+from hourglass.chain.tables.acceptance import TableCheck
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
 from hourglass.devtools.bench.memory import AcceptAllBackend
 from hourglass.errors import ChainError
@@ -107,9 +108,11 @@ class DistantNetwork:
     admin: Account
     submitter: Account
     epoch: float
+    table_checks: Mapping[ChainId, TableCheck]
     hub: MemoryHub = field(default_factory=MemoryHub)
     agents: list[DistantNode] = field(default_factory=list)
     aggregator: DistantNode = field(init=False)
+    streams: Streams = field(init=False)
     latencies_ms: dict[int, float] = field(default_factory=dict)
     """For each value's timestamp, the time until the aggregator had its proof."""
     count: int = 0
@@ -136,7 +139,10 @@ class DistantNetwork:
             self._bus(self.distances.aggregator_s),
             self.submitter,
             self._follow,
-            aggregator_node.Contracts(get_execution_number=MemoryDeliveries(chain).get_execution_number),
+            aggregator_node.Contracts(
+                get_execution_number=MemoryDeliveries(chain).get_execution_number,
+                table_checks=self.table_checks,
+            ),
         )
         self.aggregator = DistantNode(chain, asyncio.create_task(running))
 
@@ -165,7 +171,8 @@ class DistantNetwork:
 
     def _follow(self, node: aggregator_node.AggregatorNode) -> None:
         assert node.edges.streams is not None
-        node.edges.streams.certified.connect(self._record)
+        self.streams = node.edges.streams
+        self.streams.certified.connect(self._record)
 
     def _record(self, _key: StreamKey, value: ProvenStreamValue) -> None:
         self.latencies_ms.setdefault(value.time, 1_000 * (self.now - value.time))
@@ -186,7 +193,11 @@ def ticker_workflow(source_s: float) -> Workflow:
 
 @asynccontextmanager
 async def run_distant_network(
-    distances: Distances, operators: int, age_s: int = 0, served: Workflow | None = None
+    distances: Distances,
+    operators: int,
+    age_s: int = 0,
+    served: Workflow | None = None,
+    table_checks: Mapping[ChainId, TableCheck] | None = None,
 ) -> AsyncIterator[DistantNetwork]:
     """Start a network, and wait until its stream produces values. The stream's execution began `age_s` earlier."""
     served = served or ticker_workflow(distances.source_s)
@@ -206,7 +217,7 @@ async def run_distant_network(
         ledger.mine()
         ledger.skip_empty_blocks(age_s // BLOCK_S, BLOCK_S)
     epoch = ledger.head.timestamp - asyncio.get_running_loop().time()
-    network = DistantNetwork(ledger, distances, admin, submitter, epoch)
+    network = DistantNetwork(ledger, distances, admin, submitter, epoch, table_checks or {})
     network.start_aggregator()
     nearest_s, farthest_s = distances.agents_s
     for number, own in enumerate(keys):

@@ -10,6 +10,7 @@ from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import NO_TRANSACTION
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
+from hourglass.chain.tables.acceptance import TableId
 from hourglass.devtools.simulator.adversary.coalition import corrupt_result
 from hourglass.devtools.simulator.invariants import InvariantChecker
 from hourglass.errors import ChainError, RevertedError
@@ -92,6 +93,10 @@ class SimulatedDestinationChain:
         """Return the reference timestamp of the operator table that the contract currently verifies against."""
         self._maybe_fail()
         return self._table_timestamp()
+
+    async def accepts_table(self, table: TableId) -> bool | None:
+        """Return True if the table is the one that the contract currently verifies against."""
+        return table.timestamp == await self.latest_table_timestamp()
 
     async def is_delivered(
         self,

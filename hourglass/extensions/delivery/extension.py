@@ -84,7 +84,7 @@ class DeliveryExtension(Extension):
                 self._remote.append(job)
                 self._feeds.append(_build_feed_job(core, job, destination.sender))
         for feeds in self._feeds:
-            core.streams.certified.connect(feeds.on_value_certified)
+            core.streams.certified_for(feeds.chain.chain_id).connect(feeds.on_value_certified)
 
     def jobs(self) -> Sequence[Job]:
         """Return a delivery job and a feed job for each chain."""

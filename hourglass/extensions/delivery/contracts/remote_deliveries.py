@@ -12,6 +12,7 @@ from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.destination_config import destination_advice
 from hourglass.chain.endpoints.advice import ErrorAdviceRpc, with_error_advice
 from hourglass.chain.endpoints.opening import open_endpoints
+from hourglass.chain.tables.acceptance import TableId, verifier_accepts
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
 from hourglass.extensions.delivery.contracts.port import TRUST_REASONS, DeliveryRefusal
@@ -88,6 +89,12 @@ class EvmRemoteDeliveries(DeployedContract):
             detail = f"Chain {self.chain_id} has no stake table of operator set {terms.operator_set} yet."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
         return ReferenceTimestamp(latest_timestamp)
+
+    async def accepts_table(self, table: TableId) -> bool | None:
+        """Check a table against the verifier that the contract uses. This method is a `TableCheck`."""
+        terms = await self.read_config()
+        with self._label_errors_with_chain():
+            return await verifier_accepts(self.chain, terms.verifier, table)
 
     async def is_delivered(
         self,

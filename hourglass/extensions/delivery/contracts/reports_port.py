@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
 from hourglass.chain.port import Block
+from hourglass.chain.tables.acceptance import TableId
 from hourglass.extensions.delivery.contracts.port import (
     ConsumerSet,
     DeliverResult,
@@ -145,6 +146,10 @@ class RemoteDeliveries(Protocol):
 
         Raises `ChainError(TABLE_UNAVAILABLE)` if the destination chain has no table yet.
         """
+        ...
+
+    async def accepts_table(self, table: TableId) -> bool | None:
+        """Check a table against the verifier that the contract uses. This method is a `TableCheck`."""
         ...
 
     async def is_delivered(

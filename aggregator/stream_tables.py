@@ -1,0 +1,104 @@
+"""Tracks which chains accept the operator tables of running streams, and chooses between overlapping executions."""
+
+import asyncio
+from collections.abc import Hashable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+import structlog
+
+from hourglass.chain.tables.acceptance import TableCheck, TableId, rank_verdicts
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.errors import ChainError
+from hourglass.workflow.identifiers import ChainId
+
+CHECK_INTERVAL_S = 30.0
+"""Seconds between two checks of a table on one chain. A check takes up to six requests."""
+OVERDUE_S = 2
+"""Seconds after a missed tick at which an execution stops taking precedence over those with a worse table."""
+MAX_TABLES, MAX_STREAMS = 256, 4_096
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True)
+class _TrackedTable:
+    verdicts: dict[ChainId, bool | None] = field(default_factory=dict)
+    used_until: float = 0.0
+    """The event loop time until which a stream needs the verdicts."""
+
+
+@dataclass(slots=True)
+class StreamTables:
+    """The tables of recent stream values. Use it only from the event loop."""
+
+    checks: Mapping[ChainId, TableCheck] = field(default_factory=dict)
+    """The check of each chain, starting with the source chain. Without checks, all tables count as equal."""
+    _tables: BoundedCache[TableId, _TrackedTable] = field(default_factory=lambda: BoundedCache(MAX_TABLES))
+    _live_until: BoundedCache[Hashable, dict[TableId, int]] = field(
+        default_factory=lambda: BoundedCache(MAX_STREAMS)
+    )
+    """For each stream, the timestamp until which each of its tables counts as producing values."""
+    _has_new_table: dict[ChainId, asyncio.Event] = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._has_new_table = {chain_id: asyncio.Event() for chain_id in self.checks}
+
+    def record_value(self, stream: Hashable, table: TableId, time: int, interval_s: int) -> None:
+        """Record that a stream has a value with this timestamp under this table."""
+        live = {other: until for other, until in self._live_until.get(stream, {}).items() if until >= time}
+        live[table] = max(live.get(table, 0), time + interval_s + OVERDUE_S)
+        self._live_until.put_most_recent(stream, live)
+        if table not in self._tables:
+            for event in self._has_new_table.values():
+                event.set()
+        tracked = self._tables.get(table) or _TrackedTable()
+        used_until = asyncio.get_running_loop().time() + interval_s + CHECK_INTERVAL_S
+        tracked.used_until = max(tracked.used_until, used_until)
+        self._tables.put_most_recent(table, tracked)
+
+    def is_preferred(self, stream: Hashable, table: TableId, chain_id: ChainId | None = None) -> bool:
+        """Return False if the stream also has current values under a table that is more useful.
+
+        With `chain_id`, only that chain's verdicts matter. Otherwise the source chain matters most.
+        """
+        chains = list(self.checks) if chain_id is None else [chain_id]
+        live = self._live_until.get(stream, {})
+        if len(live) < 2 or not chains:
+            return True
+
+        def rank(candidate: TableId) -> tuple[bool, int, int]:
+            verdicts = self._tables.get(candidate, _TrackedTable()).verdicts
+            return rank_verdicts([verdicts.get(chain) for chain in chains])
+
+        return rank(table) <= min(map(rank, live))
+
+    async def run(self) -> None:
+        """Check the tables until cancelled. Each chain has its own task, so that none can delay another."""
+        async with asyncio.TaskGroup() as group:
+            for chain_id in self.checks:
+                group.create_task(self._follow_chain(chain_id))
+
+    async def _follow_chain(self, chain_id: ChainId) -> None:
+        has_new_table = self._has_new_table[chain_id]
+        while True:
+            has_new_table.clear()
+            now = asyncio.get_running_loop().time()
+            for table, tracked in list(self._tables.items()):
+                if tracked.used_until >= now:
+                    await self._check(chain_id, table, tracked)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(CHECK_INTERVAL_S):
+                    await has_new_table.wait()
+
+    async def _check(self, chain_id: ChainId, table: TableId, tracked: _TrackedTable) -> None:
+        fields = {"chain": chain_id, "set": str(table.operator_set), "table": table.timestamp}
+        try:
+            verdict = await self.checks[chain_id](table)
+        except ChainError as error:
+            log.info("a stream's table could not be checked", reason=error.reason.code, **fields)
+            return
+        if verdict is False and tracked.verdicts.get(chain_id) is not False:
+            advice = "The workflow's creator can replace the execution with `hourglass workflow renew`."
+            log.warning("a stream's table is disabled or missing", advice=advice, **fields)
+        tracked.verdicts[chain_id] = verdict
