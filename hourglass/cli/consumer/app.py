@@ -12,18 +12,21 @@ from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, format_timestamp, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import unknown_name_error
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.consumer.deploying import check_call_permission, check_starter_balance
+from hourglass.cli.deploy.keyed_feed import parse_keys
 from hourglass.cli.policy.describing import describe_bounds, describe_guard, describe_policy
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.guards import read_guard
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.extensions.delivery.contracts.trust_policy import policy_of
 from hourglass.reasons import Reason
+from hourglass.workflow.drawing.diagram import format_duration
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 FEED, STREAM, FIXED_CALL, STARTER = "PriceFeed", "StreamFeed", "FixedCall", "WorkflowStarter"
 REMOTE_PRICE_FEED, GUARDED_FEED = "RemotePriceFeed", "GuardedPriceFeed"
+KEYED, ADAPTER = "KeyedFeed", "KeyedFeedAdapter"
 
 
 async def consumer(
@@ -38,6 +41,10 @@ async def consumer(
             "--chain", metavar="ID", help="The contract's chain ID, from `chains` in the network file."
         ),
     ] = None,
+    key: Annotated[
+        list[str] | None,
+        typer.Option("--key", metavar="KEY", help="Show this key's value in a keyed feed. Repeatable."),
+    ] = None,
     output: Output = Format.table,
 ) -> None:
     """Inspect a consumer contract: a price feed's latest answer, a guard's call, or a starter's workflow.
@@ -48,10 +55,20 @@ async def consumer(
     with show_progress("Querying the chain"):
         remote = None if on_chain is None else await context.connect_remote_deliveries(on_chain)
         chain = await context.chain() if remote is None else remote.chain
-        fields = await _read_consumer(parse_address_argument(address), chain)
-        fields |= await _read_protections(parse_address_argument(address), chain)
+        contract = parse_address_argument(address)
+        # An adapter has no rules of its own, so its feed's rules are shown.
+        feed = await _try_view_single(chain, ADAPTER, contract, "feed")
+        if feed is not None and await _try_view_single(chain, ADAPTER, contract, "priceId") is not None:
+            fields, contract = await _read_adapter(chain, contract, feed), feed
+        else:
+            fields = await _read_consumer(contract, chain)
+        if key:
+            fields["values"] = await _read_keys(chain, contract, key)
+        fields |= await _read_protections(contract, chain)
         if remote is not None:
-            fields |= await _read_trusted_quorum(parse_address_argument(address), remote)
+            fields |= await _read_trusted_quorum(contract, remote)
+    if key and output is not Format.json:
+        fields["values"] = "\n".join(_format_key(*item) for item in fields["values"].items())
     show_record(output, fields)
 
 
@@ -70,6 +87,7 @@ async def _read_consumer(address: Address, chain: EvmChain) -> dict[str, Any]:
     if since is not None:
         fields["counts executions since"] = format_timestamp(since)
     for contract, function, read in (
+        (KEYED, "interval", _read_keyed_feed),
         (STREAM, "tableOverlap", _read_stream_feed),
         (FEED, "decimals", _read_price_feed),
         (FIXED_CALL, "target", _read_fixed_call),
@@ -126,6 +144,51 @@ async def _read_price_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
 
 async def _read_stream_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
     """Read a stream feed's state, including the quorum and limits with which it verifies certificates."""
+    return await _read_price_feed(chain, feed) | await _read_quorum(chain, feed)
+
+
+async def _read_keyed_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
+    decimals, interval_s, updated = [
+        await _try_view_single(chain, KEYED, feed, name) for name in ("decimals", "interval", "latestRound")
+    ]
+    fields = {"decimals": decimals, "interval": format_duration(interval_s)}
+    return (
+        fields | {"updated": format_timestamp(updated) if updated else ""} | await _read_quorum(chain, feed)
+    )
+
+
+async def _read_adapter(chain: EvmChain, adapter: Address, feed: Address) -> dict[str, Any]:
+    creator = (await _read_consumer(feed, chain))["creator"]
+    price_id = await _try_view_single(chain, ADAPTER, adapter, "priceId")
+    fields = {"contract": ADAPTER, "consumer": str(adapter), "creator": creator, "feed": str(feed)}
+    fields["price id"] = "0x" + price_id.hex()
+    return fields | await _read_price_feed(chain, adapter) | await _read_quorum(chain, feed)
+
+
+async def _read_keys(chain: EvmChain, feed: Address, keys: list[str]) -> dict[str, dict[str, str] | None]:
+    """Read the stored value of each key. A key has None if it has no valid value, or while the guard is stopped."""
+    chosen = parse_keys(keys)
+    if await _try_view_single(chain, KEYED, feed, "interval") is None:
+        raise invalid_config_error(f"--key needs a keyed feed, and {feed} is not one.")
+    decimals, values = await _try_view_single(chain, KEYED, feed, "decimals"), dict.fromkeys(chosen.values())
+    stored = await _try_view(chain, KEYED, feed, "stored", list(chosen))
+    for key, (price, confidence, time, *_) in zip(chosen.values(), stored[0] if stored else (), strict=False):
+        if time:
+            values[key] = {
+                "answer": _format_decimal(price, decimals),
+                "confidence": _format_decimal(confidence, decimals),
+                "updated": format_timestamp(time),
+            }
+    return values
+
+
+def _format_key(key: str, value: dict[str, str] | None) -> str:
+    if value is None:
+        return f"{key}  no value"
+    return f"{key}  {value['answer']} ± {value['confidence']}  {value['updated']}"
+
+
+async def _read_quorum(chain: EvmChain, feed: Address) -> dict[str, Any]:
     names = "threshold", "avs", "operatorSetId"
     threshold, avs, number = [await _try_view_single(chain, STREAM, feed, name) for name in names]
     quorum = f"{threshold / 100:g} % of operator set {OperatorSetId(avs, number)}"
@@ -136,7 +199,7 @@ async def _read_stream_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
         "min stake": str(min_stake or 0),
         "max table age": f"{age_s / DAY_S:g} days" if age_s else "none",
     }
-    return await _read_price_feed(chain, feed) | {"believes": quorum} | limits
+    return {"believes": quorum} | limits
 
 
 async def _read_fixed_call(chain: EvmChain, guard: Address) -> dict[str, Any]:
@@ -163,11 +226,9 @@ async def _try_view_single(chain: EvmChain, contract: str, address: Address, fun
     return None if values is None else values[0]
 
 
-async def _try_view(
-    chain: EvmChain, contract: str, address: Address, function: str
-) -> tuple[Any, ...] | None:
+async def _try_view(chain: EvmChain, contract: str, address: Address, *call: Any) -> tuple[Any, ...] | None:
     try:
-        return await chain.view(load_contract(contract), address, function)
+        return await chain.view(load_contract(contract), address, *call)
     except RevertedError:
         return None
     except ChainError as error:

@@ -36,6 +36,7 @@ from hourglass.cli.consumer.deploying import (
 )
 from hourglass.cli.consumer.subscribing import PolicyOptions, connect_consumer, subscribe
 from hourglass.cli.deploy.adapters import execution_cover, load_pricer
+from hourglass.cli.deploy.keyed_feed import key_adapter, keyed_feed
 from hourglass.cli.deploy.other_chains import remote_deliveries, reports, resolve_destination_creator
 from hourglass.cli.deploy.policy import deploy_policy
 from hourglass.cli.deploy.stream_feed import stream_feed
@@ -356,6 +357,8 @@ async def releases(context: AccountContext, output: Output = Format.table) -> No
 
 app.command(name="policy")(deploy_policy)
 app.command(name="stream-feed")(stream_feed)
+app.command(name="keyed-feed")(keyed_feed)
+app.command(name="key-adapter")(key_adapter)
 app.command()(reports)
 app.command(name="remote-deliveries")(remote_deliveries)
 app.command(name="load-pricer")(load_pricer)

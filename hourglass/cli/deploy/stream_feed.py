@@ -1,6 +1,7 @@
 """`hourglass deploy stream-feed`: deploys a pull oracle for a stream's values."""
 
-from typing import Annotated
+from dataclasses import dataclass
+from typing import Annotated, Any
 
 import typer
 
@@ -19,7 +20,7 @@ from hourglass.cli.common.arguments import (
     resolve_phase,
     try_decode_hex,
 )
-from hourglass.cli.common.context import AccountContext
+from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
@@ -39,9 +40,9 @@ from hourglass.cli.policy.choosing import (
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
-from hourglass.workflow.definition import Consumer, PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.definition import Consumer, PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, OperatorSetId, PhaseIndex
-from hourglass.workflow.series import decode_continuous_metadata, stream_format_of
+from hourglass.workflow.series import stream_format_of
 from hourglass.workflow.streams import StreamFormat
 
 TABLE_OVERLAP_S = 8 * 86_400
@@ -50,43 +51,62 @@ TRANSPORT_DELAY_S = DAY_S
 """Extra seconds added to the default of `--max-table-age`, in case EigenLayer publishes the next operator table late.
 """
 
+DecimalsOption = Annotated[int, typer.Option(min=0, max=255, help="The number of decimals in the value.")]
+MaxAgeOption = Annotated[
+    int,
+    duration_option(
+        min=1,
+        max=2**32 - 1,
+        whole=True,
+        help="The maximum age of a value that the feed accepts, in seconds or with a unit, such as 5m.",
+    ),
+]
+MinStakeOption = Annotated[
+    int | None,
+    typer.Option(
+        min=1,
+        max=2**256 - 1,
+        help="The feed rejects operator tables with less total stake, in the table's units. Default: "
+        "half of the current stake, or the phase's required stake if that is more.",
+    ),
+]
+TableAgeOption = Annotated[
+    str | None,
+    typer.Option(
+        help="The maximum age of an operator table that the feed accepts; at most 13d. Default: 10d, "
+        "or more if the stream's timeout requires it."
+    ),
+]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FeedOptions:
+    """The options that every kind of stream feed has."""
+
+    payload: str
+    min_stake: int | None
+    max_table_age: str | None
+    policy: str | None
+    bounds: tuple[int, int, int, int, bool]
+    """The contract's `BoundedPrices.Bounds`. A feed without a policy uses only the first, the maximum age."""
+    connects: bool
+    on_chain: int | None
+
 
 async def stream_feed(
     context: AccountContext,
     workflow: RegisteredWorkflowArgument,
     phase: StreamOption = None,
     creator: CreatorOption = None,
-    decimals: Annotated[int, typer.Option(min=0, max=255, help="The number of decimals in the value.")] = 8,
+    decimals: DecimalsOption = 8,
     description: FeedDescription = "",
     price_id: Annotated[
         str,
         typer.Option(help="The price ID for reads through the Pyth interface. Default: 32 zero bytes."),
     ] = "",
-    max_age: Annotated[
-        int,
-        duration_option(
-            min=1,
-            max=2**32 - 1,
-            whole=True,
-            help="The maximum age of a value that the feed accepts, in seconds or with a unit, such as 5m.",
-        ),
-    ] = 60,
-    min_stake: Annotated[
-        int | None,
-        typer.Option(
-            min=1,
-            max=2**256 - 1,
-            help="The feed rejects operator tables with less total stake, in the table's units. Default: "
-            "half of the current stake, or the phase's required stake if that is more.",
-        ),
-    ] = None,
-    max_table_age: Annotated[
-        str | None,
-        typer.Option(
-            help="The maximum age of an operator table that the feed accepts; at most 13d. Default: 10d, "
-            "or more if the stream's timeout requires it."
-        ),
-    ] = None,
+    max_age: MaxAgeOption = 60,
+    min_stake: MinStakeOption = None,
+    max_table_age: TableAgeOption = None,
     payload: StreamInput = "",
     policy: PolicyOption = None,
     connect: ConnectOption = False,
@@ -103,8 +123,7 @@ async def stream_feed(
     table age, and EigenLayer's certificate verifier.
 
     With --policy, the feed accepts only versions that the policy trusts and prices within its bounds, and the guardian
-    can stop it. The stream then needs `sign_definition=True`. A keyed stream always needs --policy, and gets one feed
-    for all its keys.
+    can stop it. The stream then needs `sign_definition=True`. For a keyed stream, use `hourglass deploy keyed-feed`.
     """
     require_policy_for(
         policy,
@@ -113,28 +132,52 @@ async def stream_feed(
         stale_after=stale_after,
         allow_non_positive=allow_non_positive,
     )
-    bounds = BoundOptions(max_change, stale_after, allow_non_positive).parse(max_age)
-    source_chain = await context.chain()
+    options = FeedOptions(
+        payload=payload,
+        min_stake=min_stake,
+        max_table_age=max_table_age,
+        policy=policy,
+        bounds=BoundOptions(max_change, stale_after, allow_non_positive).parse(max_age),
+        connects=connect,
+        on_chain=on_chain,
+    )
+    raw_id = try_decode_hex(price_id)
+    if raw_id is None or len(raw_id) not in (0, WORD_BYTES):
+        raise invalid_config_error(f"--price-id {price_id}: expected 0x followed by 64 hexadecimal digits.")
     registered = await context.workflow(workflow, creator)
     index = select_stream_phase(registered.definition, phase)
+    _check_format(registered.definition.phases[index], has_policy=policy is not None)
+    labels = decimals, raw_id or bytes(WORD_BYTES), description or registered.definition.name
+    name = "StreamFeed" if policy is None else "GuardedStreamFeed"
+    show_record(output, await deploy_feed(context, registered, index, options, (name, *labels)))
+
+
+async def deploy_feed(
+    context: Context,
+    registered: RegisteredWorkflow,
+    index: PhaseIndex,
+    options: FeedOptions,
+    contract: tuple[Any, ...],
+) -> dict[str, Any]:
+    """Deploy a feed for a stream, and return the fields to print. Raises ConfigError or ChainError.
+
+    `contract` is the contract's name, followed by the constructor arguments that only this kind of feed has.
+    """
+    (name, *own), source_chain = contract, await context.chain()
     stream_phase, operator_set = registered.definition.phases[index], registered.operator_set(index)
-    _check_format(stream_phase, has_policy=policy is not None)
     if not stream_phase.consensus_threshold:
         raise invalid_config_error(
             f"A single operator could decide the value of {stream_phase.name!r}: give the phase a threshold."
         )
     verifier, is_ecdsa = await find_verifier(source_chain, operator_set.avs, operator_set.number)
-    raw_id = try_decode_hex(price_id)
-    if raw_id is None or len(raw_id) not in (0, WORD_BYTES):
-        raise invalid_config_error(f"--price-id {price_id}: expected 0x followed by 64 hexadecimal digits.")
     state = await operator_set_state(source_chain, operator_set)
     limits = (
-        choose_min_stake(min_stake, state, stream_phase.required_stake),
-        choose_table_age(max_table_age, stream_phase, state),
+        choose_min_stake(options.min_stake, state, stream_phase.required_stake),
+        choose_table_age(options.max_table_age, stream_phase, state),
     )
     if warning := expiry_warning(limits[1], stream_phase, state, (await source_chain.head()).timestamp):
         print_note(f"! {warning}")
-    payer = await context.payer(on_chain)
+    payer = await context.payer(options.on_chain)
     await require_verifier(payer.chain, verifier)
     source = (
         source_chain.chain_id,
@@ -142,28 +185,26 @@ async def stream_feed(
         str(registered.creator),
         keccak(registered.definition.name.encode("utf-8")),
         index,
-        keccak(parse_payload(payload)),
+        keccak(parse_payload(options.payload)),
         (str(operator_set.avs), operator_set.number),
         str(verifier),
         is_ecdsa,
         stream_phase.consensus_threshold,
         TABLE_OVERLAP_S,
     )
-    labels = decimals, raw_id or bytes(WORD_BYTES), description or registered.definition.name
-    if policy is None:
-        name, arguments = "StreamFeed", (source, registered.version, max_age, *labels, limits)
+    if options.policy is None:
+        arguments = source, registered.version, options.bounds[0], *own, limits
         code = load_contract("StreamFeedWithLimits").encode_creation_code(*arguments)
     else:
-        trusted = await require_policy_of(payer, policy, registered, connect)
+        trusted = await require_policy_of(payer, options.policy, registered, options.connects)
         await _check_quorum(trusted, operator_set, stream_phase.consensus_threshold, limits[0])
-        plan = decode_continuous_metadata(stream_phase.metadata)
-        is_keyed = plan.format is StreamFormat.KEYED
-        name, own = ("KeyedFeed", (decimals, plan.interval_s)) if is_keyed else ("GuardedStreamFeed", labels)
-        code = load_contract(name).encode_creation_code(source, limits, str(trusted.address), bounds, *own)
+        code = load_contract(name).encode_creation_code(
+            source, limits, str(trusted.address), options.bounds, *own
+        )
     address, gas_used = await payer.deploy(name, code)
-    if connect:
-        await connect_consumer(context, registered, index, Consumer(address, chain_id=on_chain))
-    fields = {
+    if options.connects:
+        await connect_consumer(context, registered, index, Consumer(address, chain_id=options.on_chain))
+    return {
         "contract": name,
         "feed": str(address),
         "workflow": registered.definition.name,
@@ -174,11 +215,12 @@ async def stream_feed(
         "max table age": f"{limits[1] / DAY_S:g} days",
         "gas used": gas_used,
     }
-    show_record(output, fields)
 
 
 def _check_format(phase: PhaseDefinition, has_policy: bool) -> None:
     """Raise ConfigError if the feed could not verify the stream's values."""
+    if stream_format_of(phase.metadata) is StreamFormat.KEYED:
+        raise invalid_config_error(f"{phase.name!r} is a keyed stream: use `hourglass deploy keyed-feed`.")
     is_plain = stream_format_of(phase.metadata) is StreamFormat.PLAIN
     if has_policy and is_plain:
         raise invalid_config_error(

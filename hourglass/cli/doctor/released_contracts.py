@@ -122,6 +122,7 @@ CURRENT_CONTRACTS = (
     "GuardedTreasury",
     "GuardedStreamFeed",
     "KeyedFeed",
+    "KeyedFeedAdapter",
 )
 """The names of the contracts whose current build `identify_build` recognizes."""
 

@@ -1,0 +1,130 @@
+"""`hourglass deploy keyed-feed` and `key-adapter`: deploy the contracts that serve a keyed stream's values."""
+
+from collections.abc import Iterable, Mapping
+from typing import Annotated, Any
+
+import typer
+
+from hourglass.chain.codec import load_contract
+from hourglass.cli.common.arguments import (
+    CreatorOption,
+    DeployOnChain,
+    RegisteredWorkflowArgument,
+    StreamInput,
+    StreamOption,
+    parse_address_argument,
+)
+from hourglass.cli.common.context import AccountContext
+from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
+from hourglass.cli.deploy.stream_feed import (
+    DecimalsOption,
+    FeedOptions,
+    MaxAgeOption,
+    MinStakeOption,
+    TableAgeOption,
+    deploy_feed,
+    select_stream_phase,
+)
+from hourglass.cli.policy.choosing import (
+    BoundOptions,
+    ConnectOption,
+    MaxChangeOption,
+    NonPositiveOption,
+    StaleAfterOption,
+)
+from hourglass.extensions.delivery.contracts.guards import read_optional
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.keyed.keys import parse_chosen_keys
+from hourglass.workflow.series import keyed_plan_of
+
+
+async def keyed_feed(
+    context: AccountContext,
+    workflow: RegisteredWorkflowArgument,
+    policy: Annotated[
+        str,
+        typer.Option(
+            metavar="ADDRESS", help="The trust policy on the feed's chain, from `hourglass deploy policy`."
+        ),
+    ],
+    phase: StreamOption = None,
+    creator: CreatorOption = None,
+    decimals: DecimalsOption = 8,
+    max_age: MaxAgeOption = 60,
+    min_stake: MinStakeOption = None,
+    max_table_age: TableAgeOption = None,
+    payload: StreamInput = "",
+    connect: ConnectOption = False,
+    max_change: MaxChangeOption = None,
+    stale_after: StaleAfterOption = None,
+    allow_non_positive: NonPositiveOption = False,
+    on_chain: DeployOnChain = None,
+    output: Output = Format.table,
+) -> None:
+    """Deploy one pull oracle for all keys of a keyed stream, with Pyth's interface.
+
+    The feed accepts only versions that the policy trusts and prices within its bounds, and the guardian can stop it.
+    All keys share the decimals and the bounds. The trust parameters of `hourglass deploy stream-feed` are immutable
+    here too, and so is the stream's interval.
+
+    For Chainlink's interface, run `hourglass deploy key-adapter` afterwards.
+    """
+    options = FeedOptions(
+        payload=payload,
+        min_stake=min_stake,
+        max_table_age=max_table_age,
+        policy=policy,
+        bounds=BoundOptions(max_change, stale_after, allow_non_positive).parse(max_age),
+        connects=connect,
+        on_chain=on_chain,
+    )
+    registered = await context.workflow(workflow, creator)
+    index = select_stream_phase(registered.definition, phase)
+    stream = registered.definition.phases[index]
+    if (plan := keyed_plan_of(stream)) is None:
+        raise invalid_config_error(
+            f"{stream.name!r} has no keys, because its handler does not return dict[str, int]: use "
+            "`hourglass deploy stream-feed`."
+        )
+    contract = "KeyedFeed", decimals, plan.interval_s
+    show_record(output, await deploy_feed(context, registered, index, options, contract))
+
+
+async def key_adapter(
+    context: AccountContext,
+    feed: Annotated[str, typer.Argument(metavar="FEED", help="The keyed feed's address.")],
+    keys: Annotated[
+        list[str], typer.Argument(metavar="KEY...", help="Up to 100 keys, such as BTC/USD ETH/USD.")
+    ],
+    on_chain: DeployOnChain = None,
+    output: Output = Format.table,
+) -> None:
+    """Deploy a contract with Chainlink's interface for each of these keys of a keyed feed.
+
+    An adapter only reads the feed, so it has the feed's policy, guard and bounds. Its description is the key. An
+    adapter that exists already is not deployed again.
+    """
+    chosen, address = parse_keys(keys), parse_address_argument(feed)
+    payer = await context.payer(on_chain)
+    if await read_optional(payer.chain, "KeyedFeed", address, "interval") is None:
+        raise unknown_name_error(
+            f"Chain {payer.chain.chain_id} has no KeyedFeed at {address}: check the address, or select the feed's "
+            "chain with --chain."
+        )
+    print_rows(output, "", [await _deploy_adapter(payer, address, id, key) for id, key in chosen.items()])
+
+
+def parse_keys(keys: Iterable[str]) -> Mapping[bytes, str]:
+    """Return the keys that the user typed, by ID. Raises ConfigError."""
+    try:
+        return parse_chosen_keys(keys)
+    except ValueError as error:
+        raise invalid_config_error(f"The keys cannot be used: {error}.") from error
+
+
+async def _deploy_adapter(payer: Payer, feed: Address, id: bytes, key: str) -> dict[str, Any]:
+    code = load_contract("KeyedFeedAdapter").encode_creation_code(str(feed), id, key)
+    address, gas_used = await payer.deploy("KeyedFeedAdapter", code)
+    return {"key": key, "adapter": str(address), "price id": "0x" + id.hex(), "gas used": gas_used}
