@@ -144,7 +144,9 @@ class Gateway:
                 Reason.HOST_NOT_DECLARED, f"{host} (port {port}) is not in the workflow's `hosts`."
             )
         request = insert_secrets(request, partial(self._secret_for, request, permissions))
-        return _negotiate(request, bool(self._secrets_known_to(request)))
+        # `admit` replaces a history's values rather than changing them, so a shallow copy keeps the current ones.
+        request = replace(request, histories=tuple(map(replace, self._secrets_known_to(request))))
+        return _negotiate(request, bool(request.histories))
 
     def _secrets_known_to(self, request: Request) -> list[SecretHistory]:
         """Return the secrets that this host may have received, now or earlier, and could therefore repeat in a
@@ -205,6 +207,9 @@ class Gateway:
 
     def _prepare_response(self, request: Request, response: Response) -> Steps[Response]:
         secrets = self._secrets_known_to(request)
+        # Rotations during a slow request may have pushed the value that it carries out of the history.
+        kept = {(history.name, value) for history in secrets for value in history.values}
+        secrets += [old for old in request.histories if any((old.name, v) not in kept for v in old.values)]
         if request.has_secret_in_url:
             response = without_quotes(response)
         return (yield from prepare_response(response, secrets, self.config.max_response_bytes))

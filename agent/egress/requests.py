@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from yarl import URL
 
+from agent.egress.secret_history import SecretHistory
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.address_guard import AddressGuard, host_of
@@ -55,6 +56,8 @@ class Request:
     is_isolated: bool = False
     """True if the request needs a connection that carries no other request."""
     has_secret_in_url: bool = False
+    histories: tuple[SecretHistory, ...] = ()
+    """The secrets that the host could know when the request was built."""
 
     @property
     def host(self) -> str:

@@ -157,6 +157,9 @@ class _MeteredHandler(ResponseHandler):
         if self._tls is not None:
             self._tls.end()
             error = self._tls.error or error
+        # aiohttp takes any disconnection for the end of a body that has neither a length nor chunks.
+        if error is not None and self._payload is not None and not self._payload.is_eof():
+            self._payload.set_exception(aiohttp.ClientPayloadError("The connection failed during the body."))
         super().connection_lost(error)
 
     def _parse(self, data: bytes) -> None:

@@ -5,6 +5,7 @@ import base64
 import gzip
 import html
 import json
+import os
 import ssl
 import threading
 import zlib
@@ -174,6 +175,23 @@ async def test_tls_certificate_is_verified(world: World) -> None:
     assert (await trusting.get(f"https://localhost:{server.port}/")).text == "1"
     with pytest.raises(httpx.ConnectError, match="certificate"):
         await other.get(f"https://localhost:{server.port}/")
+
+
+async def test_a_corrupt_tls_record_does_not_end_a_body(world: World) -> None:
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n49")
+        await asyncio.sleep(0.1)
+        os.write(writer.get_extra_info("socket").fileno(), b"\x17\x03\x03\x00\x20" + bytes(32))
+        writer.transport.abort()
+
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(TLS / "localhost.pem", TLS / "localhost.key")
+    async with await asyncio.start_server(respond, "127.0.0.1", 0, ssl=tls) as server:
+        gateway = world.gateway(private_hosts=["localhost"], ca_file=TLS / "localhost.pem")
+        url = f"https://localhost:{server.sockets[0].getsockname()[1]}/"
+        with pytest.raises(httpx.ReadError):
+            await client_of(Egress(["localhost"], [], gateway)).get(url)
 
 
 async def test_credentials_do_not_follow_a_redirect_to_another_host(world: World) -> None:
@@ -400,6 +418,21 @@ async def test_a_secret_with_a_colon_is_not_sent_as_a_basic_user_name(world: Wor
     world.file.write_text(f"{VALUE}:fx")
     assert await refusal(world.client().get(world.url(), auth=(KEY, ""))) is Reason.SECRET_NOT_ALLOWED
     assert len(world.seen) == 1
+
+
+async def test_a_slow_response_is_scrubbed_after_many_rotations(world: World) -> None:
+    egress = Egress(HOSTS, ["KEY"], world.gateway())
+
+    async def rotate_and_echo(request: web.BaseRequest) -> web.Response:
+        for number in range(5):
+            world.file.write_text(ROTATED + "x" * number)
+            assert egress.missing_secrets() == ()
+        return web.Response(text=request.headers["Authorization"])
+
+    world.replies.append(rotate_and_echo)
+    response = await client_of(egress).get(world.url(), headers=AUTH)
+    assert response.is_success
+    assert VALUE not in response.text
 
 
 ECHOES = {
