@@ -81,6 +81,7 @@ nav:
           - developers/trust-policies.md
           - developers/streams.md
           - developers/keyed-streams.md
+          - developers/stream-api.md
           - developers/other-chains.md
           - developers/pay-for-gas.md
           - developers/approvals.md

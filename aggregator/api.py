@@ -21,8 +21,8 @@ from aiohttp import web
 
 from aggregator.approvals import Approvals
 from aggregator.console.routes import Console
-from aggregator.stream_routes import stream_routes
-from aggregator.streams import Streams
+from aggregator.stream_readers import StreamReaders
+from aggregator.stream_routes import StreamRoutes
 from hourglass.errors import ChainError, ConfigError
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.metrics import MetricsExporter
@@ -56,7 +56,7 @@ async def serve_status(
     config: ApiConfig | None,
     console: Console | None,
     extension_routes: Sequence[web.RouteDef] = (),
-    streams: Streams | None = None,
+    streams: StreamReaders | None = None,
 ) -> AsyncIterator[int | None]:
     """Serve the status API for the duration of the context, and yield its port (None if the API is off)."""
 
@@ -99,7 +99,8 @@ async def serve_status(
         guard_stream = reject_dns_rebinding if console is None else console.protect_handler
         # Disable HEAD: on an event stream, such a request would never complete.
         routes += [
-            web.get(path, guard_stream(handler), allow_head=False) for path, handler in stream_routes(streams)
+            web.get(path, guard_stream(handler), allow_head=False)
+            for path, handler in StreamRoutes(streams).handlers()
         ]
     async with serve_status_api(
         node, exposition, config, routes + (console.routes if console else []), guarded

@@ -46,6 +46,17 @@ class ConsoleConfig(StrictModel):
     """Display names for operators, by address."""
 
 
+class PublicStreamsConfig(ApiConfig):
+    """A second port on which anyone, and any web page, can read this node's streams. It serves nothing else."""
+
+    port: int = Field(default=9080, ge=0, le=65_535)
+    """The TCP port. Use 0 to let the operating system choose a free port."""
+    max_readers: int = Field(default=2_500, ge=1, le=50_000)
+    """The maximum number of subscribers to events. Each needs an open file."""
+    retention_s: int = Field(default=600, ge=0, le=86_400)
+    """Seconds for which past values stay available, as far as they fit in 128 MiB."""
+
+
 class AggregatorConfig(StrictModel):
     """The settings of `hourglass aggregator run`."""
 
@@ -57,6 +68,8 @@ class AggregatorConfig(StrictModel):
     """Where the read-only status API and the console listen; null turns both off."""
     console: ConsoleConfig | None = ConsoleConfig()
     """The web console, on the port of `api`; null turns it off."""
+    public_streams: PublicStreamsConfig | None = None
+    """Makes all streams on this node readable without a token, on a separate port."""
     alerts: AlertsConfig | None = None
     """A webhook that receives this node's alerts."""
     tracing: TracingConfig | None = None

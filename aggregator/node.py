@@ -29,6 +29,7 @@ from aggregator.extension import Extension, ExtensionFactory, Job, NodeCore
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.metrics import COMMON, AggregatorMetrics
 from aggregator.non_signer_proofs import GasCosts, NonSignerProofs
+from aggregator.public_streams import serve_public_streams
 from aggregator.responses import ResponseHandler, ResponseRouter
 from aggregator.round_conflicts import CommittedAt, RoundConflicts
 from aggregator.sending_order import SendingOrder
@@ -38,6 +39,8 @@ from aggregator.sources.phases import PhaseSource
 from aggregator.sources.tasks import TaskResultSender, TaskSource
 from aggregator.sponsorship import Initiators
 from aggregator.status_report import NodeReport
+from aggregator.stream_history import RETENTION_S
+from aggregator.stream_readers import StreamReaders
 from aggregator.stream_tables import StreamTables
 from aggregator.streams import SequenceNumberReader, Streams
 from aggregator.tracing import AggregatorSpans
@@ -145,10 +148,11 @@ async def run(
         routes = [route for extension in node.extensions for route in extension.routes()]
         console = None if config.console is None else Console(data, config.console, pages)
         alert_labels = {"job": "hourglass-aggregators", "instance": str(account.address)}
+        public = config.public_streams
+        readers = StreamReaders(node.streams, RETENTION_S if public is None else public.retention_s)
         async with (
-            serve_status(
-                report, approvals, exposition, config.api, console, routes, node.edges.streams
-            ) as port,
+            serve_status(report, approvals, exposition, config.api, console, routes, readers) as port,
+            serve_public_streams(readers, public) as node.streams_port,
             send_alerts(config.alerts, exposition, alert_labels, report.alert_cause),
             asyncio.TaskGroup() as group,
         ):
@@ -264,6 +268,7 @@ def _build_node(
         turns=turns,
         edges=edges,
         source=source,
+        streams=streams,
         phases=phases,
         tasks=sessions.get(ContractKind.TASK),
         answers=ResponseRouter(bus, account.address, metrics, sessions, handlers),
@@ -283,6 +288,7 @@ class AggregatorNode:
     turns: LeaderRotation
     edges: SessionDependencies
     source: PhaseSource
+    streams: Streams
     phases: PhaseWork
     tasks: PhaseWork | None
     """The job for TaskMailbox tasks, or None if the node serves no tasks."""
@@ -297,6 +303,8 @@ class AggregatorNode:
     stopping: asyncio.Event
     port: int | None = field(default=None, init=False)
     """The status API's port, while it is served."""
+    streams_port: int | None = field(default=None, init=False)
+    """The port of `public_streams`, while it is served."""
     main_tasks: tuple[asyncio.Task[None], ...] = field(default=(), init=False)
     """The node's long-running tasks. Empty before startup and after shutdown begins."""
 
@@ -336,7 +344,12 @@ class AggregatorNode:
                 self.main_tasks += (main_group.create_task(streams.tables.run(), name="stream tables"),)
             if self.conflicts is not None:
                 self.main_tasks += (main_group.create_task(self.conflicts.run(), name="conflicts"),)
-            log.info("aggregator up", address=str(self.turns.me), api_port=self.port)
+            log.info(
+                "aggregator up",
+                address=str(self.turns.me),
+                api_port=self.port,
+                streams_port=self.streams_port,
+            )
             if ready is not None:
                 ready(self)
             await self.stopping.wait()

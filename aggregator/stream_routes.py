@@ -1,104 +1,181 @@
 """HTTP routes for stream values. Each value includes a proof, so clients do not need to trust this node.
 
-    GET /streams/{workflow}/latest  the latest value and its proof, or 404 before the first value
-    GET /streams/{workflow}/events  new values as server-sent events; a slow client skips to the latest
+    GET /streams/{stream}/latest     the latest value and its proof, or 404 before the first value
+    GET /streams/{stream}/at/{time}  the value of the first tick that was due at or after a Unix timestamp
+    GET /streams/{stream}/events     values as server-sent events, starting after `Last-Event-ID` or `?after=`
 
-`workflow` is a workflow ID. `?phase=` selects a phase by name, and `?payload=0x…` selects the executions' payload,
-which defaults to empty. `?keys=BTC/USD,ETH/USD` selects the keys of a keyed stream that the proof covers.
+`stream` is a workflow ID, or `{creator}/{name}` for the newest version that runs. `?phase=` selects a phase by name,
+and `?payload=0x…` selects the executions' payload, which defaults to empty. `?keys=BTC/USD,ETH/USD` selects the keys of
+a keyed stream that the proof covers.
 """
 
 import asyncio
-import json
+import re
+from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from aiohttp import web
 
-from aggregator.streams import ProvenStreamValue, StreamKey, Streams
+from aggregator.stream_history import Retained, StreamAddress
+from aggregator.stream_readers import StreamReaders
+from hourglass.common.keccak import keccak
 from hourglass.monitoring.status_server import RequestHandler
-from hourglass.workflow.identifiers import WorkflowId
+from hourglass.workflow.identifiers import Address, WorkflowId
+from hourglass.workflow.keyed.keys import parse_chosen_keys
 
 MAX_WATCHERS = 256
-"""Maximum number of connections waiting for stream values."""
+"""Maximum number of subscribers on the status API's port."""
 KEEPALIVE_INTERVAL_S = 15.0
 """Idle time after which a keepalive comment is sent to detect closed connections."""
+STALL_TIMEOUT_S = 10.0
+"""The time after which a subscriber that accepts no data is disconnected."""
+RETRY_MS, BUSY_RETRY_MS = 1_000, 5_000
+"""The time after which an `EventSource` reconnects: normally, and if all places were taken."""
 HEADERS = {
     "Content-Type": "text/event-stream",
     "Cache-Control": "no-store",
     # Otherwise nginx keeps events until its buffer is full.
     "X-Accel-Buffering": "no",
 }
-WORKFLOW = "{workflow:0x[0-9a-fA-F]{64}}"
+CACHE_LATEST, CACHE_PAST = "public, max-age=0, s-maxage=1", "public, max-age=3600, immutable"
+STREAM_PATHS = (
+    "/streams/{workflow:0x[0-9a-fA-F]{64}}",
+    "/streams/{creator:0x[0-9a-fA-F]{40}}/{name}",
+)
+TIMESTAMP = re.compile(r"[0-9]{1,12}")
 
 
-def stream_routes(streams: Streams) -> list[tuple[str, RequestHandler]]:
-    """Return the stream routes as pairs of path and handler."""
+class _Selection(NamedTuple):
+    address: StreamAddress
+    keys: str | None
 
-    async def latest(request: web.Request) -> web.StreamResponse:
-        key = _requested_stream(request, streams)
-        if key is None:
-            return _not_found(streams)
-        return web.json_response(streams.latest[key].to_json(_requested_keys(request, streams.latest[key])))
 
-    async def events(request: web.Request) -> web.StreamResponse:
-        key = _requested_stream(request, streams)
-        if key is None:
-            return _not_found(streams)
-        keys = _requested_keys(request, streams.latest[key])
-        if streams.watcher_count >= MAX_WATCHERS:
-            return web.json_response(
-                {"error": f"Too many subscribers: the limit is {MAX_WATCHERS} connections."}, status=503
-            )
+@dataclass(slots=True)
+class StreamRoutes:
+    """The stream routes of one port."""
+
+    readers: StreamReaders
+    max_subscribers: int = MAX_WATCHERS
+    is_public: bool = False
+    """If true, shared caches may store the responses."""
+    subscribers: set[object] = field(default_factory=set)
+    """The connections that receive events."""
+
+    def handlers(self) -> list[tuple[str, RequestHandler]]:
+        """Return the routes as pairs of path and handler."""
+        endings = {"latest": self._latest, "at/{time}": self._at, "events": self._events}
+        return [(f"{path}/{end}", handler) for path in STREAM_PATHS for end, handler in endings.items()]
+
+    async def _latest(self, request: web.Request) -> web.StreamResponse:
+        address, keys = await self._select(request)
+        found = self.readers.history.latest(address)
+        if found is None:
+            return _error(self._explain_no_value(), 404)
+        return self._respond(found, keys, CACHE_LATEST)
+
+    async def _at(self, request: web.Request) -> web.StreamResponse:
+        address, keys = await self._select(request)
+        history, time = self.readers.history, _parse_time("time", request.match_info["time"])
+        if (found := history.at(address, time)) is not None:
+            return self._respond(found, keys, CACHE_PAST)
+        if (latest := history.latest(address)) is None:
+            return _error(self._explain_no_value(), 404)
+        detail = (
+            f"This aggregator has no value for {time}. Its latest value is for {latest.time}. It keeps values for up "
+            f"to {history.retention_s} s, and none from before its start. Try later, or ask another aggregator."
+        )
+        return _error(detail, 404)
+
+    async def _events(self, request: web.Request) -> web.StreamResponse:
+        selection = await self._select(request)
+        after = request.headers.get("Last-Event-ID") or request.query.get("after", "0")
+        time = _parse_time("Last-Event-ID` or `after", after)
+        if len(self.subscribers) >= self.max_subscribers:
+            detail = f"Too many subscribers: the limit is {self.max_subscribers} connections."
+            if "text/event-stream" not in request.headers.get("Accept", ""):
+                return _error(detail, 503)
+            # An EventSource never reconnects after a status other than 200.
+            return web.Response(body=f"retry: {BUSY_RETRY_MS}\n: {detail}\n\n".encode(), headers=HEADERS)
+        greeting = f"retry: {RETRY_MS}\n"
+        if (latest := self.readers.history.latest(selection.address)) is None:
+            greeting += f": waiting: {self._explain_no_value()}\n"
+        else:
+            self._encode(latest, selection.keys)  # Refuse unusable keys while the status can still say so.
         response = web.StreamResponse(headers=HEADERS)
-        await response.prepare(request)
-        time, is_open = 0, True
+        self.subscribers.add(request.protocol)
         try:
-            while is_open:
-                try:
-                    async with asyncio.timeout(KEEPALIVE_INTERVAL_S):
-                        value = await streams.wait_for_newer_value(key, time)
-                except TimeoutError:
-                    await response.write(b": nothing new\n\n")
-                    continue
-                is_open = value is not None
-                if value is not None:
-                    await response.write(_encode_event(value, keys))
-                    time = value.time
-        except ConnectionError:
-            pass  # The client disconnected.
+            await response.prepare(request)
+            await response.write(f"{greeting}\n".encode())
+            await self._send_events(response, selection, time)
+        except (ConnectionError, TimeoutError, web.HTTPBadRequest):
+            # The client left or stalled, or the stream turned out to have no keys, which its next request is told.
+            if request.transport is not None:
+                request.transport.abort()
+        finally:
+            self.subscribers.discard(request.protocol)
         return response
 
-    return [(f"/streams/{WORKFLOW}/latest", latest), (f"/streams/{WORKFLOW}/events", events)]
+    async def _send_events(self, response: web.StreamResponse, selection: _Selection, time: int) -> None:
+        readers, (address, keys) = self.readers, selection
+        while not readers.closed:
+            if readers.history.after(address, time) is None:
+                await readers.wait_for_value(address, KEEPALIVE_INTERVAL_S)
+            else:
+                await readers.take_turn()
+            event = b": nothing new\n\n"
+            if (found := readers.history.after(address, time)) is not None:
+                time = found.time
+                event = b"id: %d\ndata: %b\n\n" % (time, self._encode(found, keys))
+            async with asyncio.timeout(STALL_TIMEOUT_S):
+                await response.write(event)
+
+    async def _select(self, request: web.Request) -> _Selection:
+        await self.readers.take_turn()
+        path, query = request.match_info, request.query
+        try:
+            payload = bytes.fromhex(query.get("payload", "").removeprefix("0x"))
+        except ValueError as error:
+            raise web.HTTPBadRequest(
+                text="Invalid `payload`: expected 0x followed by hexadecimal digits."
+            ) from error
+        if (keys := query.get("keys")) is not None:
+            try:
+                parse_chosen_keys(keys.split(","))
+            except ValueError as error:
+                raise _invalid_keys(error) from error
+        workflow = (
+            WorkflowId(bytes.fromhex(path["workflow"][2:]))
+            if "workflow" in path
+            else (Address(bytes.fromhex(path["creator"][2:])), path["name"])
+        )
+        return _Selection(StreamAddress(workflow, keccak(payload), query.get("phase")), keys)
+
+    def _encode(self, value: Retained, keys: str | None) -> bytes:
+        try:
+            return self.readers.history.encode(value, keys)
+        except ValueError as error:
+            raise _invalid_keys(error) from error
+
+    def _respond(self, value: Retained, keys: str | None, caching: str) -> web.Response:
+        headers = {"Cache-Control": caching if self.is_public else "no-store"}
+        body = self._encode(value, keys)
+        return web.Response(body=body, content_type="application/json", charset="utf-8", headers=headers)
+
+    def _explain_no_value(self) -> str:
+        if not self.readers.has_proofs:
+            return "This aggregator cannot prove stream values, because `chain.deliveries` is not configured."
+        return 'No value is available yet for a phase with keep="latest" in this workflow with this payload.'
 
 
-def _encode_event(value: ProvenStreamValue, keys: list[str] | None) -> bytes:
-    return f"id: {value.time}\ndata: {json.dumps(value.to_json(keys))}\n\n".encode()
+def _invalid_keys(error: ValueError) -> web.HTTPBadRequest:
+    return web.HTTPBadRequest(text=f"Invalid `keys`: {error}.")
 
 
-def _requested_keys(request: web.Request, value: ProvenStreamValue) -> list[str] | None:
-    if "keys" not in request.query:
-        return None
-    keys = request.query["keys"].split(",")
-    try:
-        value.proof_for(keys)
-    except ValueError as error:
-        raise web.HTTPBadRequest(text=f"Invalid `keys`: {error}.") from error
-    return keys
+def _parse_time(name: str, text: str) -> int:
+    if not TIMESTAMP.fullmatch(text):
+        raise web.HTTPBadRequest(text=f"Invalid `{name}`: expected a Unix timestamp in seconds.")
+    return int(text)
 
 
-def _not_found(streams: Streams) -> web.Response:
-    detail = (
-        "This aggregator cannot prove stream values, because `chain.deliveries` is not configured."
-        if streams.get_execution_number is None
-        else 'No value is available yet for a phase with keep="latest" in this workflow with this payload.'
-    )
-    return web.json_response({"error": detail}, status=404)
-
-
-def _requested_stream(request: web.Request, streams: Streams) -> StreamKey | None:
-    workflow = WorkflowId(bytes.fromhex(request.match_info["workflow"][2:]))
-    try:
-        payload = bytes.fromhex(request.query.get("payload", "").removeprefix("0x"))
-    except ValueError as error:
-        raise web.HTTPBadRequest(
-            text="Invalid `payload`: expected 0x followed by hexadecimal digits."
-        ) from error
-    return streams.find(workflow, request.query.get("phase"), payload)
+def _error(detail: str, status: int) -> web.Response:
+    return web.json_response({"error": detail}, status=status)

@@ -1,9 +1,8 @@
-"""Keeps the latest certified value and proof of each stream, and notifies subscribers of new values.
+"""Keeps the latest certified value and proof of each stream, and announces each new value.
 
 A stream is identified by its workflow, phase and payload, so it continues from one execution to the next.
 """
 
-import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -58,6 +57,7 @@ class ProvenStreamValue:
 
     The amount grows with the number of non-signers for BN254, and with the number of signers for ECDSA.
     """
+    workflow_name: str = ""
 
     @property
     def time(self) -> int:
@@ -110,6 +110,7 @@ class _ExecutionStart:
     version: int
     number: int
     initiator: Address
+    name: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,8 +135,6 @@ class Streams:
     latest: BoundedCache[StreamKey, ProvenStreamValue] = field(
         default_factory=lambda: BoundedCache(MAX_STREAMS)
     )
-    closed: bool = False
-    """True once the node is shutting down and subscribers should exit."""
     certified: Signal[[StreamKey, ProvenStreamValue]] = field(default_factory=Signal)
     """A signal that is emitted for each newly certified stream value. Of overlapping executions, it prefers the one
     whose table the most chains accept.
@@ -148,7 +147,6 @@ class Streams:
     _starts: BoundedCache[ExecutionId, _ExecutionStart] = field(
         default_factory=lambda: BoundedCache(MAX_STREAMS)
     )
-    _waiting: dict[StreamKey, set[asyncio.Future[None]]] = field(default_factory=dict)
 
     def certified_for(self, chain_id: ChainId) -> Signal[[StreamKey, ProvenStreamValue]]:
         """Return a signal like `certified`, which prefers the execution whose table this chain accepts."""
@@ -186,6 +184,7 @@ class Streams:
             plan.interval_s,
             plan.deliver_when,
             max_certificate_gas(decision.certificate, len(terms.table.operators)),
+            workflow_name=start.name,
         )
         table = TableId(terms.operator_set, terms.started.reference_timestamp)
         self.tables.record_value(key, table, new.time, plan.interval_s)
@@ -196,54 +195,7 @@ class Streams:
         before = self.latest.get(key)
         if (before is None or before.time < new.time) and self.tables.is_preferred(key, table):
             self.latest.put_most_recent(key, new)
-            self._notify(key)
             self.certified.emit(key, new)
-
-    def find(self, workflow_id: WorkflowId, phase: str | None, payload: bytes) -> StreamKey | None:
-        """Return the key of the workflow's stream with this payload, or None if no such stream has a value.
-
-        If `phase` is None, the stream with the lowest phase index is chosen.
-        """
-        found = [
-            key
-            for key, value in self.latest.items()
-            if key[0] == workflow_id and key[2] == keccak(payload) and phase in (None, value.phase_name)
-        ]
-        return min(found, default=None)
-
-    async def wait_for_newer_value(self, key: StreamKey, time: int) -> ProvenStreamValue | None:
-        """Wait for a value newer than `time` and return it, or return None when the node stops."""
-        while not self.closed:
-            latest = self.latest.get(key)
-            if latest is not None and latest.time > time:
-                return latest
-            wakeup = asyncio.get_running_loop().create_future()
-            waiting = self._waiting.setdefault(key, set())
-            waiting.add(wakeup)
-            try:
-                await wakeup
-            finally:
-                waiting.discard(wakeup)
-                if not waiting:
-                    del self._waiting[key]
-        return None
-
-    @property
-    def watcher_count(self) -> int:
-        """The number of subscribers waiting for a value."""
-        return sum(map(len, self._waiting.values()))
-
-    def close(self) -> None:
-        """Mark the streams as closed and wake all subscribers."""
-        self.closed = True
-        for key in tuple(self._waiting):
-            self._notify(key)
-
-    def _notify(self, key: StreamKey) -> None:
-        # Subscribers remove themselves. If the set were removed here, the last one to wake would delete its successor.
-        for wakeup in self._waiting.get(key, ()):
-            if not wakeup.done():
-                wakeup.set_result(None)
 
     async def _read_execution_start(
         self, execution_id: ExecutionId, number_of: SequenceNumberReader
@@ -255,6 +207,11 @@ class Streams:
             if view is None or workflow is None:
                 raise ChainError(Reason.UNKNOWN_EXECUTION, "A reorg removed the execution.")
             self._starts[execution_id] = _ExecutionStart(
-                view.workflow_id, workflow.creator, workflow.version, number, view.initiator
+                view.workflow_id,
+                workflow.creator,
+                workflow.version,
+                number,
+                view.initiator,
+                workflow.definition.name,
             )
         return self._starts[execution_id]

@@ -45,6 +45,8 @@ MAX_LINE_BYTES = 512 * 1024
 """The maximum length of a line in an aggregator's event stream."""
 SSE_DATA_PREFIX = b"data:"
 """The prefix of a data line in a server-sent event."""
+SSE_NO_VALUE_PREFIX = b": waiting: "
+"""The prefix of the comment in which an aggregator explains why it has no value."""
 MAX_FUTURE_SKEW_S = 60
 """The maximum number of seconds that a value's timestamp may be in the future. `StreamFeed` uses the same limit."""
 ATTEMPT_CACHE_SIZE = 64
@@ -351,30 +353,42 @@ class _Readers:
         interval_s = decode_continuous_metadata(
             registered.definition.phases[checks.phase_index].metadata
         ).interval_s
+
+        def warn(error: str) -> None:
+            nonlocal last_error
+            # A new version has no values until it is executed, which is not an error.
+            if error != last_error and registered.version == latest.version:
+                log.warning("an aggregator tells no value", url=url, error=error)
+                last_error = error
+
         while True:
             try:
                 async with self.session.get(url, params=query) as response:
                     if response.status != HTTPStatus.OK:
                         raise ValueError((await response.text())[:200])
                     async for line in response.content:
-                        if line.startswith(SSE_DATA_PREFIX):
+                        if line.startswith(SSE_NO_VALUE_PREFIX):
+                            warn(_explain_no_value(line, self.payload))
+                        elif line.startswith(SSE_DATA_PREFIX):
                             proof = _parse_proof(line[len(SSE_DATA_PREFIX) :], self.keys)
                             if latest.wants(registered.version, proof.signed.time):
                                 await checks.check(proof)
                                 await self._wait_for_missing_keys(proof)
                                 await latest.add(registered.version, proof, interval_s)
             except (ClientError, HourglassError, OSError, ValueError, RecursionError) as error:
-                error_text = f"{type(error).__name__}: {error}"
-                # A new version has no values until it is executed, which is not an error.
-                if error_text != last_error and registered.version == latest.version:
-                    log.warning("an aggregator tells no value", url=url, error=error_text)
-                    last_error = error_text
+                warn(f"{type(error).__name__}: {error}")
             await asyncio.sleep(RECONNECT_DELAY_S)
 
     async def _wait_for_missing_keys(self, proof: StreamProof) -> None:
         """Delay a proof that lacks a chosen key. Absence is not proven, so the aggregator may be hiding the key."""
         if len(proof.keyed) < len(self.keys or ()) and len(self.connection.sources.aggregators) > 1:
             await asyncio.sleep(MISSING_KEY_GRACE_S)
+
+
+def _explain_no_value(comment: bytes, payload: bytes) -> str:
+    cause = comment.removeprefix(SSE_NO_VALUE_PREFIX)[:200].decode(errors="replace").strip()
+    chosen = f"0x{payload[:32].hex()}{'…' if len(payload) > 32 else ''}" if payload else "empty"
+    return f"{cause} The payload is {chosen}. It must equal the execution's: set --input, or `payload` in Python."
 
 
 def _parse_proof(event: bytes, keys: Mapping[bytes, str] | None) -> StreamProof:

@@ -11,11 +11,13 @@ import asyncio
 import json
 import logging
 import socket
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Mapping
 from contextlib import asynccontextmanager
+from dataclasses import dataclass
 from functools import partial, wraps
 from io import BytesIO
 from ipaddress import ip_address
+from itertools import islice
 from typing import Any, Protocol
 
 from aiohttp import web
@@ -108,20 +110,37 @@ async def serve_status_api(
         return
     application = web.Application(client_max_size=MAX_REQUEST_BYTES, middlewares=[_redact_secrets])
     application.add_routes([*_build_routes(node, exposition, guarded), *routes])
+    async with serve_application(application, Listener("api", config, MAX_CONNECTIONS)) as port:
+        with exposition.lag.measure_lag():
+            yield port
+
+
+@dataclass(frozen=True, slots=True)
+class Listener:
+    """The address and the connection limit of an HTTP server."""
+
+    setting: str
+    """The name of the setting that holds the address, for error messages."""
+    address: ApiConfig
+    max_connections: int
+    protected: Container[object] = ()
+    """The connections that are never closed to make room. They must be fewer than `max_connections`."""
+
+
+@asynccontextmanager
+async def serve_application(application: web.Application, listener: Listener) -> AsyncIterator[int]:
+    """Serve for the duration of the context, and yield the port. Raises ConfigError if the address cannot be bound."""
     runner = web.AppRunner(application, access_log=None, logger=log, shutdown_timeout=SHUTDOWN_TIMEOUT_S)
     await runner.setup()
     try:
-        loop = asyncio.get_running_loop()
+        loop, host, port = asyncio.get_running_loop(), listener.address.host, listener.address.port
         try:
-            listening = await loop.create_server(
-                partial(_accept_connection, runner), config.host, config.port
-            )
+            listening = await loop.create_server(partial(_accept_connection, runner, listener), host, port)
         except OSError as error:
-            detail = f"`api`: can't listen on {config.host}:{config.port}: {error.strerror}."
+            detail = f"`{listener.setting}`: can't listen on {host}:{port}: {error.strerror}."
             raise ConfigError(Reason.INVALID_CONFIG, detail) from error
         try:
-            with exposition.lag.measure_lag():
-                yield listening.sockets[0].getsockname()[1]
+            yield listening.sockets[0].getsockname()[1]
         finally:
             listening.close()
     finally:
@@ -141,7 +160,7 @@ async def _redact_secrets(request: web.Request, handler: RequestHandler) -> web.
     return response
 
 
-def _accept_connection(runner: web.AppRunner) -> asyncio.BaseProtocol:
+def _accept_connection(runner: web.AppRunner, listener: Listener) -> asyncio.BaseProtocol:
     """Accept a connection.
 
     If too many connections are open, close the oldest, so that health probes can still connect.
@@ -150,7 +169,8 @@ def _accept_connection(runner: web.AppRunner) -> asyncio.BaseProtocol:
     if server is None:  # the server is shutting down
         return asyncio.Protocol()
     connections = server.connections
-    for oldest in connections[: max(0, len(connections) - MAX_CONNECTIONS + 1)]:
+    unprotected = (connection for connection in connections if connection not in listener.protected)
+    for oldest in islice(unprotected, max(0, len(connections) - listener.max_connections + 1)):
         if oldest.transport is not None:
             oldest.transport.abort()
     return server()

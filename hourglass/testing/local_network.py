@@ -99,6 +99,8 @@ class NetworkPlan:
     secured: bool = False
     """If True, the bus uses TLS, keys and permissions."""
     api_port: int = 0
+    streams_ports: tuple[int, ...] = ()
+    """The `public_streams` ports of the first aggregators."""
     collector: str | None = None
     """The URL to which all nodes send traces."""
     reload: bool = False
@@ -340,6 +342,8 @@ def _build_aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, acc
         "feeds_of": [str(network.deployment.admin.address)],
         "judge": str(network.deployment.judge),
     } | _tracing_settings(plan, name)
+    if number < len(plan.streams_ports):
+        settings["public_streams"] = {"port": plan.streams_ports[number]}
     if network.second is not None:
         settings["chains"] = [network.second.settings()]
     if plan.tasks:

@@ -61,6 +61,10 @@ def dev(
     bus_port: Annotated[
         int | None, typer.Option(help="The port of the message bus (NATS). Default: a free port.")
     ] = None,
+    streams_port: Annotated[
+        int | None,
+        typer.Option(min=1, help="A port on which web pages can read the streams. Default: no such port."),
+    ] = None,
     block_time: Annotated[
         float | None,
         duration_option(
@@ -158,7 +162,11 @@ def dev(
     your releases without a delay, so you can try `hourglass release publish`.
     """
     require_no_running_network()
-    for option, port in (("--chain-port", chain_port), ("--bus-port", bus_port)):
+    for option, port in (
+        ("--chain-port", chain_port),
+        ("--bus-port", bus_port),
+        ("--streams-port", streams_port),
+    ):
         _require_free_port(option, port)
     preload()
     # Import late, so that the checks above fail fast and the import overlaps with the network's startup.
@@ -196,6 +204,7 @@ def dev(
             resolved_plan,
             chain_port=chain_port,
             bus_port=bus_port,
+            streams_ports=() if streams_port is None else (streams_port,),
             block_s=block_time,
             chains=chains,
             fees=fees,

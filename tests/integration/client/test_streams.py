@@ -1,6 +1,5 @@
 """A client follows a stream, whatever aggregators tell it: only what operators have signed counts."""
 
-import asyncio
 import json
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
@@ -15,7 +14,8 @@ from web_server import listening
 
 from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptContext
-from aggregator.stream_routes import stream_routes
+from aggregator.stream_readers import StreamReaders
+from aggregator.stream_routes import StreamRoutes
 from aggregator.streams import Streams
 from hourglass.bls.signatures import sign
 from hourglass.certificate.certificates import certify
@@ -127,12 +127,13 @@ def decided(proof: StreamProof) -> tuple[AttemptContext, Decision]:
 async def telling(*told: StreamProof) -> AsyncIterator[tuple[Streams, str]]:
     """An aggregator that has certified these values, and its URL."""
     streams = Streams(OneExecution(), number_of)  # type: ignore[arg-type]
+    readers = StreamReaders(streams)
     for one in told:
         await streams.publish(*decided(one), one.tree)
-    routes = [web.get(path, answer, allow_head=False) for path, answer in stream_routes(streams)]
+    routes = [web.get(path, answer, allow_head=False) for path, answer in StreamRoutes(readers).handlers()]
     async with listening(*routes) as url:
         yield streams, url
-        streams.close()
+        readers.close()
 
 
 def liar(said: bytes) -> web.RouteDef:
@@ -168,33 +169,6 @@ async def followed(
 async def test_a_value_arrives_with_its_proof() -> None:
     async with telling(proof_at(1), proof_at(3), proof_at(2)) as (_, url):
         assert await followed(url) == [proof_at(3)]
-
-
-@pytest.mark.parametrize("subscribers", [2, 3])
-async def test_every_subscriber_of_a_stream_receives_every_value(subscribers: int) -> None:
-    proofs = [proof_at(second) for second in range(1, 5)]
-    streams = Streams(OneExecution(), number_of)  # type: ignore[arg-type]
-    await streams.publish(*decided(proofs[0]))
-    key = streams.find(WORKFLOW.workflow_id, None, PAYLOAD)
-    assert key is not None
-
-    async def subscribe() -> list[StreamProof]:
-        seen, time = [], 0
-        while (value := await streams.wait_for_newer_value(key, time)) is not None:
-            seen.append(value.proof)
-            time = value.time
-        return seen
-
-    async with asyncio.timeout(5), asyncio.TaskGroup() as group:
-        readers = [group.create_task(subscribe()) for _ in range(subscribers)]
-        await asyncio.sleep(0)
-        for proof in proofs[1:]:
-            await streams.publish(*decided(proof))
-            await asyncio.sleep(0)
-            assert streams.watcher_count == subscribers
-        streams.close()
-    assert [reader.result() for reader in readers] == [proofs] * subscribers
-    assert streams.watcher_count == 0
 
 
 @pytest.mark.parametrize(

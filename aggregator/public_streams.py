@@ -1,0 +1,85 @@
+"""Serves streams to anyone, on a port that has no other routes.
+
+The port has its own connection limit, so readers cannot displace health probes, Prometheus or the console.
+"""
+
+import resource
+import socket
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from aiohttp import web
+
+from aggregator.config import PublicStreamsConfig
+from aggregator.stream_readers import StreamReaders
+from aggregator.stream_routes import StreamRoutes
+from hourglass.errors import ConfigError
+from hourglass.monitoring.status_server import MAX_CONNECTIONS, Listener, serve_application
+from hourglass.reasons import Reason
+
+NODE_FILES = 1_024
+"""The open files that the node needs for everything else."""
+SEND_BUFFER_BYTES = 64 * 1024
+"""The kernel's buffer for each connection. By default, it grows to megabytes for a reader that has stalled."""
+PREFLIGHT = {
+    "Access-Control-Allow-Methods": "GET",
+    "Access-Control-Allow-Headers": "Last-Event-ID, Cache-Control",
+    "Access-Control-Max-Age": "86400",
+}
+
+
+@asynccontextmanager
+async def serve_public_streams(
+    readers: StreamReaders, config: PublicStreamsConfig | None
+) -> AsyncIterator[int | None]:
+    """Serve the stream routes for the duration of the context, and yield the port, or None without `config`.
+
+    Raises ConfigError(INVALID_CONFIG) if the address cannot be bound, or the process may not open enough files.
+    """
+    if config is None:
+        yield None
+        return
+    max_connections = config.max_readers + MAX_CONNECTIONS
+    _allow_open_files(max_connections + NODE_FILES)
+    routes = StreamRoutes(readers, config.max_readers, is_public=True)
+
+    async def preflight(_: web.Request) -> web.Response:
+        await readers.take_turn()
+        return web.Response(status=204, headers=PREFLIGHT)
+
+    async def not_found(_: web.Request) -> web.Response:
+        await readers.take_turn()
+        return web.json_response({"error": "This port serves only GET /streams/…"}, status=404)
+
+    application = web.Application()
+    for path, handler in routes.handlers():
+        application.add_routes([web.get(path, handler, allow_head=False), web.options(path, preflight)])
+    application.router.add_route("*", "/{other:.*}", not_found)
+    application.on_response_prepare.append(_prepare_response)
+    listener = Listener("public_streams", config, max_connections, routes.subscribers)
+    async with serve_application(application, listener) as port:
+        try:
+            yield port
+        finally:
+            readers.close()
+
+
+async def _prepare_response(request: web.Request, response: web.StreamResponse) -> None:
+    # The same header for every origin lets a CDN keep one copy.
+    response.headers["Access-Control-Allow-Origin"] = "*"
+    response.headers["X-Content-Type-Options"] = "nosniff"
+    response.headers.setdefault("Cache-Control", "no-store")
+    if (connection := request.get_extra_info("socket")) is not None:
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
+
+
+def _allow_open_files(needed: int) -> None:
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if hard != resource.RLIM_INFINITY and hard < needed:
+        detail = (
+            f"`public_streams.max_readers` needs {needed:,} open files, but the process may open {hard:,}. "
+            "Lower the setting, or raise the limit with `ulimit -n` or systemd's LimitNOFILE."
+        )
+        raise ConfigError(Reason.INVALID_CONFIG, detail)
+    if soft != resource.RLIM_INFINITY and soft < needed:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (needed, hard))

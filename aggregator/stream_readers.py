@@ -1,0 +1,78 @@
+"""Schedules the readers of streams, so that they cannot keep the event loop from certifying ticks.
+
+A reader needs a turn for each request and each event. Turns are granted in order of arrival, one per iteration of the
+event loop, and take at most half of the loop's time.
+"""
+
+import asyncio
+import time
+from collections import deque
+
+from aggregator.stream_history import RETENTION_S, StreamAddress, StreamHistory
+from aggregator.streams import ProvenStreamValue, StreamKey, Streams
+
+SLICE_S = 0.002
+"""The CPU time after which turns pause for as long as they have run."""
+
+
+class StreamReaders:
+    """The values that readers can ask for, and the queue in which they wait. Use it only from the event loop."""
+
+    def __init__(self, streams: Streams, retention_s: int = RETENTION_S) -> None:
+        self.history = StreamHistory(retention_s)
+        self.has_proofs = streams.get_execution_number is not None
+        self.closed = False
+        self._queue: deque[asyncio.Future[None]] = deque()
+        self._waiting: dict[StreamAddress, dict[asyncio.Future[None], None]] = {}
+        self._is_granting = False
+        streams.certified.connect(self._on_value)
+
+    async def take_turn(self) -> None:
+        """Wait for a turn, which lasts until the caller's next suspension."""
+        turn = asyncio.get_running_loop().create_future()
+        self._enqueue(turn)
+        await turn
+
+    async def wait_for_value(self, address: StreamAddress, timeout_s: float) -> None:
+        """Wait until the stream has a new value, the timeout passes or the node stops, and then for a turn."""
+        loop = asyncio.get_running_loop()
+        turn = loop.create_future()
+        waiting = self._waiting.setdefault(address, {})
+        waiting[turn] = None
+        timer = loop.call_later(timeout_s, self._enqueue, turn)
+        try:
+            await turn
+        finally:
+            timer.cancel()
+            del waiting[turn]
+            if not waiting and self._waiting.get(address) is waiting:
+                del self._waiting[address]
+
+    def close(self) -> None:
+        """Tell all subscribers to end their responses."""
+        self.closed = True
+        while self._waiting:
+            self._enqueue(*self._waiting.popitem()[1])
+
+    def _on_value(self, key: StreamKey, value: ProvenStreamValue) -> None:
+        for address in self.history.add(key, value):
+            self._enqueue(*self._waiting.pop(address, ()))
+
+    def _enqueue(self, *turns: "asyncio.Future[None]") -> None:
+        self._queue.extend(turns)
+        if self._queue and not self._is_granting:
+            self._is_granting = True
+            asyncio.get_running_loop().call_soon(self._grant, None)
+
+    def _grant(self, slice_start: float | None) -> None:
+        loop, now = asyncio.get_running_loop(), time.thread_time()
+        if slice_start is not None and now - slice_start >= SLICE_S:
+            loop.call_later(now - slice_start, self._grant, None)
+            return
+        while self._queue:
+            turn = self._queue.popleft()
+            if not turn.done():
+                turn.set_result(None)
+                loop.call_soon(self._grant, now if slice_start is None else slice_start)
+                return
+        self._is_granting = False

@@ -1,0 +1,210 @@
+"""The public port of streams, read over HTTP as browsers and CDNs read it."""
+
+import asyncio
+import json
+import resource
+import time
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+import samples
+from aiohttp import ClientResponse, ClientSession, TCPConnector
+
+from aggregator import stream_routes
+from aggregator.config import PublicStreamsConfig
+from aggregator.public_streams import serve_public_streams
+from aggregator.stream_history import StreamAddress, StreamHistory
+from aggregator.stream_readers import StreamReaders
+from aggregator.streams import ProvenStreamValue, StreamKey, Streams
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.common.keccak import keccak
+from hourglass.errors import ConfigError
+from hourglass.workflow.keyed.tree import KeyedTree
+from hourglass.workflow.streams import StreamFormat, StreamValue
+
+CREATOR, START = samples.MACHINE, 1_700_000_000
+NAMED = f"/streams/{CREATOR}/perps"
+EVENT_SOURCE = {"Accept": "text/event-stream"}
+
+
+def tick(second: int, version: int = 1, keys: int = 3, **more: Any) -> tuple[StreamKey, ProvenStreamValue]:
+    """A keyed value. Aggregators do not verify what they serve, so it needs no certificate."""
+    name, phase, interval = more.get("name", "perps"), more.get("phase", 0), more.get("interval", 1)
+    tree = KeyedTree.from_mapping({f"K{key}": (second + key, 0) for key in range(keys)})
+    signed = StreamValue(START + second, second, tree.root, bytes(32), StreamFormat.KEYED)
+    proof = StreamProof(version, 1, CREATOR, 1, second + 1, 0, signed, b"", tree=tree)
+    value = ProvenStreamValue(bytes(32), f"phase{phase}", proof, CREATOR, interval, None, workflow_name=name)
+    return (keccak(f"{name}{version}".encode()), phase, keccak(b"")), value
+
+
+@dataclass
+class Served:
+    streams: Streams
+    session: ClientSession
+    port: int
+    stack: AsyncExitStack
+
+    def publish(self, *seconds: int, **more: Any) -> None:
+        for second in seconds:
+            self.streams.certified.emit(*tick(second, **more))
+
+    async def get(self, path: str, **headers: str) -> ClientResponse:
+        return await self.stack.enter_async_context(self.session.get(path, headers=headers))
+
+    async def json(self, path: str) -> Any:
+        return await (await self.get(path)).json()
+
+
+@asynccontextmanager
+async def serving(**settings: Any) -> AsyncIterator[Served]:
+    config, streams = PublicStreamsConfig(port=0, **settings), Streams(None, lambda _: 1)
+    async with (
+        serve_public_streams(StreamReaders(streams, config.retention_s), config) as port,
+        ClientSession(f"http://127.0.0.1:{port}", connector=TCPConnector(limit=0)) as session,
+        AsyncExitStack() as stack,
+    ):
+        yield Served(streams, session, port, stack)
+
+
+async def seconds_of(response: ClientResponse, count: int) -> list[int]:
+    seen: list[int] = []
+    while len(seen) < count:
+        line = await response.content.readline()
+        assert line, "the response ended"
+        if line.startswith(b"data:"):
+            seen.append(json.loads(line[5:])["time"] - START)
+    return seen
+
+
+async def test_public_port_serves_only_streams_and_allows_every_origin() -> None:
+    async with serving() as served:
+        served.publish(1)
+        for path, status, caching in (
+            (f"{NAMED}/latest", 200, "public, max-age=0, s-maxage=1"),
+            (f"/streams/0x{tick(1)[0][0].hex()}/at/{START + 1}", 200, "public, max-age=3600, immutable"),
+            (f"{NAMED}/at/{START + 2}", 404, "no-store"),
+            (f"{NAMED}/at/-1", 400, "no-store"),
+            (f"{NAMED}/events?after={'9' * 5_000}", 400, "no-store"),
+            (f"{NAMED}/events?keys=", 400, "no-store"),
+            (f"{NAMED}2/latest", 404, "no-store"),
+            *((path, 404, "no-store") for path in ("/", "/status", "/metrics", "/console/", "/evidence")),
+        ):
+            response = await served.get(path)
+            assert (response.status, response.headers["Cache-Control"]) == (status, caching), path
+            assert response.headers["Access-Control-Allow-Origin"] == "*"
+        preflight = await served.session.options(f"{NAMED}/events")
+        assert "Last-Event-ID" in preflight.headers["Access-Control-Allow-Headers"]
+
+
+async def test_subscriber_waits_for_the_first_value_and_follows_versions() -> None:
+    async with serving() as served:
+        response = await served.get(f"{NAMED}/events")
+        served.publish(1)
+        assert await seconds_of(response, 1) == [1]
+        for second, version in ((2, 1), (2, 2), (3, 1), (3, 2), (4, 2), (9, 1), (10, 1)):
+            served.publish(second, version=version)
+        # The older version returns only after the newer one has been silent for five intervals.
+        assert await seconds_of(response, 4) == [2, 3, 4, 10]
+        assert (await served.json(f"{NAMED}/at/{START + 3}"))["version"] == 2
+        assert (await served.json(f"/streams/0x{tick(1)[0][0].hex()}/at/{START + 3}"))["version"] == 1
+
+
+async def test_subscriber_resumes_after_its_last_event_unless_it_is_far_behind() -> None:
+    async with serving() as served:
+        served.publish(*range(1, 101))
+        assert await seconds_of(await served.get(f"{NAMED}/events"), 1) == [100]
+        assert await seconds_of(await served.get(f"{NAMED}/events?after={START + 5}"), 1) == [100]
+        resumed = await served.get(f"{NAMED}/events?after=1", **{"Last-Event-ID": str(START + 97)})
+        assert await seconds_of(resumed, 3) == [98, 99, 100]
+
+
+async def test_past_values_are_proven_within_the_retention() -> None:
+    async with serving(retention_s=100) as served:
+        served.publish(*(second for second in range(0, 201, 2) if second != 150), interval=2)
+        served.publish(200, phase=1)
+        for asked, found in ((98, None), (100, 100), (101, 102), (149, None), (150, None), (201, None)):
+            answer = await served.json(f"{NAMED}/at/{START + asked}?keys=K1")
+            assert answer.get("time") == (found and START + found)
+            if found:
+                proof = StreamProof.decode(bytes.fromhex(answer["proof"][2:]))
+                assert [(one.value, one.root) for one in proof.keyed] == [(found + 1, proof.signed.value)]
+        assert (await served.json(f"{NAMED}/latest"))["phase"] == "phase0"
+        assert (await served.json(f"{NAMED}/latest?phase=phase1"))["phase"] == "phase1"
+
+
+def test_a_large_stream_loses_its_history_before_a_small_one() -> None:
+    history = StreamHistory(max_bytes=1_000_000)
+    for second in range(60):
+        history.add(*tick(second))
+        history.add(*tick(second, keys=500, name="large"))
+        assert history.size <= 1_000_000
+    small, large = (StreamAddress((CREATOR, name), keccak(b""), None) for name in ("perps", "large"))
+    assert history.at(small, START) is not None
+    assert history.at(large, START) is None
+    assert history.at(large, START + 59) is not None
+
+
+async def test_full_port_asks_an_event_source_to_retry_and_keeps_its_subscribers() -> None:
+    async with serving(max_readers=1) as served, AsyncExitStack() as stack:
+        first = await served.get(f"{NAMED}/events")
+        assert (await served.get(f"{NAMED}/events")).status == 503
+        refused = await served.get(f"{NAMED}/events", **EVENT_SOURCE)
+        assert (refused.status, (await refused.text()).splitlines()[0]) == (200, "retry: 5000")
+        for _ in range(520):
+            stack.callback((await asyncio.open_connection("127.0.0.1", served.port))[1].close)
+        served.publish(1)
+        assert await seconds_of(first, 1) == [1]
+
+
+async def test_stalled_subscriber_loses_its_place(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(stream_routes, "STALL_TIMEOUT_S", 0.1)
+    async with serving(max_readers=1) as served:
+        served.publish(*range(40), keys=1_000)
+        await served.get(f"{NAMED}/events?after={START}")
+        while (other := await served.get(f"{NAMED}/events")).status == 503:
+            await asyncio.sleep(0.05)
+        assert await seconds_of(other, 1) == [39]
+
+
+@pytest.mark.parametrize("count", [300, pytest.param(2_000, marks=pytest.mark.soak)])
+async def test_all_readers_get_every_value_from_one_encoding(
+    count: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    encoded, to_json = [], ProvenStreamValue.to_json
+    monkeypatch.setattr(ProvenStreamValue, "to_json", lambda *given: encoded.append(1) or to_json(*given))
+    # Both ends of each connection are in this process, so the server must allow twice the files.
+    async with serving(max_readers=4_000) as served:
+        readers = [await served.get(f"{NAMED}/events?keys=K{one % 2}&after={START}") for one in range(count)]
+        served.publish(1, 2, 3)
+        assert [await seconds_of(reader, 3) for reader in readers] == [[1, 2, 3]] * count
+    assert len(encoded) == 3 * 2
+
+
+async def test_readers_leave_other_tasks_every_iteration_and_half_of_the_time() -> None:
+    readers, order = StreamReaders(Streams(None, None)), []
+
+    async def greedy() -> None:
+        for _ in range(5):
+            await readers.take_turn()
+            order.append("r")
+            until = time.thread_time() + 0.005
+            while time.thread_time() < until:
+                pass
+
+    started = time.monotonic()
+    work = asyncio.gather(*(greedy() for _ in range(4)))
+    while not work.done():
+        order.append("n")
+        await asyncio.sleep(0)
+    assert "rr" not in "".join(order)
+    assert time.monotonic() - started >= 2 * 19 * 0.005
+
+
+async def test_too_few_open_files_are_refused_at_the_start(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(resource, "getrlimit", lambda _: (1_024, 1_024))
+    with pytest.raises(ConfigError, match="needs 4,036 open files"):
+        async with serving():
+            pass
