@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from aggregator.streams import MAX_STREAMS, ProvenStreamValue, StreamKey
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.workflow.identifiers import Address, WorkflowId
+from hourglass.workflow.identifiers import Address, ChainId, WorkflowId
 from hourglass.workflow.keyed.tree import KeyedTree
 
 RETENTION_S = 600
@@ -40,6 +40,8 @@ class StreamAddress(NamedTuple):
     payload_hash: bytes
     phase: str | None
     """The phase's name, or None for the stream with the lowest phase index."""
+    chain_id: ChainId | None = None
+    """The destination chain on which the reader submits proofs. Such an address keeps values for `MAX_REPLAY_S`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +92,9 @@ class StreamHistory:
         self._encoded: OrderedDict[tuple[int, str | None], bytes] = OrderedDict()
         self._encoded_size = 0
 
-    def add(self, key: StreamKey, value: ProvenStreamValue) -> list[StreamAddress]:
+    def add(
+        self, key: StreamKey, value: ProvenStreamValue, chain_id: ChainId | None = None
+    ) -> list[StreamAddress]:
         """Store a value, and return the addresses at which it is now the latest."""
         workflow_id, phase_index, payload_hash = key
         tree, changed = value.proof.tree, []
@@ -99,7 +103,7 @@ class StreamHistory:
         if tree is not None:
             self._unpacked[new.serial] = value
         for workflow in (workflow_id, (value.creator, value.workflow_name)):
-            address = StreamAddress(workflow, payload_hash, value.phase_name)
+            address = StreamAddress(workflow, payload_hash, value.phase_name, chain_id)
             if self._append(address, new):
                 unnamed = address._replace(phase=None)
                 rank = -value.proof.version, phase_index, value.phase_name
@@ -119,7 +123,10 @@ class StreamHistory:
         series = self._find(address)
         index = series.first_from(time)
         found = series.values[index] if index < len(series.values) else None
-        return found if found is not None and found.time - time < found.value.interval_s else None
+        if found is not None and found.time - time < found.value.interval_s:
+            return found
+        is_older = address.chain_id is not None and index == 0
+        return self.at(address._replace(chain_id=None), time) if is_older else None
 
     def after(self, address: StreamAddress, time: int) -> Retained | None:
         """Return the next value for a reader whose last value had this time, or None if there is none yet."""
@@ -166,7 +173,8 @@ class StreamHistory:
         self._series.pop(address, None)
         self._series[address] = series
         self._drop(series, slice(series.first_from(new.time), None))
-        self._drop(series, slice(series.first_from(new.time - self.retention_s)))
+        kept_s = self.retention_s if address.chain_id is None else min(self.retention_s, MAX_REPLAY_S)
+        self._drop(series, slice(series.first_from(new.time - kept_s)))
         series.values.append(new)
         series.size += new.size
         self.size += new.size

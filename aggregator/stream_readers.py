@@ -7,9 +7,11 @@ event loop, and take at most half of the loop's time.
 import asyncio
 import time
 from collections import deque
+from functools import partial
 
 from aggregator.stream_history import RETENTION_S, StreamAddress, StreamHistory
 from aggregator.streams import ProvenStreamValue, StreamKey, Streams
+from hourglass.workflow.identifiers import ChainId
 
 SLICE_S = 0.002
 """The CPU time after which turns pause for as long as they have run."""
@@ -25,7 +27,11 @@ class StreamReaders:
         self._queue: deque[asyncio.Future[None]] = deque()
         self._waiting: dict[StreamAddress, dict[asyncio.Future[None], None]] = {}
         self._is_granting = False
+        self.chains = tuple(streams.tables.checks)
+        """The chains that a reader may name. The first is the source chain, which the default values suit."""
         streams.certified.connect(self._on_value)
+        for chain_id in self.chains[1:]:
+            streams.certified_for(chain_id).connect(partial(self._on_value, chain_id=chain_id))
 
     async def take_turn(self) -> None:
         """Wait for a turn, which lasts until the caller's next suspension."""
@@ -54,8 +60,8 @@ class StreamReaders:
         while self._waiting:
             self._enqueue(*self._waiting.popitem()[1])
 
-    def _on_value(self, key: StreamKey, value: ProvenStreamValue) -> None:
-        for address in self.history.add(key, value):
+    def _on_value(self, key: StreamKey, value: ProvenStreamValue, chain_id: ChainId | None = None) -> None:
+        for address in self.history.add(key, value, chain_id):
             self._enqueue(*self._waiting.pop(address, ()))
 
     def _enqueue(self, *turns: "asyncio.Future[None]") -> None:

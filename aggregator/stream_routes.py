@@ -6,7 +6,7 @@
 
 `stream` is a workflow ID, or `{creator}/{name}` for the newest version that runs. `?phase=` selects a phase by name,
 and `?payload=0x…` selects the executions' payload, which defaults to empty. `?keys=BTC/USD,ETH/USD` selects the keys of
-a keyed stream that the proof covers.
+a keyed stream that the proof covers. `?chain=8453` prefers the execution whose operator table that chain accepts.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ from aggregator.stream_history import Retained, StreamAddress
 from aggregator.stream_readers import StreamReaders
 from hourglass.common.keccak import keccak
 from hourglass.monitoring.status_server import RequestHandler
-from hourglass.workflow.identifiers import Address, WorkflowId
+from hourglass.workflow.identifiers import Address, ChainId, WorkflowId
 from hourglass.workflow.keyed.keys import parse_chosen_keys
 
 MAX_WATCHERS = 256
@@ -148,7 +148,17 @@ class StreamRoutes:
             if "workflow" in path
             else (Address(bytes.fromhex(path["creator"][2:])), path["name"])
         )
-        return _Selection(StreamAddress(workflow, keccak(payload), query.get("phase")), keys)
+        chain_id = self._destination_chain(query.get("chain"))
+        return _Selection(StreamAddress(workflow, keccak(payload), query.get("phase"), chain_id), keys)
+
+    def _destination_chain(self, text: str | None) -> ChainId | None:
+        """Return the destination chain that a reader names, or None for the source chain."""
+        chains = {str(chain_id): chain_id for chain_id in self.readers.chains}
+        if text is not None and text not in chains:
+            raise web.HTTPBadRequest(
+                text=f"Invalid `chain`: this aggregator checks tables only on the chains [{', '.join(chains)}]."
+            )
+        return None if text is None or chains[text] == self.readers.chains[0] else chains[text]
 
     def _encode(self, value: Retained, keys: str | None) -> bytes:
         try:

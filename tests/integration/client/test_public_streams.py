@@ -18,6 +18,7 @@ from aggregator.config import PublicStreamsConfig
 from aggregator.public_streams import serve_public_streams
 from aggregator.stream_history import StreamAddress, StreamHistory
 from aggregator.stream_readers import StreamReaders
+from aggregator.stream_tables import StreamTables
 from aggregator.streams import ProvenStreamValue, StreamKey, Streams
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.common.keccak import keccak
@@ -60,7 +61,10 @@ class Served:
 
 @asynccontextmanager
 async def serving(**settings: Any) -> AsyncIterator[Served]:
-    config, streams = PublicStreamsConfig(port=0, **settings), Streams(None, lambda _: 1)
+    config, streams = (
+        PublicStreamsConfig(port=0, **settings),
+        Streams(None, lambda _: 1, StreamTables(dict.fromkeys((1, 8_453)))),
+    )
     async with (
         serve_public_streams(StreamReaders(streams, config.retention_s), config) as port,
         ClientSession(f"http://127.0.0.1:{port}", connector=TCPConnector(limit=0)) as session,
@@ -208,3 +212,24 @@ async def test_too_few_open_files_are_refused_at_the_start(monkeypatch: pytest.M
     with pytest.raises(ConfigError, match="needs 4,036 open files"):
         async with serving():
             pass
+
+
+async def test_a_reader_gets_the_values_that_were_chosen_for_its_chain() -> None:
+    async with serving() as served:
+        for second in range(100):
+            served.publish(second)
+            served.streams.certified_for(8_453).emit(*tick(second, keys=1))
+        for path, keys in (
+            ("latest", 3),
+            ("latest?chain=1", 3),
+            ("latest?chain=8453", 1),
+            (f"at/{START + 90}?chain=8453", 1),
+            (f"at/{START + 5}?chain=8453", 3),
+        ):
+            assert len((await served.json(f"{NAMED}/{path}"))["values"]) == keys, path
+        events = await served.get(f"{NAMED}/events?chain=8453&after={START + 99}")
+        served.publish(100)
+        served.streams.certified_for(8_453).emit(*tick(101))
+        assert await seconds_of(events, 1) == [101]
+        refused = await served.get(f"{NAMED}/latest?chain=10")
+        assert (refused.status, "[1, 8453]" in await refused.text()) == (400, True)
