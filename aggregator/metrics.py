@@ -27,6 +27,8 @@ PARTICIPATION_WINDOW = 32
 
 Averaging over several attempts prevents a single missed signature from raising an alert.
 """
+MAX_WORKFLOW_LABELS, MAX_OPERATOR_LABELS = 32, 256
+"""Maximum numbers of workflows and operators that the stream metrics name."""
 WEI_PER_ETHER = 10**18
 
 COMMON = CommonMetrics.for_node("aggregator")
@@ -133,12 +135,31 @@ STALE = define_metric(
     "limit and had phases in the last hour.",
     "operator_set",
 )
+STREAMS = define_metric(
+    "streams", GAUGE, "Open streams, by state: `starting`, `running`, `stalled` or `not_started`.", "state"
+)
+STREAM_PROBLEMS = define_metric(
+    "stream_problems",
+    GAUGE,
+    "A workflow's streams without a current value (`stream_stalled`, `stream_not_started`), and its stale keys "
+    f"(`key_stale`). Only workflows with a problem appear. After {MAX_WORKFLOW_LABELS}, the label is `other`.",
+    "workflow",
+    "problem",
+)
+ABSENT_OPERATORS = define_metric(
+    "operator_absent_streams",
+    GAUGE,
+    "Streams from which an operator is absent, among those that have had a value. Only absent operators appear. "
+    f"After {MAX_OPERATOR_LABELS}, the label is `other`.",
+    "operator",
+)
 METRICS = (
     *COMMON.all_metrics,
     *(MESSAGES, OPERATOR_MESSAGES, OPERATOR_BYTES, OPERATOR_IGNORED),
     *(REFUSALS, PHASES, STEPS, OPEN, AT_RISK, INBOX, FOLLOWED_BLOCK, EVIDENCE, EVIDENCE_AT),
     *(TRANSACTIONS, GAS, SPENT, CREDITED, UNSPONSORED_SPEND, BALANCE),
     *(PARTICIPATION, STAKE, THRESHOLD, TABLE, STALE),
+    *(STREAMS, STREAM_PROBLEMS, ABSENT_OPERATORS),
 )
 
 KINDS: Mapping[type[Message], str] = {

@@ -139,7 +139,9 @@ async def run(
             ALLOWLIST_CHECK_TTL_S,
             lambda: node.turns.allowlist,
         )
-        readiness = Readiness(node.not_ready_reason, (*dependencies.checks, funds_check, allowlist_check))
+        readiness = Readiness(
+            node.not_ready_reason, (*dependencies.checks, funds_check, allowlist_check), report.warnings
+        )
         exposition = MetricsExporter(
             COMMON, config, dependencies, readiness, partial(report.metric_families, balance)
         )

@@ -44,6 +44,7 @@ from aggregator.attempt.events import (
 )
 from aggregator.attempt.notes import SessionDiagnostics
 from aggregator.attempt.session import PhaseSession
+from aggregator.attempt.stream_monitor import StreamMonitor
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import ResponseTimes, Step, StepTimes
 from aggregator.change_signal import ChangeSignal
@@ -70,6 +71,7 @@ from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.common.logger import LogRateLimiter
 from hourglass.errors import BusError, ChainError, DecodeError, RefusedError, RevertedError, SignerError
 from hourglass.reasons import NODE_BLOCKING_REASONS, Reason
+from hourglass.records.stream_health import StreamHealth
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import Address, ChainTime
 from hourglass.workflow.tick_clock import TickClock
@@ -154,6 +156,7 @@ class SessionDriver:
     """How many times the node has reread the chain's history to find the missing event that ended this attempt."""
     diagnostics: SessionDiagnostics = field(default_factory=SessionDiagnostics)
     repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
+    _monitor: StreamMonitor | None = None
     _inbox: list[Event] = field(default_factory=list)
     _is_closing: bool = False
     _wakeup: asyncio.Future[None] | None = None
@@ -193,6 +196,12 @@ class SessionDriver:
     def inbox_size(self) -> int:
         """The number of events in the inbox."""
         return len(self._inbox)
+
+    def stream_health(self) -> StreamHealth | None:
+        """Return the health of the session's stream, or None if the session is not running a stream."""
+        if self._monitor is None or self.closed_at is not None:
+            return None
+        return self._monitor.health(asyncio.get_running_loop().time())
 
     def put(self, event: Event) -> None:
         """Queue an event. A response is dropped and counted if its operator's inbox quota is full."""
@@ -236,6 +245,7 @@ class SessionDriver:
         After the close, running submissions and evidence checks are allowed to finish. All other effects are cancelled.
         """
         loop = asyncio.get_running_loop()
+        self._monitor = StreamMonitor.for_session(self.session, loop.time())
         async with asyncio.TaskGroup() as group:
             # The effect tasks to cancel when the session closes.
             tasks: set[asyncio.Task[None]] = set()
@@ -271,6 +281,8 @@ class SessionDriver:
                 self.answers.record(event, now)
         was_decided = self.session.decision is not None
         effects = self.session.receive_all(events, now)
+        if self._monitor is not None:
+            self._monitor.record(events, effects, now)
         if not was_decided and self.session.decision is not None:
             self.edges.proofs.record_non_responders(self.session.terms, self.session.non_responders())
         for effect in effects:

@@ -22,14 +22,15 @@ from aggregator.phases_at_risk import open_phase_metrics
 from aggregator.responses import ResponseRouter
 from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.sources.phases import PhaseSource
-from aggregator.status_types import AggregatorStatus, AttemptStatus
+from aggregator.status_types import AggregatorStatus, AttemptStatus, StreamStatus
+from aggregator.stream_report import OTHER, stream_metrics, stream_statuses, stream_warnings
 from aggregator.work.phases import PhaseWork
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.chain.port import Block
 from hourglass.errors import HourglassError
 from hourglass.monitoring.event_loop import LoopThrottle
-from hourglass.reasons import Reason
+from hourglass.reasons import Reason, reason_by_code
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 
@@ -88,8 +89,17 @@ class NodeReport:
                 async for _, attempt_status in attempt_statuses(node.phases.drivers.values(), share)
             ],
             "open_tasks": [attempt_status async for _, attempt_status in attempt_statuses(tasks, share)],
+            "streams": self.streams(),
             "refused": {reason.code: count for reason, count in node.answers.refused.items()},
         }
+
+    def streams(self) -> list[StreamStatus]:
+        """Return the status of each running stream, most urgent first."""
+        return stream_statuses(self.node.phases.drivers.values(), self.node.source.history)
+
+    def warnings(self) -> list[HourglassError]:
+        """Return the problems that need attention, although the node is ready."""
+        return stream_warnings(self.streams())
 
     def evidence(self) -> list[dict[str, Any]]:
         """Return all stored equivocation evidence, in the same format as the evidence files."""
@@ -98,13 +108,21 @@ class NodeReport:
         ]
 
     def alert_cause(self, label: str, value: str) -> HourglassError | None:
-        """Return the error to show in an alert about an operator. The error says why the operator last failed to sign.
+        """Return the error to show in an alert about an operator or a workflow's streams, or None for other labels.
 
-        Returns None unless `label` is "operator". The error omits the operator's own explanation, because alerts must
-        not contain untrusted text.
+        The error omits names and the operator's own explanation, because alerts must not contain untrusted text.
         """
-        if label != "operator":
+        if label == "workflow":
+            return next(
+                iter(stream_warnings(one for one in self.streams() if one["workflow"] == value)), None
+            )
+        if label != "operator" or value == OTHER:
             return None
+        for stream in self.streams():
+            for absent in stream["health"]["absent"] if stream["health"]["tick"] else ():
+                if absent["operator"] == value:
+                    reason = reason_by_code(absent["reason"]) or Reason.NO_ANSWER
+                    return HourglassError(reason, f"It is absent from execution {stream['execution']}.")
         operator = Address.parse(value)
         remarks = (driver.diagnostics.operators.get(operator) for driver in reversed(self.closed_attempts()))
         latest = next(
@@ -158,6 +176,7 @@ class NodeReport:
         )
         yield from participation_metrics(closed)
         yield from operator_table_metrics([driver for work in node.sessions for driver in work.all_drivers()])
+        yield from stream_metrics(self.streams())
         yield FOLLOWED_BLOCK.with_value(None if node.head is None else node.head.number)
         yield EVIDENCE.with_value(len(node.accusations.found))
         yield EVIDENCE_AT.with_value(node.accusations.found_at)
@@ -197,6 +216,7 @@ async def attempt_details(drivers: Iterable[SessionDriver]) -> AsyncIterator[dic
             "open_s": driver.open_duration_s,
             "is_waiting": driver.is_waiting,
             "gas_used": driver.gas_used,
+            "stream": driver.stream_health(),
         }
         await share.pause()
         yield details

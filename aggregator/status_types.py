@@ -8,6 +8,8 @@ from typing import Literal
 
 from typing_extensions import TypedDict
 
+from hourglass.records.stream_health import StreamHealth
+
 
 class DigestStatus(TypedDict):
     """A result that operators have signed, with its digest."""
@@ -137,6 +139,19 @@ class AttemptStatus(TypedDict):
     """The tick status of a CONTINUOUS phase, otherwise null."""
 
 
+class StreamStatus(TypedDict):
+    """A running stream."""
+
+    execution: str
+    workflow: str
+    """The workflow's ID."""
+    workflow_name: str
+    phase: int
+    name: str
+    """The phase's name."""
+    health: StreamHealth
+
+
 class AggregatorStatus(TypedDict):
     """An aggregator's current state."""
 
@@ -152,5 +167,7 @@ class AggregatorStatus(TypedDict):
     """
     open_phases: list[AttemptStatus]
     open_tasks: list[AttemptStatus]
+    streams: list[StreamStatus]
+    """The running streams. Stalled streams come first."""
     refused: dict[str, int]
     """The number of responses rejected before reaching a session, by reason code."""

@@ -302,6 +302,30 @@ class Reason(Enum):
         "The aggregator did not receive the proposed observations, and no signer still had the values in memory.",
         "Ignore isolated cases after a restart: the next tick replaces this one. Otherwise check the bus connection.",
     )
+    STREAM_STALLED = (
+        "stream_stalled", Fault.WORLD,
+        "A stream has stopped producing values.",
+        "Too many operators are down, their data sources hang, or the nodes cannot reach the bus or the chain.",
+        "Run `hourglass why EXECUTION`, and contact the operators that it names. The stream resumes without a restart.",
+    )
+    STREAM_NOT_STARTED = (
+        "stream_not_started", Fault.AUTHOR,
+        "A stream has had no value since the aggregator opened it.",
+        "Too few operators serve the workflow, its handler fails, or it stalled before the aggregator started.",
+        "Run `hourglass why EXECUTION` to see the operators' reasons. Ignore a stream that your AVS does not serve.",
+    )
+    KEY_STALE = (
+        "key_stale", Fault.AUTHOR,
+        "A keyed stream's recent values lack a key.",
+        "Too few operators report the key, because its source is down or the handler drops its value as invalid.",
+        "Check the key's source with the operators that do not report it. `hourglass why EXECUTION` names them.",
+    )
+    OPERATOR_ABSENT = (
+        "operator_absent", Fault.OPERATOR,
+        "An operator has stopped taking part in a stream.",
+        "The operator's agent is down or disconnected, or its data source hangs or fails.",
+        "Ask the operator to run `hourglass doctor agent` and to check the handler's data sources.",
+    )
     TICK_SIGNED = (
         "tick_signed", Fault.WORLD,
         "The signer refused to sign a second value for one tick.",

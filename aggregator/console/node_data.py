@@ -11,6 +11,7 @@ from aggregator.approvals import Approvals
 from aggregator.change_signal import ChangeSignal
 from aggregator.metrics import MonitoredAttempt
 from aggregator.sources.phases import PhaseSource
+from aggregator.status_types import StreamStatus
 from hourglass.chain.port import Block
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.history import History
@@ -47,6 +48,10 @@ class ConsoleNode(Protocol):
 
     def phase_notes(self, execution_id: ExecutionId) -> Sequence[tuple[PhaseIndex, str]]:
         """Return the extensions' notes on the phases of an execution."""
+        ...
+
+    def streams(self) -> Sequence[StreamStatus]:
+        """Return the status of each running stream, most urgent first."""
         ...
 
     def closed_attempts(self) -> Sequence[MonitoredAttempt]:

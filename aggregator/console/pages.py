@@ -24,10 +24,12 @@ from aggregator.console.node_data import ConsoleData
 from aggregator.console.operator_list import summarize_operators
 from aggregator.console.rendering import render_chunks
 from aggregator.console.results_over_time import MAX_EXECUTIONS, phase_outcomes, results_over_time
+from aggregator.console.stream_list import stream_rows
 from hourglass.certificate.slots import ContractKind
 from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.records.result_text import decode_for_display
 from hourglass.records.status_answers import decode_hex
+from hourglass.records.stream_health import describe_problems
 from hourglass.workflow.identifiers import ChainTime, ExecutionId, WorkflowId
 
 
@@ -98,6 +100,13 @@ class Pages:
         rows = [_task_row(task.session, self.data.now) for task in reversed(tasks)]
         return await self._render("tasks.html", "tasks", rows=rows)
 
+    async def render_stream_list(self) -> BytesIO:
+        """Render the running streams and their problems."""
+        streams = self.data.node.streams()
+        return await self._render(
+            "streams.html", "streams", rows=stream_rows(streams, self.names), total=len(streams)
+        )
+
     async def render_extension_page(self, page: ConsolePage, request: web.Request) -> BytesIO | None:
         """Render a page that an extension provides. Return None if the requested item does not exist."""
         values = await page.load(self.data, request)
@@ -119,7 +128,7 @@ class Pages:
             if not attempts or attempts[0].status["kind"] != ContractKind.TASK.value:
                 return None
             view = task_page(execution_id, attempts, self.data.now)
-            return await self._render("execution.html", "executions", alone, view=view)
+            return await self._render("execution.html", "executions", alone, view=view, streams=())
         events = tuple(history.events[execution_id])
         times, definitions = await asyncio.gather(
             self.data.block_timestamps(block for block, _ in events),
@@ -130,7 +139,10 @@ class Pages:
         view = execution_page(
             execution, events, name, definition, attempts, status, notes, times, self.data.now, self.names
         )
-        return await self._render("execution.html", "executions", alone, view=view)
+        own = [stream for stream in self.data.node.streams() if stream["execution"] == status["execution"]]
+        return await self._render(
+            "execution.html", "executions", alone, view=view, streams=stream_rows(own, self.names)
+        )
 
     async def render_workflow(self, workflow_id: WorkflowId) -> BytesIO | None:
         """Render a workflow's results over time, or return None if the workflow is unknown."""
@@ -180,7 +192,10 @@ class Pages:
     ) -> BytesIO:
         """Render a template, yielding to the event loop between chunks. `here` selects the navigation entry."""
         node = self.data.node
+        streams = node.streams()
         frame = {
+            "has_streams": bool(streams),
+            "troubled_streams": sum(bool(describe_problems(stream["health"], {})) for stream in streams),
             "here": here,
             "head": node.head,
             "has_tasks": node.mailbox_tasks() is not None,

@@ -4,6 +4,7 @@
     GET  /console/executions/{id}  one execution; append `.html` to download a self-contained file
     GET  /console/workflows/{id}   a workflow's results over time
     GET  /console/tasks            TaskMailbox tasks, if the node serves them
+    GET  /console/streams          the running streams and their problems
     GET  /console/operators        each operator's participation and latency
     GET  /console/events           server-sent events; `?execution=0x…` limits them to one execution
     POST /console/login            exchanges the token for a session cookie
@@ -88,6 +89,7 @@ class Console:
                         "workflow",
                     ),
                     ("/console/tasks", lambda _: pages.render_task_list(), ""),
+                    ("/console/streams", lambda _: pages.render_stream_list(), ""),
                     ("/console/operators", lambda _: pages.render_operator_list(), ""),
                 )
             ),

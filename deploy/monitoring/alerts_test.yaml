@@ -395,3 +395,45 @@ tests:
             exp_annotations:
               summary: "The event loop of a repeatedly stalls for up to 1.5s."
               description: "All of the node's phases are delayed during a stall. Give the machine more CPU, and check for clients that poll the node's pages or metrics continuously."
+
+  - name: a stream's problems are reported by workflow and operator, and not before they appear
+    interval: 30s
+    input_series:
+      - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x01", problem="stream_stalled"}
+        values: "_x2 1x4"
+      - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x02", problem="stream_not_started"}
+        values: "_x2 1x4"
+      - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x03", problem="key_stale"}
+        values: "_x2 3x4"
+      - series: hourglass_aggregator_operator_absent_streams{instance="aggregator-1", operator="0x04"}
+        values: "_x2 2x4"
+    alert_rule_test:
+      - {eval_time: 30s, alertname: HourglassStreamStalled, exp_alerts: []}
+      - eval_time: 90s
+        alertname: HourglassStreamStalled
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: aggregator-1, workflow: "0x01", problem: stream_stalled}
+            exp_annotations:
+              summary: "A stream of workflow 0x01 has stopped producing values."
+              description: "`hourglass health URL` shows the execution, and `hourglass why EXECUTION` the missing operators."
+      - eval_time: 90s
+        alertname: HourglassStreamNotStarted
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: aggregator-1, workflow: "0x02", problem: stream_not_started}
+            exp_annotations:
+              summary: "A stream of workflow 0x02 has had no value since aggregator-1 opened it."
+              description: "If your AVS serves this workflow, treat it as stalled. `hourglass health URL` shows the execution."
+      - eval_time: 90s
+        alertname: HourglassStreamKeyStale
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: aggregator-1, workflow: "0x03", problem: key_stale}
+            exp_annotations:
+              summary: "The streams of workflow 0x03 lack 3 of their keys."
+              description: "`hourglass health URL` shows the execution, and `hourglass why EXECUTION` the keys and the cause."
+      - eval_time: 90s
+        alertname: HourglassStreamOperatorAbsent
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: aggregator-1, operator: "0x04"}
+            exp_annotations:
+              summary: "Operator 0x04 is absent from 2 of its streams."
+              description: "Ask the operator to check its agent and data sources. `hourglass health URL` shows the reason."

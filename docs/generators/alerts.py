@@ -10,6 +10,7 @@ HEADER = """\
 # Written by docs/generate.py from hourglass/monitoring/alerts/rules.py: change that, then run `make docs`.
 groups:
   - name: hourglass
+    interval: 5s
     rules:
 """
 

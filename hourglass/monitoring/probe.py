@@ -22,9 +22,14 @@ def check_node(url: str = DEFAULT_URL) -> str | None:
 
     If the URL has no path, `/readyz` is requested.
     """
+    return examine_node(url)[0]
+
+
+def examine_node(url: str) -> tuple[str | None, list[str]]:
+    """Return the result of `check_node`, and the node's warnings. A node with warnings can still be ready."""
     parts = urlsplit(url)
     if parts.scheme != "http" or parts.hostname is None:
-        return f"Invalid URL {url}: expected an HTTP URL such as {DEFAULT_URL}."
+        return f"Invalid URL {url}: expected an HTTP URL such as {DEFAULT_URL}.", []
     try:
         with closing(HTTPConnection(parts.hostname, parts.port, timeout=TIMEOUT_S)) as connection:
             connection.request("GET", parts.path.rstrip("/") or READY_PATH)
@@ -35,12 +40,16 @@ def check_node(url: str = DEFAULT_URL) -> str | None:
         return (
             f"{url} is not responding: {cause}. → Check that the node is running and that its settings have an "
             "`api` section."
-        )
-    return (
-        None
-        if response.status == 200
-        else _format_failing_checks(body) or f"{url} returned HTTP status {response.status}."
-    )
+        ), []
+    problem = _format_failing_checks(body) or f"{url} returned HTTP status {response.status}."
+    return None if response.status == 200 else problem, _format_warnings(body)
+
+
+def _format_warnings(body: bytes) -> list[str]:
+    try:
+        return [f"{warning['reason']}: {warning['says']}" for warning in json.loads(body)["warnings"]]
+    except (ValueError, KeyError, TypeError):
+        return []
 
 
 def _format_failing_checks(body: bytes) -> str:

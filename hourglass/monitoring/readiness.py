@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -126,10 +126,20 @@ class Readiness:
     """Runs a node's readiness checks.
 
     `obstacle` is a function that reports the node's own state. It returns a reason while the node is starting, stopping
-    or overloaded, and None otherwise.
+    or overloaded, and None otherwise. `warnings` returns problems that leave the node ready, because a restart or a
+    change of routing would not fix them.
     """
 
-    def __init__(self, obstacle: Callable[[], Reason | None], checks: tuple[ReadinessCheck, ...]) -> None:
+    def __init__(
+        self,
+        obstacle: Callable[[], Reason | None],
+        checks: tuple[ReadinessCheck, ...],
+        warnings: Callable[[], Sequence[HourglassError]] = tuple,
+    ) -> None:
+        async def read_warnings() -> Sequence[HourglassError]:
+            return warnings()
+
+        self.warnings = CachedResult(read_warnings)
         self._not_ready_reason = obstacle
         self._checks = checks
         self._cached_results = CachedResult(self._run_all)
@@ -164,15 +174,22 @@ class Readiness:
         return failure
 
 
-def readiness_report(failures: dict[str, HourglassError | None]) -> dict[str, Any]:
+def readiness_report(
+    failures: dict[str, HourglassError | None], warnings: Sequence[HourglassError] = ()
+) -> dict[str, Any]:
     """Convert check results to the JSON body of `/readyz`, which `probe.py` parses."""
     return {
         "ready": not any(failures.values()),
         "checks": {name: _format_check(failure) for name, failure in failures.items()},
+        "warnings": [_format_problem(warning) for warning in warnings],
     }
 
 
 def _format_check(failure: HourglassError | None) -> dict[str, Any]:
     if failure is None:
         return {"passes": True}
-    return {"passes": False, "reason": failure.reason.code, "says": redact_for_publication(str(failure))}
+    return {"passes": False, **_format_problem(failure)}
+
+
+def _format_problem(problem: HourglassError) -> dict[str, str]:
+    return {"reason": problem.reason.code, "says": redact_for_publication(str(problem))}

@@ -2,7 +2,7 @@
 
 - `GET /livez` returns 200 while the node's main tasks are running, and 503 if the node should be restarted.
 - `GET /readyz` returns 200 if the node is working and can reach its dependencies, and 503 with the failing checks if
-  not.
+  not. Warnings, such as a stalled stream, do not change the status code.
 - `GET /status` returns the node's status as JSON.
 - `GET /metrics` returns the node's metrics in the Prometheus format.
 """
@@ -186,7 +186,8 @@ def _build_routes(
         return web.json_response({"alive": not ended, "ended": ended}, status=503 if ended else 200)
 
     async def ready(_: web.Request) -> web.Response:
-        body = readiness_report(await exposition.readiness.run_checks())
+        readiness = exposition.readiness
+        body = readiness_report(await readiness.run_checks(), await readiness.warnings.get())
         return web.json_response(body, status=200 if body["ready"] else 503)
 
     async def status(_: web.Request) -> web.Response:

@@ -12,10 +12,11 @@ from hourglass.records.status_answers import (
     describe_progress,
     tally_snapshot,
 )
+from hourglass.records.stream_health import STOPPED_REASONS, describe_problems, describe_state
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.execution import OPEN, ExecutionState, PhaseStatus, status_at
-from hourglass.workflow.identifiers import ChainTime, PhaseIndex
+from hourglass.workflow.identifiers import Address, ChainTime, PhaseIndex
 
 UNDECIDED = OPEN | {PhaseStatus.PENDING}
 """The on-chain statuses of phases that have no outcome yet. For these phases, an aggregator may know more than the
@@ -112,19 +113,29 @@ def _aggregator_columns(
         return {}
     tally = tally_snapshot(phase)
     signers = next(iter(tally.results.values()), ())
+    progress = describe_progress(phase) if is_undecided else ""
+    problems = [
+        f"{names.get(str(operator), str(operator))}: {_format_reason_with_summary(problem.code)}"
+        for operator, problem in tally.answers.problems.items()
+    ]
+    if is_undecided and (health := phase.get("stream")):
+        # The open tick has usually only just begun, so show the latest value instead.
+        if health["state"] not in STOPPED_REASONS:
+            signers = [Address.parse(signer) for signer in health["signers"]]
+        progress, problems = (
+            describe_state(health),
+            [found.text for found in describe_problems(health, names)],
+        )
     # Avoid dividing by zero if the operator set has no stake.
     stake, total = tally.stake(signers)[0], tally.totals[0] or 1
     labels = {operator: names.get(str(operator), str(operator)) for operator in tally.weights}
     return {
-        "progress": describe_progress(phase) if is_undecided else "",
+        "progress": progress,
         "ticks": _format_ticks(phase["ticks"]),
         "stake signed": f"{stake * 100 / total:.1f} % of {phase['threshold_bps'] * 100 / FULL_BASIS_POINTS:.2f} %",
         "signed bps": stake * FULL_BASIS_POINTS // total,
         "signed by": [labels[operator] for operator in signers],
-        "not counted": "\n".join(
-            f"{labels[operator]}: {_format_reason_with_summary(problem.code)}"
-            for operator, problem in tally.answers.problems.items()
-        ),
+        "not counted": "\n".join(problems),
     }
 
 

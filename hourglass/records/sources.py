@@ -3,7 +3,7 @@
 import asyncio
 import secrets
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
 from hourglass.bus.port import StreamReader
@@ -22,8 +22,9 @@ from hourglass.records.answers import (
 )
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.node_logs import LogLine, find_responses_in_logs
-from hourglass.records.status_answers import known_ticks, merge_attempt_responses
-from hourglass.records.verdict import Verdict, add_tick_verdicts, explain
+from hourglass.records.status_answers import known_ticks, merge_attempt_responses, snapshots_for_attempt
+from hourglass.records.stream_health import freshest_health
+from hourglass.records.verdict import Verdict, add_stream_health, add_tick_verdicts, explain
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, ExecutionId
 
@@ -87,18 +88,16 @@ class Sources:
         verdict = explain(attempt, merge_responses(parts))
         if attempt.schedule is None or attempt.waiting:
             return verdict
+        health = freshest_health(snapshots_for_attempt(snapshots, attempt)) if attempt.is_open else None
         ticks = []
         for tick in known_ticks(attempt, snapshots):
+            if health is not None and tick.is_open:
+                continue  # A stream's ticks outrun the head block, so this tick may have ended long ago.
             from_aggregators = merge_attempt_responses(snapshots, tick)
-            ticks.append(
-                explain(
-                    tick,
-                    merge_responses(
-                        (from_aggregators, await self._responses_from_bus(tick, from_aggregators, on_bus))
-                    ),
-                )
-            )
-        return add_tick_verdicts(verdict, ticks)
+            from_bus = await self._responses_from_bus(tick, from_aggregators, on_bus)
+            ticks.append(_explain_tick(tick, merge_responses((from_aggregators, from_bus))))
+        verdict = add_tick_verdicts(verdict, ticks)
+        return verdict if health is None else add_stream_health(verdict, health)
 
     def _is_past_bn254_cutoff(self, attempt: PhaseAttempt) -> bool:
         """Return True if the contract stopped accepting BN254 signatures before the attempt had a result."""
@@ -147,7 +146,8 @@ class Sources:
             # While ticks are running there is no request for the whole phase, so a request for any tick counts.
             was_requested = from_aggregators.by_operator or (from_aggregators.is_complete and not is_tick)
             was_requested = was_requested or (all_messages.first_request_time is not None and not is_tick)
-            if was_requested or not messages.is_complete:
+            # Agents observe a stream's ticks without a request.
+            if was_requested or not messages.is_complete or (is_tick and attempt.phase.is_stream):
                 return NOTHING_KNOWN
             problem = Problem(Reason.NOT_ASKED.code, Source.BUS, "the bus has no request for it")
             return OperatorResponses(aggregator_problems=(problem,), is_complete=False)
@@ -175,6 +175,14 @@ class Sources:
         if error.reason is not Reason.BUS_DENIED:
             self.on_bus_failure(error)
             self.bus = None
+
+
+def _explain_tick(tick: PhaseAttempt, answers: OperatorResponses) -> Verdict:
+    """Explain one tick. A stream's tick is complete once a quorum has signed it, because it needs no transaction."""
+    verdict = explain(tick, answers)
+    if tick.phase.is_stream and tick.is_open and verdict.leading and tick.has_quorum(verdict.signed):
+        return explain(replace(tick, status=PhaseStatus.COMPLETED), answers)
+    return verdict
 
 
 def _fetch_problems(url: str, token: str, attempt: PhaseAttempt) -> list[Problem]:

@@ -42,10 +42,18 @@ def snapshots_for_attempt(snapshots: Iterable[Snapshot], attempt: PhaseAttempt) 
 def best_snapshot_per_phase(snapshots: Iterable[Snapshot]) -> dict[int, Snapshot]:
     """Return the most informative snapshot of each phase.
 
-    The latest attempt is preferred, and then a snapshot with a certified result. Among equal snapshots, the last one
-    wins.
+    The latest attempt is preferred, then a snapshot with a certified result, and then a stream's latest value. Among
+    equal snapshots, the last one wins.
     """
-    ordered = sorted(snapshots, key=lambda snapshot: (snapshot["attempt"], snapshot.get("unmined", False)))
+
+    def rank(snapshot: Snapshot) -> tuple[int, bool, int]:
+        return (
+            snapshot["attempt"],
+            snapshot.get("unmined", False),
+            (snapshot.get("stream") or {}).get("tick", 0),
+        )
+
+    ordered = sorted(snapshots, key=rank)
     return {snapshot["phase"]: snapshot for snapshot in ordered}
 
 

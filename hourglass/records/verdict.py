@@ -19,6 +19,7 @@ from hourglass.records.answers import (
     Source,
 )
 from hourglass.records.attempt import PhaseAttempt
+from hourglass.records.stream_health import STOPPED_REASONS, StreamHealth, describe_problems
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, StakeWeight
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND, format_round
@@ -94,6 +95,8 @@ class Verdict:
     stake_short: StakeWeight
     ticks: tuple["Verdict", ...] = ()
     """For a CONTINUOUS attempt, the verdict on each tick whose state is known, in order."""
+    stream: StreamHealth | None = None
+    """The health of a running stream, if an aggregator reports it."""
 
     @property
     def advice(self) -> str:
@@ -313,6 +316,23 @@ def _limiting_weight_type(attempt: PhaseAttempt, signed: Sequence[Address]) -> i
         return missing_stake(weights[column], total, attempt.threshold) / total if total else 0.0
 
     return max(range(len(totals)), key=lacking)
+
+
+def add_stream_health(verdict: Verdict, health: StreamHealth) -> Verdict:
+    """Return the verdict on a running stream. Its cause and stake come from its health, not from the open tick."""
+    attempt, findings = verdict.attempt, describe_problems(health, {})
+    if health["state"] in STOPPED_REASONS:
+        if verdict.is_aggregators_fault and verdict.cause is not Reason.NOT_ASKED:
+            return replace(verdict, stream=health)
+    else:
+        signed = attempt.filter_members({Address.parse(signer) for signer in health["signers"]})
+        stake = attempt.combined_stake(signed, verdict.column)
+        short = missing_stake(stake, verdict.stake_total, attempt.threshold)
+        verdict = replace(
+            verdict, signed=signed, stake_signed=stake, stake_short=short, aggregator_problems=()
+        )
+    cause = findings[0].reason if findings else None
+    return replace(verdict, stream=health, cause=cause, code="" if cause is None else cause.code, misses=())
 
 
 def add_tick_verdicts(verdict: Verdict, ticks: Sequence[Verdict]) -> Verdict:

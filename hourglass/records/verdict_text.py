@@ -8,6 +8,7 @@ from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.answers import Problem, Source
 from hourglass.records.result_text import LATEST, SERIES, decode_for_display
+from hourglass.records.stream_health import describe_problems, describe_state
 from hourglass.records.verdict import UncountedOperator, Verdict
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address
@@ -64,6 +65,11 @@ class VerdictText:
 
     def full_text(self) -> str:
         """Return the full explanation: the summary sentence, plus sentences about ticks for a CONTINUOUS phase."""
+        if self.verdict.stream is not None:
+            problems = describe_problems(self.verdict.stream, self.names)
+            return " ".join(
+                [self.summary_sentence(), *(found.text for found in problems), *self._describe_ticks()[:1]]
+            )
         return " ".join([self.summary_sentence(), *self._describe_ticks()])
 
     def summary_sentence(self) -> str:
@@ -88,6 +94,9 @@ class VerdictText:
         verdict, attempt = self.verdict, self.verdict.attempt
         left = f"{format_duration(attempt.deadline - attempt.as_of)} left"
         is_skipped = attempt.status is PhaseStatus.SKIPPED
+        if verdict.stream is not None:
+            blocked = self._aggregator_reason_clause() if verdict.is_aggregators_fault else ""
+            return f"is a stream with {left}, and is {describe_state(verdict.stream)}{blocked}"
         if attempt.is_condition_unmet:
             if attempt.is_open:
                 return (
@@ -245,6 +254,8 @@ class VerdictText:
     def detail_rows(self) -> list[dict[str, str]]:
         """Return the detail rows, each with its source and time: operators first, then aggregators, then ticks."""
         verdict = self.verdict
+        if verdict.stream is not None and verdict.cause is None:
+            return []
         proofs = [self.detail_row(operator_miss) for operator_miss in verdict.misses]
         for problem in verdict.aggregator_problems:
             reporter = "the contract" if problem.source is Source.CHAIN else "an aggregator"
@@ -254,12 +265,20 @@ class VerdictText:
         missed: dict[tuple[Address, str], list[tuple[Verdict, UncountedOperator]]] = {}
         for tick in verdict.ticks:
             for miss in tick.misses:
-                missed.setdefault((miss.operator, miss.problem.code), []).append((tick, miss))
+                if self._is_worth_listing(miss):
+                    missed.setdefault((miss.operator, miss.problem.code), []).append((tick, miss))
         return [row | {"ticks": ""} for row in proofs] + [
             VerdictText(group[-1][0], self.names).detail_row(group[-1][1])
             | {"ticks": format_tick_numbers([tick for tick, _ in group])}
             for group in missed.values()
         ]
+
+    def _is_worth_listing(self, miss: UncountedOperator) -> bool:
+        """Return False for a stream's operator that is present, and only had no proposal to sign."""
+        health = self.verdict.stream
+        if health is None or miss.problem.code != Reason.NO_ANSWER.code:
+            return True
+        return any(absent["operator"] == str(miss.operator) for absent in health["absent"])
 
     def detail_row(self, miss: UncountedOperator) -> dict[str, str]:
         """Return the detail row for one operator."""

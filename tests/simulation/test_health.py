@@ -34,6 +34,8 @@ MAY_BE_EMPTY = (
     "hourglass_agent_bus_certificate_expiry_timestamp_seconds",
     "hourglass_aggregator_bus_certificate_expiry_timestamp_seconds",
     "hourglass_aggregator_feeds",
+    "hourglass_aggregator_stream_problems",
+    "hourglass_aggregator_operator_absent_streams",
     "hourglass_aggregator_remote_deliveries",
     "hourglass_aggregator_remote_delivery_wait_seconds",
 )

@@ -1,21 +1,25 @@
 """Queries a running node's readiness checks, which cover runtime state such as whether the node is signing."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import islice
 
 from agent.config import SignerConfig
 from aggregator.config import AggregatorConfig
 from aggregator.console.access import ConsoleAccess
+from aggregator.status_types import StreamStatus
+from aggregator.stream_report import MAX_WARNINGS
 from hourglass.cli.doctor.resources import NodeResources, Settings
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes
+from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, warns
 from hourglass.errors import ConfigError
 from hourglass.monitoring.status_client import fetch_readiness, fetch_status
 from hourglass.reasons import Fault, reason_by_code
+from hourglass.records.stream_health import describe_problems
 
 
 async def check_running_node(resources: NodeResources) -> AsyncIterator[CheckResult]:
-    """Yield each failing readiness check of the running node, as `hourglass health` reports them.
+    """Yield the running node's failing readiness checks and its streams' problems, as `hourglass health` does.
 
     Yields nothing if the node is not running or has no `api` setting.
     """
@@ -35,6 +39,19 @@ async def check_running_node(resources: NodeResources) -> AsyncIterator[CheckRes
         yield CheckResult(CheckStatus.WARNS if is_transient else CheckStatus.FAILS, message, reason)
     if checks and not failing:
         yield passes("The running node is ready.")
+    if isinstance(settings, AggregatorConfig):
+        names = {} if settings.console is None else settings.console.names
+        for result in islice(check_streams(status.get("streams", ()), names), MAX_WARNINGS):
+            yield result
+
+
+def check_streams(streams: Sequence[StreamStatus], names: Mapping[str, str]) -> Iterator[CheckResult]:
+    """Yield a warning for each problem of a stream. It is not a failure, because anyone can start a broken stream."""
+    problems = [(stream, found) for stream in streams for found in describe_problems(stream["health"], names)]
+    for stream, found in problems:
+        yield warns(f"The stream of execution {stream['execution']}: {found.text}", found.reason)
+    if streams and not problems:
+        yield passes("No stream is stalled, lacks a key or misses an operator.")
 
 
 def _console_token(settings: Settings) -> str:

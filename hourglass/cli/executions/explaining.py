@@ -122,5 +122,6 @@ def explanation_to_json(explanation: Explanation, names: dict[str, str]) -> dict
             }
             for tick_verdict in verdict.ticks
         ],
+        "stream": verdict.stream,
         "proofs": VerdictText(verdict, names).detail_rows(),
     }

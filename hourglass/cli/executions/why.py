@@ -30,7 +30,7 @@ async def why(
 
     The command combines the chain state with data from the aggregators, the bus and node logs. If no source shows the
     cause, it reports the cause as unknown instead of guessing. For a CONTINUOUS phase, it lists the missed ticks and
-    the operators missing from each.
+    the operators missing from each. For a running stream, it reports a stall, stale keys and absent operators.
     """
     # Imported lazily, because shell completion loads this module and the records package is slow to import.
     from hourglass.cli.executions.explaining import explain

@@ -6,7 +6,7 @@ import typer
 
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.screen import out, print_note
-from hourglass.monitoring.probe import DEFAULT_URL, check_node
+from hourglass.monitoring.probe import DEFAULT_URL, examine_node
 
 
 def health(
@@ -17,10 +17,16 @@ def health(
 ) -> None:
     """Check whether a node is ready. If not, print the failing checks and exit with 1.
 
+    An aggregator's stalled streams, stale keys and absent operators are printed as warnings. They do not change the
+    exit code, because restarting the aggregator would not fix them.
+
     For a container health check, run hourglass/monitoring/probe.py instead, which starts faster.
     """
-    problem = check_node(url)
+    problem, warnings = examine_node(url)
+    for warning in warnings:
+        print_note(f"Warning: {warning}")
     if problem is not None:
         print_note(problem)
         raise typer.Exit(Exit.FAILED)
-    out.print(f"{url} is ready.", soft_wrap=True)
+    suffix = f", with {len(warnings)} warning{'s' * (len(warnings) > 1)}" if warnings else ""
+    out.print(f"{url} is ready{suffix}.", soft_wrap=True)

@@ -37,6 +37,8 @@ class Rule:
 MINUTE_S = 60
 HOUR_S = 3_600
 DAY_S = 24 * HOUR_S
+STREAM_ALERT_S = 5
+"""The delay of the stream alerts. It is short, because the aggregator waits before it reports a problem."""
 NODES = ("agent", "aggregator")
 
 STAKE = MetricSeries("hourglass_aggregator_participating_stake_ratio")
@@ -52,6 +54,10 @@ def _any_node_condition(name: str, condition: Callable[[MetricSeries], Expressio
 
 def _has_recent_refusals(node: str, reasons: str, window_s: int = 5 * MINUTE_S) -> Expression:
     return Increase(MetricSeries(f"hourglass_{node}_refusals_total", {"reason": reasons}), window_s) > 0
+
+
+def _has_stream_problem(problem: str) -> Expression:
+    return MetricSeries("hourglass_aggregator_stream_problems", {"problem": problem}) > 0
 
 
 def _chain_lag_condition(node: str) -> Expression:
@@ -135,6 +141,39 @@ RULES = (
         AlertSeverity.WARNING,
         "Operator {{ $labels.operator }} signs fewer than 10% of phases.",
         "The operator's agent is down, disconnected or refusing to sign. `hourglass status` shows the reason.",
+    ),
+    Rule(
+        "HourglassStreamStalled",
+        _has_stream_problem("stream_stalled"),
+        STREAM_ALERT_S,
+        AlertSeverity.CRITICAL,
+        "A stream of workflow {{ $labels.workflow }} has stopped producing values.",
+        "`hourglass health URL` shows the execution, and `hourglass why EXECUTION` the missing operators.",
+    ),
+    Rule(
+        "HourglassStreamNotStarted",
+        # Not critical, because anyone can start a stream that no operator serves.
+        _has_stream_problem("stream_not_started"),
+        STREAM_ALERT_S,
+        AlertSeverity.WARNING,
+        "A stream of workflow {{ $labels.workflow }} has had no value since {{ $labels.instance }} opened it.",
+        "If your AVS serves this workflow, treat it as stalled. `hourglass health URL` shows the execution.",
+    ),
+    Rule(
+        "HourglassStreamKeyStale",
+        _has_stream_problem("key_stale"),
+        STREAM_ALERT_S,
+        AlertSeverity.WARNING,
+        "The streams of workflow {{ $labels.workflow }} lack {{ $value }} of their keys.",
+        "`hourglass health URL` shows the execution, and `hourglass why EXECUTION` the keys and the cause.",
+    ),
+    Rule(
+        "HourglassStreamOperatorAbsent",
+        MetricSeries("hourglass_aggregator_operator_absent_streams") > 0,
+        STREAM_ALERT_S,
+        AlertSeverity.WARNING,
+        "Operator {{ $labels.operator }} is absent from {{ $value }} of its streams.",
+        "Ask the operator to check its agent and data sources. `hourglass health URL` shows the reason.",
     ),
     Rule(
         "HourglassOperatorFloods",

@@ -1,0 +1,245 @@
+"""Decides whether a stream is stalled, which of its keys are stale and which operators are absent. Performs no I/O.
+
+`health`, `doctor`, `why`, the console and the alerts all display this module's result. Silence is measured in event
+loop time, because the tick clock stops when the node cannot see the chain.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cache
+from heapq import nsmallest
+
+from aggregator.attempt.events import (
+    AttestationReceived,
+    Decision,
+    Effects,
+    Event,
+    ObservationReceived,
+    PublishStreamValue,
+    RecordProblem,
+)
+from aggregator.attempt.session import WHOLE_PHASE, PhaseSession
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
+from hourglass.reasons import Reason
+from hourglass.records.stream_health import AbsentOperator, StaleKey, StreamHealth, StreamState
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.keyed.keys import MAX_KEYS, KeyList, split_key_list
+from hourglass.workflow.series import TickSchedule
+from hourglass.workflow.streams import HEADER_BYTES
+
+GRACE_S = 10
+"""Seconds for which a value, key or operator may be overdue. A stream with a longer interval gets one interval."""
+FORGET_KEY_S = 3_600
+"""Seconds after which a key that operators no longer report counts as retired."""
+MAX_LISTED = 10
+"""Maximum number of stale keys in a report, and of operators named for each key."""
+
+
+@dataclass(slots=True)
+class _MissingKey:
+    name: str
+    first_tick: int
+    """The first tick of the current gap."""
+    expected_tick: int
+    """The latest tick in which the key had a value, or enough reporters to be expected."""
+
+
+@dataclass(slots=True)
+class _Attendance:
+    observed_at: float
+    observation: bytes = b""
+    unsigned: int = 0
+    """The number of values since the operator's latest attestation."""
+    problem: Reason = Reason.NO_ANSWER
+    problem_at: float = 0.0
+
+
+@dataclass(slots=True)
+class StreamMonitor:
+    """Watches the events and effects of one stream's session. It never influences the session."""
+
+    session: PhaseSession
+    schedule: TickSchedule
+    opened_at: float
+    _tick: int = 0
+    _signers: tuple[Address, ...] = ()
+    _value_at: float = field(init=False)
+    _heard_at: float = field(init=False)
+    """The time of the latest observation or refusal from any member."""
+    _operators: dict[Address, _Attendance] = field(init=False)
+    _keys: KeyList | None = None
+    _missing: dict[bytes, _MissingKey] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        self._value_at = self._heard_at = self.opened_at
+        members = self.session.terms.table.operators
+        self._operators = {member.address: _Attendance(self.opened_at) for member in members}
+
+    @classmethod
+    def for_session(cls, session: PhaseSession, now: float) -> "StreamMonitor | None":
+        """Return a monitor, or None unless the session runs a stream."""
+        terms, ticks = session.terms, session.tick_tracker
+        if ticks is None or not terms.phase.is_stream or terms.is_declined or terms.started.waiting:
+            return None
+        return cls(session, ticks.schedule, now)
+
+    def record(self, events: Iterable[Event], effects: Effects, now: float) -> None:
+        """Record a batch of events that the session has processed, and the effects that it returned."""
+        for event in events:
+            match event:
+                case ObservationReceived(message):
+                    collector = self.session.collections.get(message.slot.tick)
+                    if collector and collector.observations.get(message.operator) is message.observation:
+                        known = self._operators[message.operator]
+                        known.observed_at = self._heard_at = now
+                        known.observation = message.observation.value
+                case AttestationReceived(message) if message.operator in self._operators:
+                    self._operators[message.operator].unsigned = 0
+        for effect in effects:
+            match effect:
+                case PublishStreamValue(decision, tree) if decision.slot.tick > self._tick:
+                    self._record_value(decision, None if tree is None else tree.keys, now)
+                case RecordProblem(operator, reason) if operator is not None and operator in self._operators:
+                    if reason not in (Reason.NO_ANSWER, Reason.DUPLICATE):
+                        known = self._operators[operator]
+                        known.problem, known.problem_at, self._heard_at = reason, now, now
+
+    def health(self, now: float) -> StreamHealth | None:
+        """Return the stream's health, or None once its last tick is over."""
+        session = self.session
+        is_over = WHOLE_PHASE in session.collections or self._tick >= self.schedule.tick_count
+        if is_over or session.is_past_deadline:
+            return None
+        state: StreamState = "running" if self._tick else "starting"
+        if now - self._value_at > self._limit_s:
+            state = "stalled" if self._tick else "not_started"
+        stale = [(id, key) for id, key in self._missing.items() if self._gap_s(key) >= self._grace_s]
+        listed = nsmallest(MAX_LISTED, stale, key=lambda item: (item[1].first_tick, item[1].name))
+        lists = self._key_lists(self._value_at) if listed else {}
+        return {
+            "state": state,
+            "silent_s": int(now - self._value_at),
+            "tick": self._tick,
+            "signers": [str(signer) for signer in self._signers],
+            "threshold_bps": session.terms.phase.consensus_threshold,
+            "observing_bps": self._stake_bps(self._observers(now)),
+            "absent": [absent for operator in self._operators if (absent := self._absence(operator, now))],
+            "stale_key_count": len(stale),
+            "stale_keys": [self._describe_key(id, key, lists) for id, key in listed],
+        }
+
+    @property
+    def _grace_s(self) -> int:
+        return max(GRACE_S, self.schedule.interval_s)
+
+    @property
+    def _limit_s(self) -> int:
+        """The longest normal time between two values, or between two observations of one operator."""
+        return self.schedule.interval_s + self._grace_s
+
+    def _record_value(self, decision: Decision, keys: KeyList | None, now: float) -> None:
+        previous, self._tick = self._tick, decision.slot.tick
+        self._signers, self._value_at = decision.signers, now
+        for known in self._operators.values():
+            known.unsigned += 1
+        if keys is not None:
+            self._record_keys(keys, previous, now)
+
+    # ── Operators ─────────────────────────────────────────────────────────────────────────────────────────
+
+    def _observers(self, now: float) -> list[Address]:
+        """Return the operators whose latest observation is recent.
+
+        The window is half an interval shorter than the limit, so that it is accurate when a stall is first reported.
+        """
+        since = now - self._limit_s + self.schedule.interval_s / 2
+        return [name for name, one in self._operators.items() if one.observation and one.observed_at >= since]
+
+    def _absence(self, operator: Address, now: float) -> AbsentOperator | None:
+        known, interval_s = self._operators[operator], self.schedule.interval_s
+        # If all operators fall silent together, the cause is more likely this node's bus or chain connection.
+        is_left_behind = self._heard_at - known.observed_at > interval_s / 2
+        is_silent = is_left_behind and now - known.observed_at > self._limit_s
+        if not is_silent and known.unsigned * interval_s <= self._limit_s:
+            return None
+        return {
+            "operator": str(operator),
+            "missing": "observations" if is_silent else "signatures",
+            "reason": (known.problem if now - known.problem_at <= self._limit_s else Reason.NO_ANSWER).code,
+        }
+
+    def _stake_bps(self, operators: Collection[Address]) -> int:
+        """Return the operators' share of the stake, in the weight type where that share is smallest."""
+        table = self.session.terms.table
+        pairs = zip(table.weight_of(operators), table.total_weights, strict=True)
+        return min((weight * FULL_BASIS_POINTS // total for weight, total in pairs if total), default=0)
+
+    # ── Keys ──────────────────────────────────────────────────────────────────────────────────────────────
+
+    def _record_keys(self, keys: KeyList, previous_tick: int, now: float) -> None:
+        before, self._keys = self._keys, keys
+        oldest = self._tick - max(2, FORGET_KEY_S // self.schedule.interval_s)
+        self._missing = {
+            id: key
+            for id, key in self._missing.items()
+            if id not in keys.positions and key.expected_tick >= oldest
+        }
+        if before is not None and before is not keys:
+            for id in before.positions.keys() - keys.positions.keys():
+                self._expect_key(id, before, previous_tick + 1)
+        for id, named_by in self._keys_short_of_quorum(keys, now):
+            self._expect_key(id, named_by, self._tick)
+
+    def _expect_key(self, id: bytes, named_by: KeyList, tick: int) -> None:
+        if id in self._missing:
+            self._missing[id].expected_tick = tick
+        elif len(self._missing) < MAX_KEYS:
+            self._missing[id] = _MissingKey(named_by.names[named_by.positions[id]], tick, tick)
+
+    def _keys_short_of_quorum(self, certified: KeyList, now: float) -> list[tuple[bytes, KeyList]]:
+        """Return the uncertified keys whose reporters hold at least half of the threshold.
+
+        Byzantine operators hold less than that, so they cannot raise an alert with invented keys.
+        """
+        lists, threshold = self._key_lists(now), self.session.terms.phase.consensus_threshold
+        lists.pop(certified, None)
+
+        @cache
+        def is_credible(group: tuple[KeyList, ...]) -> bool:
+            return 2 * self._stake_bps([operator for keys in group for operator in lists[keys]]) >= threshold
+
+        if not lists or not is_credible(tuple(lists)):
+            return []
+        listed_in: dict[bytes, list[KeyList]] = defaultdict(list)
+        for keys in lists:
+            for id in keys.positions.keys() - certified.positions.keys():
+                listed_in[id].append(keys)
+        return [(id, group[0]) for id, group in listed_in.items() if is_credible(tuple(group))]
+
+    def _key_lists(self, now: float) -> dict[KeyList, list[Address]]:
+        """Group the recent observers by the keys in their latest observation."""
+        lists: dict[KeyList, list[Address]] = defaultdict(list)
+        for operator in self._observers(now):
+            observation = self._operators[operator].observation
+            if self._keys is not None and observation.startswith(self._keys.encoded, HEADER_BYTES):
+                lists[self._keys].append(operator)
+                continue
+            with suppress(ValueError):
+                lists[split_key_list(observation[HEADER_BYTES:])[0]].append(operator)
+        return lists
+
+    def _gap_s(self, key: _MissingKey) -> int:
+        return (self._tick - key.first_tick + 1) * self.schedule.interval_s
+
+    def _describe_key(self, id: bytes, key: _MissingKey, lists: dict[KeyList, list[Address]]) -> StaleKey:
+        reporters = {operator for keys, group in lists.items() if id in keys.positions for operator in group}
+        others = [str(operator) for operator in self._operators if operator not in reporters]
+        return {
+            "key": key.name,
+            "missing_s": self._gap_s(key),
+            "reported_bps": self._stake_bps(reporters),
+            "not_reported_by": others[:MAX_LISTED],
+            "not_reported_count": len(others),
+        }

@@ -1,0 +1,145 @@
+"""The health of a running stream as an aggregator reports it, and the sentences that describe it.
+
+`aggregator/attempt/stream_monitor.py` decides the health. This module only formats the result.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Literal, NamedTuple
+
+from typing_extensions import TypedDict
+
+from hourglass.reasons import Reason
+
+StreamState = Literal["starting", "running", "stalled", "not_started"]
+STOPPED_REASONS = {"stalled": Reason.STREAM_STALLED, "not_started": Reason.STREAM_NOT_STARTED}
+"""The reason code of each state in which values are overdue."""
+MAX_NAMES = 3
+"""Maximum number of operators or keys that one sentence names."""
+
+
+class AbsentOperator(TypedDict):
+    """An operator that has stopped taking part in a stream."""
+
+    operator: str
+    missing: Literal["observations", "signatures"]
+    reason: str
+    """The reason code of the operator's latest refused or rejected response, or `no_answer`."""
+
+
+class StaleKey(TypedDict):
+    """A key that the recent values of a keyed stream lack."""
+
+    key: str
+    """The key's name, which is untrusted text."""
+    missing_s: int
+    reported_bps: int
+    """The share of stake whose latest observation has the key, in basis points."""
+    not_reported_by: list[str]
+    """Up to 10 of the other operators."""
+    not_reported_count: int
+
+
+class StreamHealth(TypedDict):
+    """The health of a stream in one execution."""
+
+    state: StreamState
+    """`starting` and `not_started` mean that this aggregator has had no value yet. The latter is overdue."""
+    silent_s: int
+    """Seconds since the latest value, or since the aggregator opened the stream."""
+    tick: int
+    """The tick of the latest value, or 0."""
+    signers: list[str]
+    """The operators in the latest value's certificate."""
+    threshold_bps: int
+    observing_bps: int
+    """The share of stake that has recently sent an observation, in basis points."""
+    absent: list[AbsentOperator]
+    stale_key_count: int
+    stale_keys: list[StaleKey]
+    """Up to 10 stale keys, longest gap first."""
+
+
+class StreamFinding(NamedTuple):
+    """One problem of a stream."""
+
+    reason: Reason
+    summary: str
+    """A sentence without text from authors or operators, which is safe in alerts and on unauthenticated routes."""
+    details: tuple[str, ...] = ()
+    """Further sentences, which can quote key names."""
+
+    @property
+    def text(self) -> str:
+        """The summary, followed by the first details."""
+        return " ".join((self.summary, *self.details[:MAX_NAMES]))
+
+
+def freshest_health(snapshots: Iterable[Mapping[str, Any]]) -> StreamHealth | None:
+    """Return the report with the latest value among the snapshots of one attempt, or None if they have none."""
+    # Aggregators of earlier releases do not report this field.
+    reports: list[StreamHealth] = [snapshot["stream"] for snapshot in snapshots if snapshot.get("stream")]
+    return max(reports, key=lambda health: (health["tick"], health["silent_s"]), default=None)
+
+
+def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[StreamFinding]:
+    """Return the stream's problems, most serious first. `names` holds operators' names by address."""
+    findings = []
+    if health["state"] in STOPPED_REASONS:
+        findings.append(StreamFinding(STOPPED_REASONS[health["state"]], _describe_stall(health)))
+    if count := health["stale_key_count"]:
+        details = tuple(_describe_key(key, health["threshold_bps"], names) for key in health["stale_keys"])
+        summary = "1 key is stale." if count == 1 else f"{count:,} keys are stale."
+        findings.append(StreamFinding(Reason.KEY_STALE, summary, details))
+    if absent := health["absent"]:
+        labels = [
+            f"{names.get(one['operator'], one['operator'])} (no {one['missing']}: {one['reason']})"
+            for one in absent
+        ]
+        summary = f"{_join(labels, len(labels))} {'is' if len(labels) == 1 else 'are'} absent."
+        findings.append(StreamFinding(Reason.OPERATOR_ABSENT, f"Operator{'s' * (len(labels) > 1)} {summary}"))
+    return findings
+
+
+def describe_state(health: StreamHealth) -> str:
+    """Return a phrase that completes the sentence "the stream is ..."."""
+    if health["state"] == "running":
+        return f"running: the value of tick {health['tick']:,} arrived {health['silent_s']} s ago"
+    return "waiting for its first value" if health["state"] == "starting" else "stalled"
+
+
+def _describe_stall(health: StreamHealth) -> str:
+    since = "" if health["tick"] else ", since the aggregator opened the stream"
+    observing, needed = health["observing_bps"], health["threshold_bps"]
+    if not observing:
+        cause = "No operator's observations reach the aggregator."
+    elif observing < needed:
+        cause = (
+            f"Only {_percent(observing)} of the stake sends observations, and {_percent(needed)} is needed."
+        )
+    else:
+        cause = f"{_percent(observing)} of the stake sends observations, but no quorum signs a value."
+    return f"No value has been certified for {health['silent_s']:,} s{since}. {cause}"
+
+
+def _describe_key(key: StaleKey, threshold_bps: int, names: Mapping[str, str]) -> str:
+    reported = key["reported_bps"]
+    if not reported:
+        cause = "no operator reports it, so its source is down or the handler drops it"
+    elif reported < threshold_bps:
+        others = _join([names.get(one, one) for one in key["not_reported_by"]], key["not_reported_count"])
+        cause = f"only {_percent(reported)} of the stake reports it, of {_percent(threshold_bps)} needed (not {others})"
+    else:
+        cause = (
+            f"{_percent(reported)} of the stake reports it, but the proposals lack some of those observations"
+        )
+    # `repr` escapes the invisible characters that could disguise a name.
+    return f"{key['key']!r} has had no value for {key['missing_s']:,} s: {cause}."
+
+
+def _join(labels: Sequence[str], total: int) -> str:
+    shown = [*labels[:MAX_NAMES], *([f"{total - MAX_NAMES} more"] if total > MAX_NAMES else [])]
+    return " and ".join(filter(None, (", ".join(shown[:-1]), *shown[-1:])))
+
+
+def _percent(bps: int) -> str:
+    return f"{bps / 100:g} %"

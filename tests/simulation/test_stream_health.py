@@ -1,0 +1,213 @@
+"""A stalled stream, a stale key and an absent operator are reported within 30 s. Runs on virtual time."""
+
+import asyncio
+import json
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from itertools import count
+from typing import Any
+
+import pytest
+
+from aggregator.console.formats import OperatorNames
+from aggregator.console.node_data import ConsoleData
+from aggregator.console.pages import Pages
+from aggregator.metrics import MAX_OPERATOR_LABELS, MAX_WORKFLOW_LABELS
+from aggregator.node import AggregatorNode
+from aggregator.stream_report import MAX_WARNINGS, stream_metrics, stream_warnings
+from hourglass import Context, Workflow
+from hourglass.cli.doctor.results import Grade, compute_grade
+from hourglass.cli.doctor.running_node import check_streams
+from hourglass.devtools.bench.distant_network import Distances, DistantNetwork, run_distant_network
+from hourglass.monitoring.alerts.alert_group import AlertGroup
+from hourglass.monitoring.alerts.expressions import MetricHistory
+from hourglass.monitoring.alerts.rules import RULES
+from hourglass.monitoring.alerts.watch import EVALUATION_INTERVAL_S
+from hourglass.records.stream_health import StreamHealth, describe_problems
+from hourglass.testing.virtual_time import run_simulated
+
+HOSTILE = "<img src=x>\u202e[red]"
+STALLED, ABSENT = "HourglassStreamStalled", "HourglassStreamOperatorAbsent"
+
+
+@dataclass
+class Scene:
+    """Five operators with equal stakes, of which four are a quorum. Tests change what their sources return."""
+
+    values: list[dict[str, int] | None] = field(default_factory=lambda: [{"BTC": 1, HOSTILE: 2}] * 5)
+    """What each operator's source returns. None hangs."""
+    interval_s: int = 1
+    network: DistantNetwork = field(init=False)
+    node: AggregatorNode = field(init=False)
+    groups: list[AlertGroup] = field(default_factory=lambda: [AlertGroup(rule, {}) for rule in RULES])
+
+    def workflow(self, operator: int) -> Workflow:
+        perps = Workflow("perps")
+
+        @perps.continuous(
+            operator_set=1, threshold="66.67%", timeout="7d", interval=self.interval_s, keep="latest"
+        )
+        async def prices(ctx: Context) -> dict[str, int]:
+            while (values := self.values[operator]) is None:
+                await asyncio.sleep(1)
+            return values
+
+        return perps
+
+    @property
+    def health(self) -> StreamHealth:
+        (stream,) = self.node.report.streams()
+        return stream["health"]
+
+    @property
+    def text(self) -> str:
+        return " ".join(found.text for found in describe_problems(self.health, {}))
+
+    async def alerts_after(self, seconds: int) -> set[str]:
+        """Evaluate the rules as a node does, and return the alerts that are firing at the end."""
+        metrics = MetricHistory()
+        for _ in range(int(seconds / EVALUATION_INTERVAL_S)):
+            await asyncio.sleep(EVALUATION_INTERVAL_S)
+            metrics.update(list(stream_metrics(self.node.report.streams())), self.network.now)
+            for group in self.groups:
+                group.evaluate(metrics, self.node.report.alert_cause)
+        return {
+            group.rule.name for group in self.groups if any(one.is_firing for one in group.alerts.values())
+        }
+
+    async def page(self) -> str:
+        data = ConsoleData(self.node.report, self.node.source, self.node.edges.changes, None)
+        return (await Pages(data, OperatorNames({})).render_stream_list()).read().decode()
+
+
+Run = Callable[..., None]
+
+
+@pytest.fixture
+def run(monkeypatch: pytest.MonkeyPatch) -> Run:
+    def start(script: Callable[[Scene], Awaitable[None]], **terms: Any) -> None:
+        scene, numbers = Scene(**terms), count()
+        start_agent, follow = DistantNetwork.start_agent, DistantNetwork._follow
+
+        def start_own(network: DistantNetwork, keys: Any, _: Workflow, round_trip_s: float) -> None:
+            start_agent(network, keys, scene.workflow(next(numbers)), round_trip_s)
+
+        def keep(network: DistantNetwork, node: AggregatorNode) -> None:
+            scene.node = node
+            follow(network, node)
+
+        async def main() -> None:
+            async with run_distant_network(Distances(), 5, served=scene.workflow(0)) as scene.network:
+                await script(scene)
+
+        monkeypatch.setattr(DistantNetwork, "start_agent", start_own)
+        monkeypatch.setattr(DistantNetwork, "_follow", keep)
+        run_simulated(main, 0)
+
+    return start
+
+
+@pytest.mark.parametrize(("interval_s", "seconds"), [(1, 15), (60, 130)])
+def test_a_healthy_stream_raises_nothing_even_if_a_minority_invents_keys(
+    run: Run, interval_s: int, seconds: int
+) -> None:
+    async def script(scene: Scene) -> None:
+        scene.values[0] = {"BTC": 10**18, "invented": 1}
+        for _ in range(seconds * 3):
+            await asyncio.sleep(1 / 3)
+            assert scene.node.report.warnings() == []
+        assert scene.health["state"] == "running"
+        assert compute_grade(list(check_streams(scene.node.report.streams(), {}))) is Grade.A
+        assert "Healthy" in await scene.page()
+
+    run(script, interval_s=interval_s)
+
+
+def test_hanging_sources_raise_alerts_within_30_s_and_leave_the_node_ready(run: Run) -> None:
+    async def script(scene: Scene) -> None:
+        working, scene.values[0] = scene.values[0], None
+        assert await scene.alerts_after(25) == {ABSENT}
+        assert [one["missing"] for one in scene.health["absent"]] == ["observations"]
+        scene.values[1] = None
+        assert await scene.alerts_after(25) == {ABSENT, STALLED}
+        assert "Only 60 % of the stake sends observations, and 66.67 % is needed." in scene.text
+        assert len(scene.health["absent"]) == 2
+        assert scene.node.not_ready_reason() is None
+        assert compute_grade(list(check_streams(scene.node.report.streams(), {}))) is Grade.B
+        assert "Stalled" in await scene.page()
+        scene.values[:2] = working, working
+        assert await scene.alerts_after(20) == set()
+
+    run(script)
+
+
+def test_a_stale_key_is_explained_and_its_name_stays_text(run: Run) -> None:
+    async def script(scene: Scene) -> None:
+        working = scene.values[0]
+        scene.values[:2] = [{"BTC": 1}] * 2
+        assert await scene.alerts_after(25) == {"HourglassStreamKeyStale"}
+        (key,) = scene.health["stale_keys"]
+        assert (key["key"], key["reported_bps"], key["not_reported_count"]) == (HOSTILE, 6_000, 2)
+        assert "only 60 % of the stake reports it" in scene.text
+        assert scene.text.isprintable()
+        page = await scene.page()
+        assert "&lt;img src=x&gt;" in page
+        assert "<img" not in page
+        public = [
+            dict(one.annotations | one.labels) for group in scene.groups for one in group.alerts.values()
+        ]
+        assert "img" not in json.dumps(public) + str(scene.node.report.warnings())
+
+        await scene.network.aggregator.stop()
+        scene.network.start_aggregator()
+        await asyncio.sleep(15)
+        assert scene.health["stale_key_count"] == 1, "a restart does not hide the key"
+        scene.values[:] = [{"BTC": 1}] * 5
+        await asyncio.sleep(2)
+        assert "no operator reports it" in scene.text
+        scene.values[:] = [working] * 5
+        await asyncio.sleep(2)
+        assert scene.text == ""
+
+    run(script)
+
+
+def test_a_retired_key_is_forgotten(run: Run) -> None:
+    async def script(scene: Scene) -> None:
+        scene.values[:] = [{"BTC": 1}] * 5
+        await asyncio.sleep(610)
+        assert scene.health["stale_key_count"] == 1
+        await asyncio.sleep(4_200)
+        assert (scene.health["state"], scene.text) == ("running", "")
+
+    run(script, interval_s=600)
+
+
+def test_a_stall_is_reported_when_the_tick_clock_stops(run: Run) -> None:
+    async def script(scene: Scene) -> None:
+        for node in (*scene.network.agents, scene.network.aggregator):
+            node.chain.is_down = True
+        assert STALLED in await scene.alerts_after(90)
+
+    run(script, interval_s=5)
+
+
+def test_streams_that_nobody_serves_are_not_critical_and_add_few_labels(run: Run) -> None:
+    async def script(scene: Scene) -> None:
+        assert await scene.alerts_after(10) == {"HourglassStreamNotStarted"}
+        (stream,) = scene.node.report.streams()
+        absent = [
+            {"operator": f"0x{number:040x}", "missing": "signatures", "reason": "late"}
+            for number in range(300)
+        ]
+        health = stream["health"] | {"tick": 1, "absent": absent}
+        flood = [stream | {"workflow": f"0x{number:064x}", "health": health} for number in range(100)]
+        _, problems, absences = stream_metrics(flood)
+        assert (len(problems.samples), len(absences.samples)) == (
+            MAX_WORKFLOW_LABELS + 1,
+            MAX_OPERATOR_LABELS + 1,
+        )
+        assert sum(sample.value for sample in problems.samples) == len(flood)
+        assert len(stream_warnings(flood)) == MAX_WARNINGS
+
+    run(script, values=[None] * 5)
