@@ -2,6 +2,7 @@
 # Written by docs/generate.py from hourglass/monitoring/alerts/rules.py: change that, then run `make docs`.
 groups:
   - name: hourglass
+    interval: 5s
     rules:
       - alert: HourglassNodeDown
         expr: >-
@@ -73,6 +74,42 @@ groups:
         annotations:
           summary: "Operator {{ $labels.operator }} signs fewer than 10% of phases."
           description: "The operator's agent is down, disconnected or refusing to sign. `hourglass status` shows the reason."
+
+      - alert: HourglassStreamStalled
+        expr: >-
+          hourglass_aggregator_stream_problems{problem=~"stream_stalled"} > 0
+        for: 5s
+        labels: {severity: critical}
+        annotations:
+          summary: "A stream of workflow {{ $labels.workflow }} has stopped producing values."
+          description: "`hourglass health URL` shows the execution, and `hourglass why EXECUTION` the missing operators."
+
+      - alert: HourglassStreamNotStarted
+        expr: >-
+          hourglass_aggregator_stream_problems{problem=~"stream_not_started"} > 0
+        for: 5s
+        labels: {severity: warning}
+        annotations:
+          summary: "A stream of workflow {{ $labels.workflow }} has had no value since {{ $labels.instance }} opened it."
+          description: "If your AVS serves this workflow, treat it as stalled. `hourglass health URL` shows the execution."
+
+      - alert: HourglassStreamKeyStale
+        expr: >-
+          hourglass_aggregator_stream_problems{problem=~"key_stale"} > 0
+        for: 5s
+        labels: {severity: warning}
+        annotations:
+          summary: "The streams of workflow {{ $labels.workflow }} lack {{ $value }} of their keys."
+          description: "`hourglass health URL` shows the execution, and `hourglass why EXECUTION` the keys and the cause."
+
+      - alert: HourglassStreamOperatorAbsent
+        expr: >-
+          hourglass_aggregator_operator_absent_streams > 0
+        for: 5s
+        labels: {severity: warning}
+        annotations:
+          summary: "Operator {{ $labels.operator }} is absent from {{ $value }} of its streams."
+          description: "Ask the operator to check its agent and data sources. `hourglass health URL` shows the reason."
 
       - alert: HourglassOperatorFloods
         expr: >-
