@@ -10,6 +10,8 @@ from dataclasses import dataclass, field
 
 LOOPBACK = "127.0.0.1"
 CHUNK = 2**16
+IN_FLIGHT = 64
+"""Pieces that may be on their way in one direction."""
 
 
 @dataclass(slots=True)
@@ -87,12 +89,22 @@ class Link:
     async def _carry(
         self, source: asyncio.StreamReader, sink: asyncio.StreamWriter, passes: asyncio.Event
     ) -> None:
-        while data := await source.read(CHUNK):
-            if self.delay_s:
-                await asyncio.sleep(self.delay_s)
-            await passes.wait()
-            sink.write(data)
-            await sink.drain()
+        # Pieces travel at the same time, so a delay adds latency without limiting throughput.
+        clock, travelling = asyncio.get_running_loop().time, asyncio.Queue[tuple[float, bytes]](IN_FLIGHT)
+
+        async def read() -> None:
+            with suppress(OSError):
+                while data := await source.read(CHUNK):
+                    await travelling.put((clock() + self.delay_s, data))
+            await travelling.put((0.0, b""))
+
+        async with asyncio.TaskGroup() as group:
+            group.create_task(read())
+            while (piece := await travelling.get())[1]:
+                await asyncio.sleep(piece[0] - clock())
+                await passes.wait()
+                sink.write(piece[1])
+                await sink.drain()
 
 
 @asynccontextmanager
