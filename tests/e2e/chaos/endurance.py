@@ -20,7 +20,7 @@ from e2e.chaos.stage import LIAR, WEIGHTS, Kept, port_of
 from e2e.chaos.stream_readers import Auditor, Reader
 from local_network_driver import LocalNetworkDriver
 
-from hourglass.chain.calls import CancelExecution
+from hourglass.chain.calls import CancelExecution, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
@@ -34,7 +34,7 @@ from hourglass.testing.local_network import (
     temporary_folder,
 )
 from hourglass.testing.nats_server import free_port
-from hourglass.workflow.identifiers import ExecutionId
+from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
 WORKFLOW = """\
 import os
@@ -67,7 +67,7 @@ class Endurance:
     """A running stream, and what has been measured."""
 
     play: LocalNetworkDriver
-    spec: str
+    workflow: WorkflowId
     execution: ExecutionId
     auditor: Auditor
     readers: list[Reader]
@@ -89,9 +89,10 @@ class Endurance:
             }
             await play.network.anvil.request("eth_sendTransaction", call | {"data": "0x" + data.hex()})
         await asyncio.sleep(BLOCK_S + 1)
-        previous, self.execution = self.execution, await play.execute(self.spec)
+        sender = TransactionSender(play.chain, play.admin)
+        await sender.send(ExecuteWorkflow(self.workflow, b""))
         await asyncio.sleep(HANDOVER_S)
-        await TransactionSender(play.chain, play.admin).send(CancelExecution(previous))
+        await sender.send(CancelExecution(self.execution))
 
     def sample_memory(self) -> None:
         for node in (*self.play.network.agents, *self.play.network.aggregators):
@@ -187,7 +188,7 @@ async def running(keys: int, readers: int, say: Callable[[str], None]) -> AsyncI
 
             await play.until("every reader to have a current value", is_flowing)
             auditor.restart_count()
-            yield Endurance(play, spec, execution, auditor, crowd)
+            yield Endurance(play, view.workflow_id, execution, auditor, crowd)
             for task in tasks:
                 task.cancel()
 
