@@ -400,13 +400,13 @@ tests:
     interval: 30s
     input_series:
       - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x01", problem="stream_stalled"}
-        values: "_x2 1x4"
+        values: "0x1 1x4"
       - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x02", problem="stream_not_started"}
-        values: "_x2 1x4"
+        values: "0x1 1x4"
       - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x03", problem="key_stale"}
-        values: "_x2 3x4"
+        values: "0x1 3x4"
       - series: hourglass_aggregator_operator_absent_streams{instance="aggregator-1", operator="0x04"}
-        values: "_x2 2x4"
+        values: "0x1 2x4"
     alert_rule_test:
       - {eval_time: 30s, alertname: HourglassStreamStalled, exp_alerts: []}
       - eval_time: 90s

@@ -122,6 +122,6 @@ def explanation_to_json(explanation: Explanation, names: dict[str, str]) -> dict
             }
             for tick_verdict in verdict.ticks
         ],
-        "stream": verdict.stream,
+        **({} if verdict.stream is None else {"stream": verdict.stream}),
         "proofs": VerdictText(verdict, names).detail_rows(),
     }
