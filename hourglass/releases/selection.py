@@ -24,7 +24,22 @@ from hourglass.releases.text import quoted
 
 ALWAYS_INCLUDED = (PROJECT, ADDRESSES)
 """The files that are always bundled if they exist. `contract_address` reads them at run time."""
-ALWAYS_OMITTED = (".git", ".hourglass", "__pycache__", "*.pyc", "*.pyo", ".DS_Store", "Thumbs.db")
+SAFE_BATCHES = tuple(
+    f"{name}.{suffix}"
+    for name in ("safe-[0-9]*-" + 8 * "[0-9a-f]", "*.[0-9]*.safe")
+    for suffix in ("json", "txt")
+)
+"""The files that `--safe` and `avs apply` write. Bundling one would change the digest that its calls register."""
+ALWAYS_OMITTED = (
+    ".git",
+    ".hourglass",
+    "__pycache__",
+    "*.pyc",
+    "*.pyo",
+    ".DS_Store",
+    "Thumbs.db",
+    *SAFE_BATCHES,
+)
 OMITTED_BY_DEFAULT = (
     *(".*", "*~", "*.swp", "*.orig", "*.bak", "*.log", "*.tar", "*.bundle"),
     *("/venv/", "node_modules/", "*.egg-info/", "/build/", "/dist/", "/htmlcov/"),

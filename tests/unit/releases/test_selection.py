@@ -48,6 +48,12 @@ CLUTTER = dict.fromkeys(
             "contracts/Feed.sol",
             "r.tar",
         ),
+        *(
+            "batches/safe-1-0a1b2c3d.json",
+            "safe-8453-part2-0a1b2c3d.txt",
+            "avs.1.safe.json",
+            "a.1.part2.safe.txt",
+        ),
         *("lib/forge-std/foundry.toml", "lib/forge-std/package.json", "data/.DS_Store"),
     ),
     "x",
