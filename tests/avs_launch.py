@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import yaml
+from real_safe import RealSafe
 from typer.testing import CliRunner
 
 from hourglass.avs.deployment import KEYS, MANAGER, open_deployment
@@ -62,6 +63,19 @@ class Launch:
         return await self.command(
             "avs", "apply", str(self.file), "-y", "--key", str(self.file.with_name(f"{key}.key"))
         )
+
+    async def settle(self, *safes: RealSafe) -> Any:
+        """Apply until the chains match the file: with the owner's key, or with one Safe for each chain."""
+        by_chain = {safe.chain.chain_id: safe for safe in safes}
+        for _ in range(6):
+            if (answer := await self.apply("deployer" if safes else "owner"))["complete"]:
+                return answer
+            for batch in answer["batches"]:
+                await by_chain[batch["chain"]].execute_file(batch["file"])
+            await self.pass_time(self.settings()["timelock_delay_s"])
+            for chain in self.rehearsal.chains:
+                await chain.mine()
+        raise AssertionError(answer)
 
     async def pass_time(self, seconds: int) -> None:
         for chain in self.rehearsal.chains:

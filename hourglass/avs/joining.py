@@ -228,15 +228,18 @@ class Joining:
             return
         description = f"join {name} of the AVS {core.avs}"
         # Joining makes an earlier allocation slashable again, so it needs the same choice as a new one.
-        for strategy, (current, pending, _) in held.items():
+        # That includes a strategy that the set has dropped, because the AVS can add it back.
+        for strategy in await core.read("getAllocatedStrategies", operator, key):
+            current, pending, _ = await core.read("getAllocation", operator, key, strategy)
             if magnitude := max(current, current + pending):
                 maximum = await core.read("getMaxMagnitude", operator, strategy)
                 share = Fraction(magnitude, max(maximum, 1))
                 earlier = f"an earlier allocation of {float(share):.2%} of strategy {strategy}"
                 if share > self._chosen_share(entry, strategy):
-                    yield Wait(
-                        "allocation", f"Joining {name} makes {earlier} slashable. --allocate must cover it."
-                    )
+                    remedy = "--allocate must cover it."
+                    if strategy not in held:
+                        remedy = "The set dropped that strategy, but can add it back: deallocate it first."
+                    yield Wait("allocation", f"Joining {name} makes {earlier} slashable. {remedy}")
                     return
                 description += f", which makes {earlier} slashable"
         yield core.call(

@@ -20,6 +20,7 @@ from hourglass.cli.app import app
 from hourglass.cli.config.loading import load_settings
 from hourglass.errors import ConfigError
 from hourglass.testing.rehearsal import STRATEGY
+from hourglass.workflow.identifiers import Address
 
 OTHER = "0x" + "11" * 20
 
@@ -177,3 +178,18 @@ async def test_a_false_invitation_is_refused_before_anything_is_written(
             await join(launch, *first_run(launch))
     assert not (tmp_path / "operator").exists()
     assert await launch.nonces("operator-1") == [0, 0]
+
+
+@pytest.mark.soak
+async def test_joining_revives_no_allocation_of_a_dropped_strategy(launch: Launch) -> None:
+    sets, avs = launch.settings()["operator_sets"], Address.parse((await launch.apply("owner"))["avs"])
+    operator, manager = launch.account("operator-1"), launch.rehearsal.addresses.allocation_manager
+    await launch.command(*words(launch, "-y", *first_run(launch), "--allocate", "50%"))
+    await launch.send(operator, MANAGER, manager, "deregisterFromOperatorSets", (operator.address, avs, [1]))
+    await launch.source.request("anvil_mine", 51)
+    launch.edit(operator_sets=[sets[0] | {"strategies": [OTHER]}, sets[1]])
+    await launch.settle()
+
+    answer = await launch.command(*words(launch, "-y", "--operator-set", "1"))
+    assert "deallocate it first" in str(answer["waiting"])
+    assert not await launch.view(MANAGER, manager, "isOperatorSlashable", operator.address, (avs, 1))

@@ -39,6 +39,7 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
         EnumerableSet.AddressSet members;
         mapping(address operator => uint256 lastBlock) slashableUntil;
         mapping(address operator => mapping(address strategy => Allocation)) allocations;
+        mapping(address operator => EnumerableSet.AddressSet strategies) allocated;
     }
 
     /// @inheritdoc IAllocationManagerMembership
@@ -195,6 +196,15 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
         return _sets[set.avs][set.id].strategies.values();
     }
 
+    /// @notice Returns the strategies that the operator has ever allocated to the set, even if the set dropped them.
+    function getAllocatedStrategies(address operator, OperatorSet calldata set)
+        external
+        view
+        returns (address[] memory)
+    {
+        return _sets[set.avs][set.id].allocated[operator].values();
+    }
+
     /// @inheritdoc IAllocationManagerReads
     function getMembers(OperatorSet calldata set) external view returns (address[] memory) {
         return _sets[set.avs][set.id].members.values();
@@ -286,6 +296,7 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
         allocation.effectBlock =
             uint32(block.number) + (magnitude > current ? _delays[operator] : DEALLOCATION_DELAY + 1);
         _existing(set.avs, set.id).allocations[operator][strategy] = allocation;
+        _sets[set.avs][set.id].allocated[operator].add(strategy);
     }
 
     function _addStrategies(Set storage set, address[] calldata strategies) private {
