@@ -2,16 +2,13 @@
 
 from dataclasses import dataclass
 from enum import IntEnum
-from functools import partial
 
 from hourglass.avs.deployment import Site
 from hourglass.avs.optional_views import optional_view
 from hourglass.avs.steps.ownership import OWNER_ROLES
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
-from hourglass.chain.port import ChainLog
 from hourglass.chain.roles import ROLES
 from hourglass.chain.timelock import Timelock
-from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, BlockNumber
+from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
 DELEGATION_PREFIX = bytes.fromhex("ef0100")
 """The start of an EIP-7702 account's code. The account's key keeps its full power."""
@@ -69,18 +66,12 @@ async def _control_of_safe(site: Site, safe: Address, threshold: int, depth: int
 
 
 async def _control_of_timelock(site: Site, timelock: Timelock, depth: int) -> Control:
-    delay_s, topics = await timelock.delay_s(), (timelock.contract.event_topic("RoleGranted"),)
+    delay_s, grants = await timelock.delay_s(), await site.timelock_grants(timelock.address)
     name = f"a timelock with a delay of {delay_s:,} s" if delay_s else "a timelock without a delay"
-    # The constructor makes the timelock its own admin. A search that finds this event has missed no other.
-    for first in dict.fromkeys((site.record.first_block or 0, 0)):
-        logs = await logs_since(site, first, timelock.address, topics)
-        granted = [(log.topics[1], Address(log.topics[2][-ADDRESS_BYTES:])) for log in logs]
-        if (ROLES["admin"], timelock.address) in granted:
-            break
-    else:
+    if grants.since is None:
         return Control(Strength.UNKNOWN, f"{name}, whose proposers the endpoint's logs do not show")
     powers, ways = {ROLES["admin"]: "admin", OWNER_ROLES["proposer"]: "proposer"}, []
-    for role, account in dict.fromkeys(granted):
+    for role, account in grants.pairs:
         if (
             role in powers
             and account != timelock.address
@@ -96,10 +87,3 @@ async def _control_of_timelock(site: Site, timelock: Timelock, depth: int) -> Co
 async def _through(site: Site, relation: str, account: Address, depth: int) -> Control:
     inner = await find_control(site, account, depth + 1)
     return Control(inner.strength, f"{relation} {account} is {inner.description}")
-
-
-async def logs_since(site: Site, first: int, emitter: Address, topics: tuple[bytes, ...]) -> list[ChainLog]:
-    """Return a contract's matching logs from a block on. Raises ChainError."""
-    read, last = partial(site.chain.logs_matching, emitter, topics), (await site.chain.head()).number
-    ranges = read_in_ranges(read, BlockNumber(first), last, size=sparse_search_range_size())
-    return [log async for _, logs in ranges for log in logs]

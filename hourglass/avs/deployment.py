@@ -8,21 +8,20 @@ therefore creates exactly the contract that `apply` would have created.
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Any
 
 from hourglass.avs.config import AvsChain, AvsConfig, Contracts, DestinationChain
+from hourglass.avs.history import Grants, History
 from hourglass.avs.record import ChainRecord, Record
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import SALT, compute_create2_address
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.view_calls import ContractCalls
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId
 
 MACHINE, TIMELOCK, REGISTRAR = "WorkflowStateMachine", "TimelockController", "WorkflowAVSRegistrar"
 MANAGER, PERMISSIONS = "LocalAllocationManager", "LocalPermissionController"
@@ -55,6 +54,10 @@ class Site:
     """The contracts' addresses by role. The roles are the fields of `Contracts`, and the parts of those contracts."""
     creations: dict[str, Creation] = field(default_factory=dict)
     """The contracts whose addresses were computed instead of given, by role and in deployment order."""
+    history: History = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.history = History(self.chain)
 
     @property
     def chain_id(self) -> int:
@@ -93,16 +96,21 @@ class Site:
                 return None
             raise
 
-    async def events(self, contract: str, at: Address, event: str, *topics: bytes) -> list[dict[str, Any]]:
-        """Return the fields of a contract's events since the record's first block, oldest first."""
-        if self.record.first_block is None:
+    async def events(
+        self, contract: str, at: Address, event: str, *topics: bytes, since: int | None
+    ) -> list[dict[str, Any]]:
+        """Return the fields of a contract's events from a block on, oldest first. `since=None` searches nothing."""
+        if since is None or not await self.chain.has_code(at):
             return []
         abi = load_contract(contract)
-        read = partial(self.chain.logs_matching, at, (abi.event_topic(event), *topics))
-        blocks = BlockNumber(self.record.first_block), (await self.chain.head()).number
-        ranges = read_in_ranges(read, *blocks, size=sparse_search_range_size())
-        decoded = [abi.event(list(log.topics), log.data) async for _, logs in ranges for log in logs]
-        return [fields for _, fields in filter(None, decoded)]
+        logs = await self.history.logs_since(since, at, (abi.event_topic(event), *topics))
+        return [fields for _, fields in filter(None, (abi.event(list(log.topics), log.data) for log in logs))]
+
+    async def timelock_grants(self, timelock: Address) -> Grants:
+        """Return the roles that a timelock has granted since its creation. Raises ChainError."""
+        if not await self.chain.has_code(timelock):
+            return Grants((), (await self.chain.head()).number)
+        return await self.history.timelock_grants(timelock, self.record.first_block)
 
     def place(self, role: str, contract: str, *arguments: Any, salt: bytes | None = None) -> str:
         """Return the address for a role. If none is known, plan a new contract with these constructor arguments."""
@@ -136,6 +144,12 @@ class AvsDeployment:
     def destinations(self) -> tuple[Site, ...]:
         """The destination chains."""
         return tuple(self.sites[chain.chain_id] for chain in self.config.chains)
+
+    async def first_block(self) -> int:
+        """Return a block of the stake chain before which nobody acted as the AVS. Raises ChainError."""
+        if self.avs != self.stake.timelock:
+            return 0
+        return (await self.stake.timelock_grants(self.avs)).since or 0
 
 
 @asynccontextmanager

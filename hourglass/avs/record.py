@@ -21,7 +21,7 @@ class ChainRecord(StrictModel):
     owners: AddressList = ()
     """The timelock's proposers at the last `apply`. A timelock cannot list them."""
     first_block: int | None = Field(default=None, ge=0)
-    """The block from which events are searched for state that contracts cannot list, such as admitted operators."""
+    """A block before the first `apply`. Searches for events start here, unless the contract or the AVS is older."""
 
 
 class Record(StrictModel):

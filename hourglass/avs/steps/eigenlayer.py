@@ -20,7 +20,10 @@ async def publish_metadata(deployment: AvsDeployment) -> Findings:
         return
     manager, uri = _manager(deployment), config.metadata_uri
     topic = bytes(avs).rjust(WORD_BYTES, b"\0")
-    published = await manager.site.events(MANAGER, manager.address, "AVSMetadataURIUpdated", topic)
+    since = manager.site.record.first_block
+    published = await manager.site.events(
+        MANAGER, manager.address, "AVSMetadataURIUpdated", topic, since=since
+    )
     has_sets = any([await manager.read("isOperatorSet", (avs, entry.id)) for entry in config.operator_sets])
     # Without a URI in the file, an adopted AVS keeps the one that it has.
     if published[-1]["metadataURI"] != uri if published else uri or not has_sets:
@@ -86,9 +89,9 @@ async def admit_operators(deployment: AvsDeployment) -> Findings:
     if added := [operator for operator in wanted if not await registrar.read("isAdmitted", operator)]:
         yield registrar.change(f"admit the operators {_listing(added)}", "setAdmitted", added, True)
     members = {entry.id: await manager.read("getMembers", (avs, entry.id)) for entry in config.operator_sets}
-    seen = [
-        fields["operator"] for fields in await site.events(REGISTRAR, registrar.address, "OperatorAdmitted")
-    ]
+    since = await deployment.first_block()
+    admissions = await site.events(REGISTRAR, registrar.address, "OperatorAdmitted", since=since)
+    seen = [fields["operator"] for fields in admissions]
     unlisted = sorted(set(seen).union(*members.values()) - set(wanted))
     if removed := [operator for operator in unlisted if await registrar.read("isAdmitted", operator)]:
         yield registrar.change(
@@ -108,7 +111,9 @@ async def admit_operators(deployment: AvsDeployment) -> Findings:
                 yield manager.change(description, "deregisterFromOperatorSets", (operator, avs, numbers))
         else:
             yield Note(
-                site.chain_id, f"{operator} joined before admission was required, and remains a member."
+                site.chain_id,
+                f"{operator} joined before admission was required, and remains a member. Add it to `operators` "
+                "and apply the file. To eject it, then remove it and apply the file again.",
             )
 
 

@@ -94,13 +94,19 @@ async def take_over_avs(deployment: AvsDeployment) -> Findings:
 
 
 async def configure_timelocks(deployment: AvsDeployment) -> Findings:
-    """Make the owner the only proposer of each timelock, and set the delay."""
+    """Make the owner the only proposer, executor and canceller of each timelock, and set the delay."""
     delay_s = deployment.config.timelock_delay_s
     for site in deployment.sites.values():
         if site.timelock == site.owner:
             continue  # local networks and DevKit have an account in place of a timelock
         timelock = Target(site, TIMELOCK, site.timelock)
-        former = [account for account in await proposers(site) if account != site.owner]
+        former = [account for account in await _candidates(site) if account != site.owner]
+        if (await site.timelock_grants(site.timelock)).since is None:
+            yield Note(
+                site.chain_id,
+                f"The endpoint's logs do not show the creation of the timelock {site.timelock}, so other accounts "
+                "may keep roles in it. Use an endpoint that serves all logs.",
+            )
         for name, role in OWNER_ROLES.items():
             if not await timelock.read("hasRole", role, site.owner, default=True):
                 yield timelock.change(
@@ -124,12 +130,15 @@ async def proposers(site: Site) -> list[Address]:
     if not await site.chain.has_code(site.timelock):
         return [site.owner]
     role = OWNER_ROLES["proposer"]
-    granted = (
-        fields["account"] for fields in await site.events(TIMELOCK, site.timelock, "RoleGranted", role)
-    )
-    candidates = dict.fromkeys([site.owner, *map(Address.parse, site.record.owners), *granted])
     return [
         account
-        for account in candidates
+        for account in await _candidates(site)
         if await site.read(TIMELOCK, site.timelock, "hasRole", role, account)
     ]
+
+
+async def _candidates(site: Site) -> list[Address]:
+    """Return the file's owner, and then every account that may have one of the owner's roles in the timelock."""
+    pairs = (await site.timelock_grants(site.timelock)).pairs
+    granted = (account for role, account in pairs if role in OWNER_ROLES.values())
+    return list(dict.fromkeys([site.owner, *map(Address.parse, site.record.owners), *granted]))

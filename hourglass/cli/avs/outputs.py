@@ -8,6 +8,7 @@ from pydantic import ValidationError
 
 from hourglass.avs.config import AvsChain, AvsConfig, Contracts
 from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.history import REORG_MARGIN_BLOCKS
 from hourglass.avs.invitation import InvitedBus, build_invitation
 from hourglass.avs.record import ChainRecord, Record
 from hourglass.avs.steps.ownership import proposers
@@ -25,7 +26,6 @@ NETWORK_HEADER = (
     "# `hourglass avs apply` updates the endpoints and addresses in this file, and keeps other settings.\n"
 )
 SOURCE_ROLES = {"state_machine", "deliveries", "schedules", "reports", "releases", "guard"}
-REORG_MARGIN_BLOCKS = 64
 
 
 async def write_record(path: Path, deployment: AvsDeployment) -> None:

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
-from hourglass.avs.control import Control, Strength, find_control, logs_since
+from hourglass.avs.control import Control, Strength, find_control
 from hourglass.avs.deployment import MANAGER, PERMISSIONS, TABLE_REGISTRY, TIMELOCK, AvsDeployment, Site
 from hourglass.avs.optional_views import optional_view
 from hourglass.chain.roles import role_holders, role_name
@@ -80,11 +80,11 @@ async def check_eigenlayer_roles(deployment: AvsDeployment) -> AsyncIterator[Che
 
 async def _appointees(deployment: AvsDeployment) -> list[Address]:
     site, avs, found = deployment.stake, deployment.avs, []
-    controller, first = site.eigenlayer("permission_controller"), site.record.first_block or 0
-    is_new = avs == site.timelock and site.config.contracts.timelock is None
-    for log in await logs_since(
-        site, first if is_new else 0, controller, (APPOINTEE_SET, avs.rjust(WORD_BYTES, b"\0"))
-    ):
+    controller, topics = (
+        site.eigenlayer("permission_controller"),
+        (APPOINTEE_SET, avs.rjust(WORD_BYTES, b"\0")),
+    )
+    for log in await site.history.logs_since(await deployment.first_block(), controller, topics):
         account = Address(log.topics[2][-ADDRESS_BYTES:])
         asked = avs, account, *decode(["address", "bytes4"], log.data)
         if await optional_view(
