@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from hourglass.avs.deployment import MANAGER, AvsDeployment
 from hourglass.avs.optional_views import optional_view
+from hourglass.avs.preflight import check_applicable
 from hourglass.avs.steps import make_plan
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.tokens import ETHER
@@ -17,7 +18,7 @@ from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.doctor.account import LOW_BALANCE_WEI
 from hourglass.cli.doctor.contracts import CHECK_NAME, check_contracts
 from hourglass.cli.doctor.results import CheckResult, fails, passes, stops, unclear, warns
-from hourglass.errors import HourglassError
+from hourglass.errors import ConfigError, HourglassError
 from hourglass.reasons import Reason
 
 APPLY_ADVICE = "Run `hourglass avs apply`."
@@ -87,7 +88,17 @@ async def _check_applied(deployment: AvsDeployment) -> AsyncIterator[CheckResult
     machine = deployment.source.addresses["state_machine"]
     if await optional_view(deployment.source.chain, machine, "paused()", "bool"):
         yield fails("The state machine is paused.", advice="Run `hourglass admin unpause`.")
-    if changes := (await make_plan(deployment)).changes:
+    try:
+        await check_applicable(deployment)
+    except ConfigError as error:
+        yield warns(f"The chains contradict the file. {error.detail}", advice="Run `hourglass avs plan`.")
+    plan = await make_plan(deployment)
+    # The check of the tables covers the waits.
+    for note in (note for note in plan.notes if not note.is_wait):
+        yield warns(
+            note.text, advice="`hourglass avs apply` alone does not fix this.", about=f"chain {note.chain_id}"
+        )
+    if changes := plan.changes:
         seen = f"The chains differ from the file. First of {len(changes)} missing changes: {changes[0].description}."
         yield warns(seen, advice="Run `hourglass avs plan`.")
     else:

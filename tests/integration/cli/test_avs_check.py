@@ -58,7 +58,9 @@ async def test_a_sound_avs_gets_an_a_until_it_decays(launch: Launch) -> None:
     launch.edit(owner=safe, guardian=safe, creators=[safe], timelock_delay_s=DAY_S, chain=chain)
     assert (await check(launch))["grade"] == "F"
     batches = (await launch.apply())["batches"]
-    assert_found(await check(launch), ("fails timelock", "without a delay"), ("warns roles", "without a delay"))
+    assert_found(
+        await check(launch), ("fails timelock", "without a delay"), ("warns roles", "without a delay")
+    )
     for batch in batches:
         await safes[batch["chain"]].execute_file(batch["file"])
     avs = Address.parse((await launch.apply())["avs"])
@@ -169,3 +171,46 @@ def test_limits_are_graded_at_their_boundaries() -> None:
     assert graded == ["fails", "warns", "warns", "passes"]
     assert [grade_value(100, 5_000, value).verdict.value for value in (49, 50)] == ["passes", "fails"]
     assert [grade_expiry("", age_s, (20, 20), 10).verdict.value for age_s in (10, 11)] == ["passes", "fails"]
+
+
+async def launch_with_members(launch: Launch, **settings: Any) -> tuple[RealSafe, Address]:
+    """Launch on one chain with four operators and a workflow. Return the owner and the state machine."""
+    safe = await RealSafe.deploy(launch.source)
+    owner, chain = str(safe.address), launch.settings()["chain"] | {"confirmations": 2}
+    launch.edit(owner=owner, guardian=owner, creators=[owner], timelock_delay_s=DAY_S, chain=chain)
+    launch.edit(chains=[], fees=None, **settings)
+    avs = Address.parse((await launch.settle(safe))["avs"])
+    async with launch.open() as found:
+        machine = found.source.addresses["state_machine"]
+    for number in range(1, 5):
+        await join(launch, f"operator-{number}", avs)
+    await launch.rehearsal.transport_tables()
+    await safe.execute([(machine, 0, load_contract(MACHINE).encode_call(*registration(1)))])
+    return safe, machine
+
+
+@pytest.mark.soak
+async def test_no_a_while_members_were_never_admitted(launch: Launch) -> None:
+    safe, _ = await launch_with_members(launch, open_registration=True, operators=[])
+    launch.edit(open_registration=False, operators=[launch.address("operator-1")])
+    await launch.settle(safe)
+    await launch.rehearsal.transport_tables()
+    answer = await check(launch, "--value-at-risk", "1 ether", "--strict")
+    assert_found(answer, *(("warns", f"{launch.address(f'operator-{n}')} joined before") for n in (2, 3, 4)))
+
+
+@pytest.mark.soak
+async def test_no_a_while_the_guardian_cannot_stop_deliveries(launch: Launch) -> None:
+    _, machine = await launch_with_members(launch)
+    script = await DeploymentScript.for_account(launch.source, launch.account("deployer"))
+    other_guard = script.deploy("Guard", OTHER, OTHER)
+    faults = {
+        "it has no guard": script.deploy("Deliveries", machine),
+        f"has {other_guard} as its guard": script.deploy("GuardedDeliveries", machine, other_guard),
+    }
+    await script.run()
+    for fault, deliveries in faults.items():
+        launch.edit(chain=launch.settings()["chain"] | {"contracts": {"deliveries": str(deliveries)}})
+        assert_found(
+            await check(launch, "--value-at-risk", "1 ether", "--strict"), ("warns deployment", fault)
+        )
