@@ -1,6 +1,6 @@
 """Sends the transactions that the command's account may send, and hands the others to their senders."""
 
-import json
+import glob
 import logging
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -12,16 +12,19 @@ from hourglass.avs.next_calls import Turn, next_turn
 from hourglass.avs.record import record_path
 from hourglass.avs.steps import Plan, make_plan
 from hourglass.chain.calls import SigningAccount
-from hourglass.chain.safe import SafeCall, builder_file
+from hourglass.chain.safe import SafeCall
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits
-from hourglass.cli.avs.outputs import write_record, write_text
+from hourglass.cli.avs.outputs import write_record
 from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.output import format_timestamp
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import describe_call
 from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.safe.running import write_batch
+from hourglass.cli.safe.simulation import Batch, is_safe, verify_calls
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 
@@ -60,7 +63,7 @@ class Applier:
         await write_record(record_path(self.avs_file), self.deployment)
         # Destination chains come first, so that they are never missing a contract once the source chain is live.
         for site in reversed(list(self.deployment.sites.values())):
-            self._batch_file(site).unlink(missing_ok=True)
+            self._remove_batch_files(site)
             while changes := plan.changes_on(site.chain_id):
                 turn = await next_turn(site, changes)
                 if not self._may_send(turn):
@@ -105,25 +108,43 @@ class Applier:
             text = f"The timelock holds {len(changes)} changes until {format_timestamp(turn.ready_at)}."
             self.waiting.append({"chain": site.chain_id, "for": "timelock", "detail": text})
             return
-        assert turn.sender is not None
-        calls = [SafeCall(change.call.to, 0, change.call.data) for change in turn.transactions]
-        actions = "; ".join(change.description for change in turn.transactions)
-        held = [
-            change.description for change in changes if change.sender == changes[0].sender == site.timelock
+        sender, chain = turn.sender, site.chain
+        assert sender is not None
+        held = "; ".join(c.description for c in changes if c.sender == changes[0].sender == site.timelock)
+        calls = [
+            SafeCall(
+                change.call.to,
+                0,
+                change.call.data,
+                describe_call(change.call, chain)[0],
+                f"{change.description}: {held}"
+                if held and change is turn.transactions[0]
+                else change.description,
+            )
+            for change in turn.transactions
         ]
-        description = f"{actions}: {'; '.join(held)}" if held else actions
-        file, now = self._batch_file(site), (await site.chain.head()).timestamp
-        write_text(
-            file, json.dumps(builder_file(site.chain_id, turn.sender, calls, description, now), indent=2)
-        )
-        self.batches.append({"chain": site.chain_id, "sender": str(turn.sender), "file": str(file)})
-        if await site.chain.has_code(turn.sender):
-            how = f"Import {file} into the Safe's Transaction Builder, and execute it."
+        if await is_safe(chain.rpc, sender):
+            batches = await await_with_progress("Verifying the batch", verify_calls(chain, sender, calls))
+            how = "Import {} into the Safe's Transaction Builder, and execute the calls in order."
         else:
-            how = f"Pass that account's key with --key, or send the calls in {file} from it."
-        self.waiting.append(
-            {"chain": site.chain_id, "for": "signature", "detail": f"{turn.sender} must {actions}. {how}"}
-        )
+            batches = [Batch(site.chain_id, calls, gas=0, block=0, part=1, parts=1)]
+            how = "Pass that account's key with --key, or send the calls in {} from it."
+        files = [self._batch_file(batch) for batch in batches]
+        for batch, file in zip(batches, files, strict=True):
+            written = write_batch(batch, sender, file)
+            shown = {name: written[name] for name in ("file", "calldata file", "caveats")}
+            self.batches.append({"chain": site.chain_id, "sender": str(sender), **shown})
+        actions = "; ".join(change.description for change in turn.transactions)
+        detail = f"{sender} must {actions}. {how.format(' and then '.join(map(str, files)))}"
+        self.waiting.append({"chain": site.chain_id, "for": "signature", "detail": detail})
 
-    def _batch_file(self, site: Site) -> Path:
-        return self.avs_file.with_suffix(f".{site.chain_id}.safe.json")
+    def _batch_file(self, batch: Batch) -> Path:
+        part = f".part{batch.part}" if batch.parts > 1 else ""
+        return self.avs_file.with_suffix(f".{batch.chain_id}{part}.safe.json")
+
+    def _remove_batch_files(self, site: Site) -> None:
+        for ending in ("safe.json", "safe.txt", "part*.safe.json", "part*.safe.txt"):
+            for file in self.avs_file.parent.glob(
+                f"{glob.escape(self.avs_file.stem)}.{site.chain_id}.{ending}"
+            ):
+                file.unlink()

@@ -1,14 +1,13 @@
 """The `--safe` option, and the questions that a command asks about it. `hourglass.cli.safe` implements it."""
 
-from collections.abc import Sized
+from collections.abc import Mapping
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Protocol
 
 import typer
 
 DEFAULT_SAFE_FOLDER = Path(".hourglass/batches")
-"""Releases never bundle `.hourglass`. A bundled batch would change the digest between two runs of `release publish`."""
 
 SafeOption = Annotated[
     str | None,
@@ -23,17 +22,28 @@ SafeFolderOption = Annotated[
     Path | None,
     typer.Option(
         "--safe-dir",
-        help=f"Folder for the files of --safe. Default: {DEFAULT_SAFE_FOLDER}. Choose one that releases do not bundle.",
+        help=f"Folder for the files of --safe. Default: {DEFAULT_SAFE_FOLDER}.",
     ),
 ]
 
-simulated_chains: ContextVar[Sized | None] = ContextVar("simulated_chains", default=None)
+
+class _Simulated(Protocol):
+    caveats: list[str]
+
+
+simulated_chains: ContextVar[Mapping[int, _Simulated] | None] = ContextVar("simulated_chains", default=None)
 """The chains on which the command has simulated a transaction, or None without `--safe`."""
 
 
 def is_for_safe() -> bool:
     """Return True if the command runs with `--safe`. It must then not wait for operators or for its own calls."""
     return simulated_chains.get() is not None
+
+
+def add_caveat(chain_id: int, text: str) -> None:
+    """Add a warning for the signers to the batch that the command has started on a chain, if there is one."""
+    if chain := (simulated_chains.get() or {}).get(chain_id):
+        chain.caveats.append(text)
 
 
 def is_simulated() -> bool:

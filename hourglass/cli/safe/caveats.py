@@ -21,6 +21,10 @@ _CAVEATS = {
         "one. `hourglass status` lists it."
     ),
     ("propose",): "The trust policy's delay starts when the Safe executes this batch.",
+    ("revoke",): (
+        "The batch reverts if the policy has dropped or retired the definition by then. Run the command again then, "
+        "because the veto is also missing."
+    ),
     ("deploy",): (
         "Anyone can deploy the same contract first. The batch then reverts: run the command again for the rest."
     ),

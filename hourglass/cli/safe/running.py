@@ -16,6 +16,7 @@ from hourglass.chain.safe import builder_file
 from hourglass.cli.common.output import Format, print_wrapped, sanitize_for_terminal
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.safe_mode import simulated_chains
+from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.safe.caveats import caveats_of
 from hourglass.cli.safe.simulation import Batch, Simulation
 from hourglass.common.keccak import keccak
@@ -51,7 +52,7 @@ async def run_for_safe(
                 batches += await await_with_progress("Verifying the batch", chain.verify())
             except HourglassError as error:
                 ending.insert(0, error)
-    written = [_write(batch, safe, folder) for batch in batches]
+    written = [write_batch(batch, safe, folder / _file_name(batch, safe)) for batch in batches]
     is_verified = not any(isinstance(error, HourglassError) for error in ending)
     if written or is_verified:
         show = _show_json if output is Format.json else _show_text
@@ -60,8 +61,19 @@ async def run_for_safe(
         raise ending[0]
 
 
-def _write(batch: Batch, safe: Address, folder: Path) -> dict[str, Any]:
-    """Write a batch's Transaction Builder file and its plain calldata, and return a summary."""
+def _file_name(batch: Batch, safe: Address) -> str:
+    """Return a name that depends on the calls, so that no other command overwrites a file that awaits signatures."""
+    calls = [(str(call.to), call.value_wei, call.data.hex()) for call in batch.calls]
+    digest = keccak(bytes(safe) + json.dumps(calls).encode())[:NAME_HASH_BYTES].hex()
+    part = f"-part{batch.part}" if batch.parts > 1 else ""
+    return f"safe-{batch.chain_id}{part}-{digest}.json"
+
+
+def write_batch(batch: Batch, safe: Address, file: Path) -> dict[str, Any]:
+    """Write a batch's Transaction Builder file and its plain calldata, and return a summary. Raises ConfigError.
+
+    The file's name must match `hourglass.releases.selection.SAFE_BATCHES`.
+    """
     calls = [
         {
             "to": str(call.to),
@@ -71,22 +83,23 @@ def _write(batch: Batch, safe: Address, folder: Path) -> dict[str, Any]:
         }
         for call in batch.calls
     ]
-    caveats = caveats_of(batch.calls)
+    caveats = [*batch.caveats, *caveats_of(batch.calls)]
     if batch.parts > 1:
         caveats.append(
             f"The calls exceed the limits of one transaction. This is part {batch.part} of {batch.parts}: execute "
             "the parts in order. Each part is atomic, but the whole is not."
         )
-    # The name depends on the calls, so that another command does not overwrite a file that awaits signatures.
-    digest = keccak(bytes(safe) + json.dumps(calls).encode())[:NAME_HASH_BYTES].hex()
-    part = f"-part{batch.part}" if batch.parts > 1 else ""
-    file = folder / f"safe-{batch.chain_id}{part}-{digest}.json"
     description = "\n".join([*(call.description for call in batch.calls), *caveats])
     contents = builder_file(batch.chain_id, safe, batch.calls, description, int(time.time()))
-    folder.mkdir(parents=True, exist_ok=True)
-    file.write_text(json.dumps(contents, indent=2) + "\n", "utf-8")
     plain = "\n".join("".join(f"{name}: {value}\n" for name, value in call.items()) for call in calls)
-    file.with_suffix(".txt").write_text(sanitize_for_terminal(plain), "utf-8")
+    try:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(json.dumps(contents, indent=2) + "\n", "utf-8")
+        file.with_suffix(".txt").write_text(sanitize_for_terminal(plain), "utf-8")
+    except OSError as error:
+        raise invalid_config_error(
+            f"{error.filename or file} cannot be written: {error.strerror}."
+        ) from error
     return {
         "chain id": batch.chain_id,
         "file": str(file),

@@ -11,6 +11,7 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoints
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
@@ -22,6 +23,7 @@ from hourglass.chain.safe import (
     split_into_batches,
     transaction_fields,
 )
+from hourglass.chain.view_calls import ContractCalls
 from hourglass.cli.common.sending import ADD_TO_BATCH
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.safe.fork import Fork
@@ -45,6 +47,8 @@ class Batch:
     part: int
     parts: int
     """The number of batches on this chain. It is 1 unless the calls exceed the limits of one transaction."""
+    caveats: Sequence[str] = ()
+    """The command's own warnings for the signers."""
 
 
 @dataclass(slots=True)
@@ -55,6 +59,7 @@ class SimulatedChain:
     safe: Address
     fork: Fork
     calls: list[SafeCall] = field(default_factory=list)
+    caveats: list[str] = field(default_factory=list)
     _events: list[tuple[str, ...]] = field(default_factory=list)
 
     async def add(self, call: SafeCall) -> str:
@@ -83,7 +88,9 @@ class SimulatedChain:
                 ) from error
             events += self._events_of(receipt)
             gas = int(receipt["gasUsed"], 16)
-            batches.append(Batch(self.chain_id, calls, gas, self.fork.block, number, len(parts)))
+            batches.append(
+                Batch(self.chain_id, calls, gas, self.fork.block, number, len(parts), self.caveats)
+            )
         if events != self._events:
             raise invalid_config_error(
                 f"On chain {self.chain_id}, the calls have other effects as one transaction of {self.safe} than "
@@ -137,22 +144,37 @@ class Simulation:
                 # The fork has its own connection, because the command may close its connection early.
                 real = await open_endpoints(config, self.stack, monotonic=True, lazy=True)
                 assert isinstance(real, _Connection)
-                await self._require_safe(real.real, config.chain_id)
+                if not await is_safe(real.real, self.safe):
+                    raise invalid_config_error(
+                        f"--safe {self.safe} is not a Safe on chain {config.chain_id}. Check the address, or deploy "
+                        "the Safe there."
+                    )
                 fork = await self.stack.enter_async_context(Fork.start(real.real, config.chain_id))
                 self.chains[config.chain_id] = SimulatedChain(config.chain_id, self.safe, fork)
             return await self.chains[config.chain_id].add(call)
 
-    async def _require_safe(self, rpc: RpcConnection, chain_id: int) -> None:
-        try:
-            is_safe = await _view(rpc, self.safe, "getThreshold") > 0
-        except (RpcRefusedError, ValueError) as error:
-            if isinstance(error, RpcRefusedError) and not error.is_revert:
-                raise
-            is_safe = False
-        if not is_safe:
-            raise invalid_config_error(
-                f"--safe {self.safe} is not a Safe on chain {chain_id}. Check the address, or deploy the Safe there."
-            )
+
+async def is_safe(rpc: RpcConnection, account: Address) -> bool:
+    """Return True if the account has a Safe's threshold. Raises ChainError."""
+    try:
+        return bool(await _view(rpc, account, "getThreshold"))
+    except (RpcRefusedError, ValueError) as error:
+        if isinstance(error, RpcRefusedError) and not error.is_revert:
+            raise
+        return False
+
+
+async def verify_calls(chain: EvmChain, safe: Address, calls: Sequence[SafeCall]) -> list[Batch]:
+    """Simulate, split and verify calls that are known in advance. Raises RevertedError, ChainError or ConfigError."""
+    async with Fork.start(chain.rpc, chain.chain_id) as fork:
+        simulated = SimulatedChain(chain.chain_id, safe, fork)
+        for call in calls:
+            try:
+                await simulated.add(call)
+            except RpcRefusedError as error:
+                errors = ContractCalls(chain.rpc, chain.chain_id, chain.state_machine, chain.machine)
+                raise errors.translate_error("eth_call", error) from error
+        return await simulated.verify()
 
 
 @dataclass(slots=True)

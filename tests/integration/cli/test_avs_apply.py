@@ -35,7 +35,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.errors import ChainError, ConfigError
 from hourglass.testing.deployment import DeploymentScript
 from hourglass.testing.rehearsal import STRATEGY
-from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 
 SOURCE, DESTINATION = 31_337, 31_338
 DELAY_S = 3_600
@@ -221,6 +221,60 @@ async def test_an_existing_deployment_is_adopted_and_its_hot_key_loses_everythin
     assert str(slasher) == contracts.timelock
     with pytest.raises(ChainError, match="setOpen"):
         await launch.send(hot, REGISTRAR, registrar, "setOpen", True)
+
+
+@pytest.mark.soak
+async def test_an_adopted_timelock_loses_its_former_role_holders(launch: Launch) -> None:
+    owner, proposer, executor = map(launch.address, ("owner", "operator-4", "operator-5"))
+    script = await DeploymentScript.for_account(launch.source, launch.account("operator-5"))
+    timelock = script.deploy(TIMELOCK, 30, [owner, proposer], [owner, executor], str(ZERO_ADDRESS))
+    await script.run()
+    await launch.source.request("anvil_mine", 100)
+    launch.edit(
+        chains=[], fees=None, chain=launch.settings()["chain"] | {"contracts": {"timelock": str(timelock)}}
+    )
+    await launch.settle()
+    for former in (proposer, executor):
+        await assert_only_timelocks_rule(launch, Address.parse(owner), Address.parse(former))
+
+
+@pytest.mark.soak
+async def test_an_adopted_registrar_admits_only_listed_operators(launch: Launch) -> None:
+    hot, manager = launch.account("operator-5"), launch.rehearsal.addresses.allocation_manager
+    listed, unlisted = launch.address("operator-1"), launch.address("operator-4")
+    script = await DeploymentScript.for_account(launch.source, hot)
+    registrar = script.deploy(REGISTRAR, manager, hot.address)
+    await script.run()
+    await launch.send(hot, MANAGER, manager, "setAVSRegistrar", hot.address, registrar)
+    await launch.send(hot, REGISTRAR, registrar, "setAdmitted", [unlisted], True)
+    await launch.source.request("anvil_mine", 100)
+    launch.edit(chains=[], fees=None, address=str(hot.address), operators=[listed])
+    await launch.apply("operator-5")
+    await launch.settle()
+    assert await launch.view(REGISTRAR, registrar, "isAdmitted", listed)
+    assert not await launch.view(REGISTRAR, registrar, "isAdmitted", unlisted)
+
+
+@pytest.mark.soak
+async def test_the_owners_calls_are_verified_and_split(
+    launch: Launch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    safe = await RealSafe.deploy(launch.source)
+    launch.edit(chains=[], fees=None, owner=str(safe.address))
+    await launch.source.request("anvil_setCode", str(safe.multi_send), "0x")
+    with pytest.raises(ConfigError, match="no MultiSendCallOnly"):
+        await launch.apply()
+    assert not list(launch.file.parent.glob("*.safe.*"))
+
+    monkeypatch.setattr("hourglass.chain.safe.MAX_BATCH_GAS", 1)
+    batches = (await launch.apply())["batches"]
+    assert [Path(batch["file"]).name for batch in batches] == [
+        f"avs.{SOURCE}.part{n}.safe.json" for n in (1, 2)
+    ]
+    for batch in batches:
+        await safe.execute_file(batch["file"])
+    assert (await launch.apply())["complete"]
+    assert not list(launch.file.parent.glob("*.safe.*"))
 
 
 async def test_someone_who_deploys_the_contracts_first_gains_nothing(
