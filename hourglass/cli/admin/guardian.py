@@ -1,5 +1,6 @@
 """`hourglass guardian`: stops and resumes deliveries and feeds, and vetoes new versions."""
 
+from contextlib import suppress
 from typing import Annotated
 
 import typer
@@ -11,9 +12,12 @@ from hourglass.cli.admin.every_chain import ChainsOption, Row, Site, finish, on_
 from hourglass.cli.common.arguments import parse_address_argument, parse_hex_option
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, format_timestamp
+from hourglass.cli.common.safe_mode import add_caveat
 from hourglass.cli.common.timelocked import send_as_owner
 from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.guards import read_optional
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES
 
 app = typer.Typer()
@@ -92,14 +96,17 @@ async def veto(
     ],
     revoke: Annotated[
         str | None,
-        typer.Option(metavar="HASH", help="Also stop trusting this definition hash, even if it is in use."),
+        typer.Option(
+            metavar="HASH", help="Also stop trusting this definition hash, whether it is pending or in use."
+        ),
     ] = None,
     chain: ChainsOption = None,
     output: Output = Format.table,
 ) -> None:
     """Drop a trust policy's pending version, and block proposals until the policy's owner allows them again.
 
-    Acts on every chain that has a policy or a consumer at this address. Exits with 1 if a chain fails.
+    Acts on every chain that has a policy or a consumer at this address. Exits with 1 if a chain fails, or if the
+    policy admitted the version before the veto was mined.
     """
     address, _ = parse_address_argument(policy), context.account
     revoked = None if revoke is None else parse_hex_option(revoke, "--revoke")
@@ -110,14 +117,7 @@ async def veto(
         found = await read_optional(site.chain, "GuardedPriceFeed", address, "policy") or address
         if await read_optional(site.chain, "TrustPolicy", found, "guard") is None:
             return {"state": NO_POLICY}
-        contract = DeployedContract(site.chain, found, load_contract("TrustPolicy"))
-        pending, _ = await contract.read("pending")
-        is_trusted = revoked is not None and await contract.read_one("isTrusted", revoked)
-        # `revoke` reverts for a hash that is not trusted on this chain, and the veto must happen anyway.
-        call = contract.build_call("revoke", revoked) if is_trusted else contract.build_call("veto")
-        await payer_on(site).send(call, "Vetoing")
-        dropped = "0x" + pending.hex() if any(pending) else ""
-        return {"state": "revoked" if is_trusted else "vetoed", "policy": str(found), "dropped": dropped}
+        return await _veto(site, DeployedContract(site.chain, found, load_contract("TrustPolicy")), revoked)
 
     rows = await on_every_chain(context, chain, step)
     if all(row["state"] == NO_POLICY for row in rows):
@@ -150,6 +150,40 @@ async def status(context: Context, chain: ChainsOption = None, output: Output = 
         }
 
     finish(await on_every_chain(context, chain, step), output)
+
+
+async def _veto(site: Site, policy: DeployedContract, revoked: bytes | None) -> Row:
+    before, (pending, admitted_at) = await policy.read_one("current"), await policy.read("pending")
+    payer, receipt, state = payer_on(site), None, "vetoed"
+    # `revoke` reverts for a hash that is neither pending nor trusted by then, and the veto must happen anyway.
+    if revoked and any(revoked) and (revoked == pending or await policy.read_one("isTrusted", revoked)):
+        with suppress(RevertedError):
+            receipt, state = await payer.send(policy.build_call("revoke", revoked), "Revoking"), "revoked"
+    receipt = receipt or await payer.send(policy.build_call("veto"), "Vetoing")
+    if any(current := await policy.read_one("current")) and current != before:
+        raise ChainError(
+            Reason.TRANSACTION_FAILED,
+            f"The policy {policy.address} admitted 0x{current.hex()} before the veto was mined. Run the command "
+            f"again with `--revoke 0x{current.hex()}`.",
+        )
+    if state == "vetoed" and revoked and await policy.read_one("isTrusted", revoked):
+        raise ChainError(
+            Reason.TRANSACTION_FAILED,
+            f"The policy {policy.address} still trusts 0x{revoked.hex()}. Run the command again.",
+        )
+    if any(pending) and revoked != pending:
+        add_caveat(
+            site.chain.chain_id,
+            f"Execute this batch before {format_timestamp(admitted_at)}. From then on, the policy trusts "
+            f"0x{pending.hex()}, and only `--revoke` with that hash removes it.",
+        )
+    topic, logs = policy.contract.event_topic("Vetoed"), await site.chain.transaction_logs(receipt.tx_hash)
+    dropped = next(log.topics[1] for log in logs if log.topics[:1] == (topic,))
+    return {
+        "state": state,
+        "policy": str(policy.address),
+        "dropped": "0x" + dropped.hex() if any(dropped) else "",
+    }
 
 
 async def _require_guard(site: Site) -> DeployedContract:

@@ -17,6 +17,7 @@ from shared_chain import SharedChain
 from hourglass.certificate.digests import definition_hash, phase_definition_tuple
 from hourglass.chain.calls import Account
 from hourglass.chain.codec import load_contract
+from hourglass.cli.common.output import format_timestamp
 from hourglass.errors import ConfigError
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import TWO_PHASES
@@ -126,7 +127,8 @@ async def test_a_silent_chain_does_not_delay_the_stop_of_the_other(guarded: Guar
     assert (rows[silent]["state"], rows[1 - silent]["state"]) == ("failed", "stopped")
 
 
-async def test_the_guardian_vetoes_a_pending_version_and_revokes_the_current_one(guarded: Guarded) -> None:
+async def policy_with_proposal(guarded: Guarded) -> Address:
+    """Deploy a policy that trusts TWO_PHASES, and propose a version that waits for an hour."""
     chain, first = guarded.safes[0].chain, TWO_PHASES
     owner = chain.accounts[0]
     phases = [phase_definition_tuple(phase) for phase in first.phases]
@@ -136,10 +138,55 @@ async def test_the_guardian_vetoes_a_pending_version_and_revokes_the_current_one
     policy = script.deploy("TrustPolicy", *accounts, rules, [], (first.name, phases, [], 0))
     script.call("TrustPolicy", policy, 500_000, "propose", first.name, phases[:1], [], 0)
     await script.run()
+    return policy
 
+
+async def read_policy(guarded: Guarded, policy: Address, *call: Any) -> Any:
+    abi = load_contract("TrustPolicy")
+    request = {"to": str(policy), "data": "0x" + abi.encode_call(*call).hex()}
+    answer = await guarded.safes[0].chain.request("eth_call", request, "latest")
+    return abi.decode_result(call[0], bytes.fromhex(answer[2:]))
+
+
+@pytest.mark.parametrize("revokes", [True, False])
+async def test_a_veto_that_is_mined_too_late_revokes_or_fails(guarded: Guarded, revokes: bool) -> None:
+    policy = await policy_with_proposal(guarded)
+    pending, admitted_at = await read_policy(guarded, policy, "pending")
+    await guarded.safes[0].chain.request("evm_setNextBlockTimestamp", admitted_at + 1)
+    if revokes:
+        here, _ = await guarded.as_guardian("veto", str(policy), "--revoke", "0x" + pending.hex())
+        assert (here["state"], here["dropped"]) == ("revoked", "")
+    else:
+        here, _ = await guarded.as_guardian("veto", str(policy), code=1)
+        assert f"--revoke 0x{pending.hex()}" in here["error"]
+    assert await read_policy(guarded, policy, "isTrusted", pending) == (not revokes,)
+
+
+@pytest.mark.soak
+async def test_a_safes_veto_states_its_deadline_and_its_revocation_has_none(guarded: Guarded) -> None:
+    safe = guarded.safes[0]
+    await guarded.as_owner("replace", str(safe.address), "--chain", str(safe.chain.chain_id))
+    await guarded.pass_the_delay()
+    await safe.chain.mine()
+    await guarded.as_owner("replace", str(safe.address), "--chain", str(safe.chain.chain_id))
+    policy = await policy_with_proposal(guarded)
+    pending, admitted_at = await read_policy(guarded, policy, "pending")
+
+    (batch,) = (await guarded.user.propose("guardian", "veto", str(policy)))["batches"]
+    assert f"before {format_timestamp(admitted_at)}" in batch["caveats"][0]
+    (batch,) = (
+        await guarded.user.propose("guardian", "veto", str(policy), "--revoke", "0x" + pending.hex())
+    )["batches"]
+    await safe.chain.increase_time(3_600)
+    await safe.execute_file(batch["file"])
+    assert await read_policy(guarded, policy, "isTrusted", pending) == (False,)
+
+
+async def test_the_guardian_vetoes_a_pending_version_and_revokes_the_current_one(guarded: Guarded) -> None:
+    policy = await policy_with_proposal(guarded)
     here, there = await guarded.as_guardian("veto", str(policy))
     assert (here["state"], len(here["dropped"]), there["state"]) == ("vetoed", 66, "no such policy")
-    revoke = "veto", str(policy), "--revoke", "0x" + definition_hash(first).hex()
+    revoke = "veto", str(policy), "--revoke", "0x" + definition_hash(TWO_PHASES).hex()
     here, _ = await guarded.as_guardian(*revoke)
     assert (here["state"], here["dropped"]) == ("revoked", "")
     assert (await guarded.as_guardian(*revoke))[0]["state"] == "vetoed"
