@@ -72,7 +72,7 @@ class Launch:
                 return answer
             for batch in answer["batches"]:
                 await by_chain[batch["chain"]].execute_file(batch["file"])
-            await self.pass_time(self.settings()["timelock_delay_s"])
+            await self.pass_time(load_avs(self.file)[0].timelock_delay_s)
             for chain in self.rehearsal.chains:
                 await chain.mine()
         raise AssertionError(answer)
