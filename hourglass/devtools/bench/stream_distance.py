@@ -13,6 +13,8 @@ from hourglass.testing.virtual_time import run_simulated
 
 SETTLE_S = 3
 """Time for the aggregator to notice that an operator is absent."""
+COUNTING_S = 240
+"""Time over which requests are counted. It spans many refreshes of the stream's state."""
 OUTAGE_S = 70
 AGE_DAYS, LOG_RANGE, DOWN_S = 6, 10, 5
 RESTART_TIMEOUT_S = 600
@@ -32,7 +34,7 @@ async def _measure(distances: Distances, operators: int, absent: int, seconds: i
         if absent:
             await stop_nearest_agents(network, absent)
             rows.append((f"the same, {absent} absent", _describe(await network.measure(seconds), seconds)))
-        requests = await count_daily_requests(network, seconds)
+        requests = await count_daily_requests(network, COUNTING_S)
         rows.append(("RPC requests that the stream adds to an agent", f"{requests:,} a day"))
         rows.append(("values continue with every endpoint down", f"{await survive_outage(network)} s"))
     async with run_distant_network(replace(distances, source_s=SLOW_SOURCE_S), operators) as network:
