@@ -19,10 +19,11 @@ from aggregator.attempt.events import (
     ObservationReceived,
     PublishStreamValue,
     RecordProblem,
+    RefusalReceived,
 )
 from aggregator.attempt.session import WHOLE_PHASE, PhaseSession
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
-from hourglass.reasons import Reason
+from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.stream_health import AbsentOperator, StaleKey, StreamHealth, StreamState
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.keyed.keys import MAX_KEYS, KeyList, split_key_list
@@ -33,6 +34,8 @@ GRACE_S = 10
 """Seconds for which a value, key or operator may be overdue. A stream with a longer interval gets one interval."""
 FORGET_KEY_S = 3_600
 """Seconds after which a key that operators no longer report counts as retired."""
+VAGUE_REASONS = (Reason.NO_ANSWER, Reason.LATE, Reason.STILL_WORKING, Reason.TICK_MISSED)
+"""Reasons that do not replace a recent, more specific reason."""
 MAX_LISTED = 10
 """Maximum number of stale keys in a report, and of operators named for each key."""
 
@@ -97,14 +100,15 @@ class StreamMonitor:
                         known.observation = message.observation.value
                 case AttestationReceived(message) if message.operator in self._operators:
                     self._operators[message.operator].unsigned = 0
+                case RefusalReceived(message):
+                    # A handler's timeout arrives after its tick, so the session records it only as late.
+                    self._record_problem(message.operator, reason_by_code(message.reason_code), now)
         for effect in effects:
             match effect:
                 case PublishStreamValue(decision, tree) if decision.slot.tick > self._tick:
                     self._record_value(decision, None if tree is None else tree.keys, now)
-                case RecordProblem(operator, reason) if operator is not None and operator in self._operators:
-                    if reason not in (Reason.NO_ANSWER, Reason.DUPLICATE):
-                        known = self._operators[operator]
-                        known.problem, known.problem_at, self._heard_at = reason, now, now
+                case RecordProblem(operator, reason) if operator is not None:
+                    self._record_problem(operator, reason, now)
 
     def health(self, now: float) -> StreamHealth | None:
         """Return the stream's health, or None once its last tick is over."""
@@ -148,6 +152,15 @@ class StreamMonitor:
             self._record_keys(keys, previous, now)
 
     # ── Operators ─────────────────────────────────────────────────────────────────────────────────────────
+
+    def _record_problem(self, operator: Address, reason: Reason | None, now: float) -> None:
+        known = self._operators.get(operator)
+        if known is None or reason is None or reason in (Reason.NO_ANSWER, Reason.DUPLICATE):
+            return
+        self._heard_at = now
+        is_explained = known.problem not in VAGUE_REASONS and now - known.problem_at <= self._limit_s
+        if reason not in VAGUE_REASONS or not is_explained:
+            known.problem, known.problem_at = reason, now
 
     def _observers(self, now: float) -> list[Address]:
         """Return the operators whose latest observation is recent.

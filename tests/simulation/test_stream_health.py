@@ -127,7 +127,7 @@ def test_hanging_sources_raise_alerts_within_30_s_and_leave_the_node_ready(run: 
     async def script(scene: Scene) -> None:
         working, scene.values[0] = scene.values[0], None
         assert await scene.alerts_after(25) == {ABSENT}
-        assert [one["missing"] for one in scene.health["absent"]] == ["observations"]
+        assert "(no observations: handler_timed_out) is absent" in scene.text
         scene.values[1] = None
         assert await scene.alerts_after(25) == {ABSENT, STALLED}
         assert "Only 60 % of the stake sends observations, and 66.67 % is needed." in scene.text
