@@ -48,7 +48,7 @@ def test_its_contracts_can_be_made(template: str, tmp_path: Path) -> None:
 def test_its_consumer_pins_the_phase_that_delivers_to_it(template: str, tmp_path: Path) -> None:
     write_project(tmp_path / "my-service", template)
     project = load_project(tmp_path / "my-service")
-    ((_, (*_, policy, phase, _), *_),) = project.contracts.values()
+    ((_, (*_, policy, phase, _, _), *_),) = project.contracts.values()
     definition = load_workflow(project.specs(tmp_path / "my-service")[0]).compile()
     assert list(definition.consumers) == [int(phase)]
     assert project.policies[policy.removeprefix("$")].workflow == definition.name
@@ -61,6 +61,16 @@ def test_a_real_network_needs_a_guard_and_an_owner_for_the_policy(tmp_path: Path
     for references, problem in ((network, "has no guard"), (network | {"guard": account}, "need an owner")):
         with pytest.raises(ConfigError, match=problem):
             policy_code(project.policies["Policy"], with_project_references(project, references, 1))
+
+
+def test_a_real_network_needs_a_choice_of_minimum_stake(tmp_path: Path) -> None:
+    write_project(tmp_path / "my-service", "price-oracle")
+    policy = load_project(tmp_path / "my-service").policies["Policy"]
+    accounts = dict.fromkeys(("creator", "avs", "guard", "owner"), Address(b"\x01" * 20))
+    network = accounts | {"source_chain_id": 1}
+    with pytest.raises(ConfigError, match="has no `min_stake`"):
+        policy_code(policy, network)
+    assert len({policy_code(policy.model_copy(update={"min_stake": n}), network) for n in (0, 5)}) == 2
 
 
 def test_a_folder_in_use_and_names_that_nothing_can_have_are_refused(tmp_path: Path) -> None:

@@ -2,9 +2,9 @@
 pragma solidity ^0.8.30;
 
 /// @title Limits on the sign, age and rate of change of a feed's prices
-/// @notice Change is measured in windows of `changePeriod` seconds of block time. All prices in a window are compared
-/// with the last price before it, so many updates move the price no further than one. The limit compounds for each
-/// period since the previous window opened, so a real jump of any size is accepted after a finite wait.
+/// @notice Change is measured in windows of `changePeriod` seconds of block time. For a window's first price, the
+/// limit compounds for each period since the previous window opened, so a real jump of any size is accepted after a
+/// finite wait. Later prices get one period's limit, and many updates move the price no further than one.
 abstract contract BoundedPrices {
     /// @notice A feed's limits. All zeros accept any positive price.
     /// @param maxAge The maximum age of a submitted price, in seconds, or 0 for no limit.
@@ -20,11 +20,10 @@ abstract contract BoundedPrices {
         bool allowNonPositive;
     }
 
-    /// @dev Prices may differ from `anchor` by `periods` times `maxChange`, compounded, until the window closes.
+    /// @dev Prices may differ from `anchor` by `maxChange` until the window closes.
     struct Window {
         int192 anchor;
         uint32 openedAt;
-        uint32 periods;
     }
 
     /// @notice The bound on change is incomplete. Set `maxChange` and `changePeriod` together, for positive prices only.
@@ -68,15 +67,16 @@ abstract contract BoundedPrices {
     function _tryMove(Window storage window, int192 latest, int192 price) internal returns (bool) {
         if (!_hasValidSign(price)) return false;
         if (maxChange == 0) return true;
-        uint32 periods = 1;
-        if (latest == 0) {
-            latest = price;
-        } else {
-            periods = (uint32(block.timestamp) - window.openedAt) / changePeriod;
-            if (periods == 0) return _isWithin(window.anchor, price, window.periods);
+        int192 anchor = price;
+        if (latest != 0) {
+            uint32 periods = (uint32(block.timestamp) - window.openedAt) / changePeriod;
+            // Rounding of the anchor must not exclude the window's own first price.
+            if (periods == 0) return price == latest || _isWithin(window.anchor, price, 1);
             if (!_isWithin(latest, price, periods)) return false;
+            // The anchor stays one period short of the limit, so that later prices cannot pass that limit.
+            anchor = _nearestWithin(latest, price, periods - 1);
         }
-        (window.anchor, window.openedAt, window.periods) = (latest, uint32(block.timestamp), periods);
+        (window.anchor, window.openedAt) = (anchor, uint32(block.timestamp));
         return true;
     }
 
@@ -84,18 +84,23 @@ abstract contract BoundedPrices {
         return price > 0 || allowNonPositive;
     }
 
-    /// @dev Returns true if two positive prices differ by at most `maxChange`, compounded `periods` times. A limit above
-    /// a factor of 10^9 counts as no limit.
+    /// @dev Returns true if two positive prices differ by at most `maxChange`, compounded `periods` times.
     function _isWithin(int192 first, int192 second, uint256 periods) internal view returns (bool) {
+        return _nearestWithin(first, second, periods) == second;
+    }
+
+    /// @dev Returns the price nearest to `to` that differs from `from` by at most `maxChange`, compounded `periods`
+    /// times. Both are positive. A limit above a factor of 10^9 counts as no limit.
+    function _nearestWithin(int192 from, int192 to, uint256 periods) private view returns (int192) {
         uint256 factor = ONE;
         uint256 square = ONE + maxChange * ONE / BASIS_POINTS;
         for (; periods != 0; periods >>= 1) {
             if (periods & 1 == 1) factor = factor * square / ONE;
-            if (factor > ONE * ONE || square > ONE * ONE) return true;
+            if (factor > ONE * ONE || square > ONE * ONE) return to;
             square = square * square / ONE;
         }
-        (int192 low, int192 high) = first < second ? (first, second) : (second, first);
-        return uint192(high) * ONE <= uint192(low) * factor;
+        uint256 limit = to > from ? uint192(from) * factor / ONE : (uint192(from) * ONE + factor - 1) / factor;
+        return (to > from ? uint192(to) > limit : uint192(to) < limit) ? int192(uint192(limit)) : to;
     }
 
     function _isTooOld(uint256 time) internal view returns (bool) {

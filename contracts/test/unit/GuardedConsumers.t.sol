@@ -12,12 +12,24 @@ import {GuardedConsumer} from "../../src/consumers/GuardedConsumer.sol";
 import {GuardedPriceFeed} from "../../src/consumers/GuardedPriceFeed.sol";
 import {LatestRound} from "../../src/consumers/LatestRound.sol";
 import {ResultConsumer} from "../../src/consumers/ResultConsumer.sol";
+import {OperatorSet} from "../../src/interfaces/ICertificateVerifier.sol";
 import {IGuard} from "../../src/interfaces/IGuard.sol";
 import {Report} from "../../src/interfaces/IReports.sol";
+import {CertifiedResult} from "../../src/interfaces/IResultConsumer.sol";
 import {ITrustPolicy} from "../../src/interfaces/ITrustPolicy.sol";
 import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflowStateMachine.sol";
+import {Quorum} from "../../src/libraries/Quorum.sol";
 import {ReportDigests} from "../../src/libraries/ReportDigests.sol";
 import {Trusting} from "../support/Trusting.sol";
+
+/// @notice A consumer that accepts every result.
+contract IdleConsumer {
+    function onResult(CertifiedResult calldata) external {}
+
+    function supportsInterface(bytes4 id) external pure returns (bool) {
+        return id == this.onResult.selector || id == this.supportsInterface.selector;
+    }
+}
 
 /// @notice Drills with a feed on each of two chains. The test contract holds the creator's key, and so plays the thief.
 contract GuardedConsumersTest is Trusting {
@@ -111,6 +123,44 @@ contract GuardedConsumersTest is Trusting {
         ResultConsumer(here).ignoreEarlier();
     }
 
+    function test_stolenKey_cannotHoldBackAResult() external {
+        bytes memory call = abi.encodeCall(this.alarm, ());
+        here = deployed("GuardedFixedCall", abi.encode(_subscription(address(deliveries)), this, call));
+        bytes32 held = _completed(1);
+        deliveries.setConsumer(workflowId, 0, address(0), GAS);
+        skip(1 days + 1);
+        deliveries.setConsumer(workflowId, 0, here, GAS);
+        _assertRefusal(_deliverHere(held, 1), GuardedConsumer.ResultExpired.selector);
+        vm.assertEq(alarms, 0, "calls");
+    }
+
+    /// @dev A limit that docs/security.md states: `delivered(phase)` does not say which consumer got the result.
+    function test_stolenKey_canDeliverToAnotherConsumer() external {
+        bytes32 executionId = _completed(100);
+        deliveries.setConsumer(workflowId, 0, address(new IdleConsumer()), GAS);
+        _deliverHere(executionId, 100);
+        vm.assertTrue(deliveries.isDelivered(workflowId, 0, number), "counts as delivered");
+        vm.assertEq(ResultConsumer(here).latestExecution(), 0, "the guarded consumer got nothing");
+    }
+
+    function test_stolenKey_abandonedProposalIsUndoneWithoutAGap() external {
+        propose(2);
+        skip(DELAY);
+        bytes32 abandoned = policy.current();
+        vm.prank(GUARDIAN);
+        policy.revoke(abandoned);
+        Types.PhaseDefinition[] memory running = release(1);
+        vm.prank(OWNER);
+        policy.propose(NAME, running, noOptions, 0);
+        vm.expectRevert(ITrustPolicy.ProposalsBlocked.selector);
+        policy.propose(NAME, running, noOptions, 0);
+        skip(DELAY - 1);
+        vm.assertTrue(policy.isTrusted(definition), "during the delay");
+        skip(RETIREMENT + 1);
+        _bothAccept(100);
+        vm.assertTrue(!policy.isTrusted(abandoned), "the abandoned definition");
+    }
+
     function test_withoutAList_strangersStillCannotStart() external {
         starter = named("stranger");
         _bothRefuse(101, ResultConsumer.InitiatorNotTrusted.selector);
@@ -161,6 +211,27 @@ contract GuardedConsumersTest is Trusting {
         _assertRefusal(_deliverHere(late, 100), BoundedPrices.TooOld.selector);
         skip(1 days);
         _bothRevertOnRead(BoundedPrices.AnswerStale.selector);
+    }
+
+    function test_aFreshPriceEndsTheCompoundedLimit() external {
+        BoundedPrices.Bounds memory bounds = BoundedPrices.Bounds(900, 7200, 1000, 300, false);
+        here = deployed("GuardedPriceFeed", abi.encode(_subscription(address(deliveries)), bounds, 8, "ETH"));
+        vm.assertEq(_deliverHere(_completed(5000), 5000), "", "first");
+        skip(1 hours);
+        vm.assertEq(_deliverHere(_completed(5000), 5000), "", "heartbeat");
+        _assertRefusal(_deliverHere(_completed(4545), 4545), BoundedPrices.ChangeTooLarge.selector);
+        _assertRefusal(_deliverHere(_completed(5501), 5501), BoundedPrices.ChangeTooLarge.selector);
+        // Two periods allow 21 %, for one update or for many.
+        skip(600);
+        vm.assertEq(_deliverHere(_completed(6050), 6050), "", "the whole limit");
+        _assertRefusal(_deliverHere(_completed(6051), 6051), BoundedPrices.ChangeTooLarge.selector);
+        _assertRefusal(_deliverHere(_completed(4999), 4999), BoundedPrices.ChangeTooLarge.selector);
+    }
+
+    function test_theReportingQuorumMustMeetThePolicy() external {
+        _refusesReporters(alone, TWO_THIRDS, MIN_STAKE, ITrustPolicy.OperatorSetNotAllowed.selector);
+        _refusesReporters(five, TWO_THIRDS - 1, MIN_STAKE, ITrustPolicy.ThresholdTooLow.selector);
+        _refusesReporters(five, TWO_THIRDS, MIN_STAKE - 1, ITrustPolicy.StakeTooLow.selector);
     }
 
     function test_aFixedCallActsOnlyOnATrustedAlarm() external {
@@ -216,8 +287,16 @@ contract GuardedConsumersTest is Trusting {
         (here, there) = (deployFeed(_subscription(address(deliveries))), deployFeed(_subscription(address(remote))));
     }
 
+    function _refusesReporters(OperatorSet memory set, uint16 threshold, uint256 stake, bytes4 why) private {
+        bytes memory arguments =
+            abi.encode(HOME, reports, table, false, set, threshold, Quorum.Limits(stake, 13 days), guard);
+        GuardedConsumer.Subscription memory subscription = _subscription(deployed("GuardedRemoteDeliveries", arguments));
+        vm.expectPartialRevert(why);
+        this.deployFeed(subscription);
+    }
+
     function _subscription(address from) private view returns (GuardedConsumer.Subscription memory) {
-        return GuardedConsumer.Subscription(from, address(this), NAME, policy, 0, keccak256("payload"));
+        return GuardedConsumer.Subscription(from, address(this), NAME, policy, 0, keccak256("payload"), 1 days);
     }
 
     function _completed(int256 price) private returns (bytes32 executionId) {

@@ -19,6 +19,9 @@ from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainId, PhaseIndex
 
 ANY_INPUT = "*"
+DELIVERY_TIME_S = 86_400
+"""The default time for a delivery, after the phase's timeout. Aggregators retry for about as long."""
+MAX_AGE_S = 2**32 - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +32,7 @@ class PolicyOptions:
     phase: str | None
     payload: str
     connects: bool
+    max_age_s: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,11 +44,13 @@ class Subscription:
     phase: PhaseIndex
     payload_hash: bytes
     """Zero for any payload."""
+    max_age_s: int
+    """Seconds from the phase's start in which its result is accepted."""
 
     def as_tuple(self, deliveries: Address) -> tuple[Any, ...]:
         """Return the contract's `GuardedConsumer.Subscription`."""
         source = str(deliveries), str(self.workflow.creator), self.workflow.definition.name
-        return *source, str(self.policy.address), self.phase, self.payload_hash
+        return *source, str(self.policy.address), self.phase, self.payload_hash, self.max_age_s
 
 
 async def subscribe(
@@ -64,20 +70,24 @@ async def subscribe(
             f"Policy {policy} and the network's deliveries contract {deliveries} do not have the same guard: deploy "
             "the policy with this network file."
         )
+    if objection := await policy.objection_to_reporters(deliveries):
+        raise invalid_config_error(objection)
     names = fitting or tuple(phase.name for phase in workflow.definition.phases)
     if options.phase is None and len(names) > 1:
         raise invalid_config_error(
             f"The contract accepts one phase. Choose it with --phase: {', '.join(names)}."
         )
     phase = resolve_phase(workflow.definition, options.phase or names[0])
+    timeout_s = workflow.definition.phases[phase].timeout_s
+    max_age_s = options.max_age_s or min(timeout_s + DELIVERY_TIME_S, MAX_AGE_S)
     if options.payload != ANY_INPUT:
-        return Subscription(policy, workflow, phase, keccak(parse_payload(options.payload)))
+        return Subscription(policy, workflow, phase, keccak(parse_payload(options.payload)), max_age_s)
     if not await policy.read_one("listsStarters"):
         raise invalid_config_error(
             f"With --input '*', the creator's key could choose any input. List the starters of policy {policy} first, "
             "with `hourglass policy allow-starter`."
         )
-    return Subscription(policy, workflow, phase, bytes(WORD_BYTES))
+    return Subscription(policy, workflow, phase, bytes(WORD_BYTES), max_age_s)
 
 
 async def require_policy_of(

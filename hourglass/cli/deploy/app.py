@@ -110,7 +110,7 @@ async def price_feed(
         typer.Option(
             metavar="DURATION",
             help="With --policy: reject a result whose execution started longer ago. Allow for finality on a "
-            "destination chain. Default: no limit.",
+            "destination chain. Default: a day after the phase's timeout.",
         ),
     ] = None,
     stale_after: StaleAfterOption = None,
@@ -132,7 +132,7 @@ async def price_feed(
     if policy is not None:
         max_age_s = 0 if max_age is None else parse_period(max_age, "--max-age")
         bounds = BoundOptions(max_change, stale_after, allow_non_positive).parse(max_age_s)
-        options = PolicyOptions(policy, phase, payload, connect)
+        options = PolicyOptions(policy, phase, payload, connect, max_age_s or None)
         deployer = await _consumer_deployer(context, source, on_chain, creator_there, options)
         feed = await deployer.deploy("PriceFeed", bounds, decimals, description or source.name)
         deployer.print_deployment(feed, "", output)
@@ -161,6 +161,14 @@ async def fixed_call(
     phase: PhaseOption = None,
     payload: InputOption = "",
     connect: ConnectOption = False,
+    max_age: Annotated[
+        str | None,
+        typer.Option(
+            metavar="DURATION",
+            help="With --policy: reject a result whose phase started longer ago. Allow for finality on a destination "
+            "chain. Default: the phase's timeout plus a day.",
+        ),
+    ] = None,
     creator: CreatorOption = None,
     on_chain: DeployOnChain = None,
     creator_there: RemoteCreatorOption = None,
@@ -169,8 +177,9 @@ async def fixed_call(
     """Deploy a guard contract that makes a fixed call whenever the result is True or a non-zero number."""
     target_address, data = parse_address_argument(target), build_calldata(call, args)
     source = ConsumedWorkflow.from_argument(context, workflow, creator, bool, int)
-    require_policy_for(policy, phase=phase, input=payload, connect=connect)
-    options = None if policy is None else PolicyOptions(policy, phase, payload, connect)
+    require_policy_for(policy, phase=phase, input=payload, connect=connect, max_age=max_age)
+    max_age_s = None if max_age is None else parse_period(max_age, "--max-age")
+    options = None if policy is None else PolicyOptions(policy, phase, payload, connect, max_age_s)
     deployer = await _consumer_deployer(context, source, on_chain, creator_there, options)
     chain = deployer.payer.chain
     if not await chain.has_code(target_address):

@@ -18,11 +18,12 @@ from hourglass.cli.common.safe_mode import is_simulated
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.project.artifacts import compiled_contract
-from hourglass.cli.project.policies import policy_code, with_project_references
+from hourglass.cli.project.policies import policy_code, require_separate_owner, with_project_references
 from hourglass.cli.project.references import References, read_references
 from hourglass.cli.project.settings import load_project
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
+from hourglass.extensions.delivery.contracts.trust_policy import policy_at
 from hourglass.project.contract_addresses import ADDRESSES, LOCAL_CHAIN, read_addresses, write_addresses
 from hourglass.workflow.abi import AbiType, parse_type
 from hourglass.workflow.identifiers import Address
@@ -101,8 +102,10 @@ class _Deployer:
             if name not in known:
                 if name in project.policies:
                     code = policy_code(project.policies[name], references)
+                    await require_separate_owner(chain, references)
                 else:
                     contract, *arguments = contracts[name]
+                    await self._check_subscription(arguments, known)
                     code = creation_code(folder, str(contract), arguments, {**references, **known})
                     for library in compiled_contract(folder, str(contract)).libraries:
                         gas_used += await deploy_if_missing(chain, sender, library)
@@ -116,6 +119,19 @@ class _Deployer:
                 f"→ After the Safe has executed the batch, run this command again to update {ADDRESSES}."
             )
         return deployed
+
+    async def _check_subscription(self, arguments: list[Any], known: Mapping[str, Address]) -> None:
+        """Raise ConfigError if a consumer's policy forbids this chain's reporting quorum.
+
+        The constructor checks this too, but the CREATE2 factory would hide its reason.
+        """
+        deliveries = self.references.get("deliveries")
+        match arguments:
+            case [["$deliveries", _, _, str(name), *_], *_] if isinstance(deliveries, Address):
+                address = known.get(name.removeprefix("$"))
+                policy = None if address is None else await policy_at(self.chain, address)
+                if policy is not None and (objection := await policy.objection_to_reporters(deliveries)):
+                    raise invalid_config_error(objection)
 
 
 async def deploy_locally(folder: Path, network: "LocalNetwork") -> list[DeployedProjectContract]:

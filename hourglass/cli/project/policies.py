@@ -1,6 +1,8 @@
 """Builds the trust policies of a project, and the references that its consumers need."""
 
+from hourglass.chain.client import EvmChain
 from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.deploy.other_chains import is_contract_account
 from hourglass.cli.project.policy_settings import PolicyConfig
 from hourglass.cli.project.references import References
 from hourglass.cli.project.settings import ProjectConfig
@@ -32,6 +34,18 @@ def with_project_references(project: ProjectConfig, network: References, chain_i
     return {**network, **added}
 
 
+async def require_separate_owner(chain: EvmChain, references: References) -> None:
+    """Raise ConfigError if the creator's key would own a policy on a real network. A multisig may have both roles."""
+    owner = references.get("owner")
+    if references.get("source_chain_id") == LOCAL_CHAIN or owner != references.get("creator"):
+        return
+    if isinstance(owner, Address) and not await is_contract_account(chain, owner):
+        raise invalid_config_error(
+            f"`owners` names the creator's own key {owner} on chain {chain.chain_id}, so a thief of that key could "
+            f"override every veto. Name a multisig or a timelock in {PROJECT}."
+        )
+
+
 def policy_code(config: PolicyConfig, references: References) -> bytes:
     """Return a policy's creation code. Raises ConfigError if the network has no guard, or the chain no owner.
 
@@ -52,10 +66,16 @@ def policy_code(config: PolicyConfig, references: References) -> bytes:
     if not isinstance(creator, Address) or not isinstance(avs, Address):
         raise invalid_config_error("A policy needs the workflow's creator, and the state machine's AVS.")
     is_local = references.get("source_chain_id") == LOCAL_CHAIN
+    if config.min_stake is None and not is_local:
+        raise invalid_config_error(
+            f"The policy of {config.workflow!r} has no `min_stake`, so operators with little stake could certify its "
+            f"results. Set it in {PROJECT}, for example to half of the operator set's stake, and give every phase at "
+            "least that `required_stake`. To accept any stake, write `min_stake: 0`."
+        )
     delay_s = LOCAL_DELAY_S if is_local else whole_seconds(config.delay)
     sets = tuple(OperatorSetId(avs, number) for number in config.operator_sets)
     threshold = parse_threshold(config.threshold, "threshold")
-    rules = PolicyRules(avs, sets, threshold, config.min_stake, delay_s, default_overlap_s(delay_s))
+    rules = PolicyRules(avs, sets, threshold, config.min_stake or 0, delay_s, default_overlap_s(delay_s))
     # Nobody starts executions from the zero address. Listing it takes the choice of starters from the creator.
     starters = [creator if is_local else ZERO_ADDRESS] if config.list_starters else []
     accounts = PolicyAccounts(guard, owner, creator, starters)

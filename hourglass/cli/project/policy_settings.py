@@ -20,8 +20,8 @@ class PolicyConfig(StrictModel):
     """The numbers of the AVS's operator sets that may execute phases."""
     threshold: str = "66.67%"
     """The lowest threshold of any phase."""
-    min_stake: int = Field(default=0, ge=0, lt=2**256)
-    """The lowest `required_stake` of any phase."""
+    min_stake: int | None = Field(default=None, ge=0, lt=2**256)
+    """The lowest `required_stake` of any phase. Required on a real network, where 0 explicitly accepts any stake."""
     delay: str = "2d"
     """The time from a version's proposal to its admission, in which the guardian can veto it. It also applies to the
     first version. On a local network it is one second.

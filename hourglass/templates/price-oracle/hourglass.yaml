@@ -3,20 +3,21 @@
 workflows: [workflow.py]
 
 # Consumers accept only the versions that their policy admits: those that meet these rules, after a delay in which the AVS's guardian can
-# veto. On a real network, set `required_stake` on every phase and raise `min_stake` to match. Local networks skip the delay.
+# veto. On a real network, set `required_stake` on every phase and add a `min_stake` to match. Local networks skip the delay.
 policies:
-  Policy: {workflow: service-name, operator_sets: [1], threshold: 66.67%, min_stake: 0, delay: 2d}
+  Policy: {workflow: service-name, operator_sets: [1], threshold: 66.67%, delay: 2d}
   # Remove this policy if you do not use stream.py.
-  StreamPolicy: {workflow: service-name-stream, operator_sets: [1], threshold: 66.67%, min_stake: 0, delay: 2d}
+  StreamPolicy: {workflow: service-name-stream, operator_sets: [1], threshold: 66.67%, delay: 2d}
 
 # On a real network, name a multisig for each chain ID, as in {1: "0x…"}. It becomes $owner. Locally, $owner is the creator.
 owners: {}
 
 contracts:
-  # A consumer's first argument pins what it accepts: deliveries, creator, workflow, policy, the phase's index from 0, and the payload.
+  # A consumer's first argument pins what it accepts: deliveries, creator, workflow, policy, the phase's index from 0, the payload,
+  # and the seconds from the phase's start in which its result must arrive.
   Feed:
     - GuardedPriceFeed
-    - [$deliveries, $creator, service-name, $Policy, 2, $no_payload]
+    - [$deliveries, $creator, service-name, $Policy, 2, $no_payload, 3600]
     # Bounds: a result is at most 900 s old, reads revert after 7,200 s, and the price moves at most 1,000 basis points per 300 s.
     # The last entry would allow zero and negative prices.
     - [900, 7200, 1000, 300, false]

@@ -1,17 +1,18 @@
 # Project settings. `hourglass dev` deploys the project to a local network, and `hourglass deploy contracts` to a real one.
 
 # Consumers accept only the versions that their policy admits: those that meet these rules, after a delay in which the AVS's guardian can
-# veto. On a real network, set `required_stake` on every phase and raise `min_stake` to match. Local networks skip the delay.
+# veto. On a real network, set `required_stake` on every phase and add a `min_stake` to match. Local networks skip the delay.
 policies:
-  Policy: {workflow: service-name, operator_sets: [1], threshold: 66.67%, min_stake: 0, delay: 2d}
+  Policy: {workflow: service-name, operator_sets: [1], threshold: 66.67%, delay: 2d}
 
 # On a real network, name a multisig for each chain ID, as in {1: "0x…"}. It becomes $owner. Locally, $owner is the creator.
 owners: {}
 
 contracts:
-  # A consumer's first argument pins what it accepts: deliveries, creator, workflow, policy, the phase's index from 0, and the payload.
+  # A consumer's first argument pins what it accepts: deliveries, creator, workflow, policy, the phase's index from 0, the payload,
+  # and the seconds from the phase's start in which its result must arrive.
   # Makes one fixed call, the vault's pause(). The vault's owner must authorize the guard.
-  Guard: [GuardedFixedCall, [$deliveries, $creator, service-name, $Policy, 2, $no_payload], $Vault, "0x8456cb59"]
+  Guard: [GuardedFixedCall, [$deliveries, $creator, service-name, $Policy, 2, $no_payload, 3600], $Vault, "0x8456cb59"]
 
 stand_ins:
   # A mock of your protocol for local networks. For a real network, add the protocol's address to addresses.json.

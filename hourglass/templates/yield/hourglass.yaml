@@ -1,18 +1,19 @@
 # Project settings. `hourglass dev` deploys the project to a local network, and `hourglass deploy contracts` to a real one.
 
 # Consumers accept only the versions that their policy admits: those that meet these rules, after a delay in which the AVS's guardian can
-# veto. On a real network, set `required_stake` on every phase and raise `min_stake` to match. Local networks skip the delay.
+# veto. On a real network, set `required_stake` on every phase and add a `min_stake` to match. Local networks skip the delay.
 policies:
-  Policy: {workflow: service-name, operator_sets: [1], threshold: 66.67%, min_stake: 0, delay: 2d}
+  Policy: {workflow: service-name, operator_sets: [1], threshold: 66.67%, delay: 2d}
 
 # On a real network, name a multisig for each chain ID, as in {1: "0x…"}. It becomes $owner. Locally, $owner is the creator.
 owners: {}
 
 contracts:
-  # A consumer's first argument pins what it accepts: deliveries, creator, workflow, policy, the phase's index from 0, and the payload.
+  # A consumer's first argument pins what it accepts: deliveries, creator, workflow, policy, the phase's index from 0, the payload,
+  # and the seconds from the phase's start in which its result must arrive.
   # Holds the funds. Operators can only move them between these vaults, at most 1,000 coins every 10 seconds; on a real network, use
   # an interval of an hour or more. The owner, here $owner, can withdraw everything at any time.
-  Treasury: [GuardedTreasury, [$deliveries, $creator, service-name, $Policy, 3, $no_payload], [$Steady, $Bold], $owner, 1000, 10]
+  Treasury: [GuardedTreasury, [$deliveries, $creator, service-name, $Policy, 3, $no_payload, 3600], [$Steady, $Bold], $owner, 1000, 10]
 
 stand_ins:
   # Mocks of a token and two ERC-4626 vaults for local networks. For a real network, add the real addresses to addresses.json.

@@ -55,13 +55,19 @@ async def test_what_has_an_address_stays_and_the_rest_is_deployed_once(tmp_path:
                 await deploy_contracts(folder, chain, sender, deployed.deliveries)
 
             write_addresses(folder, CHAIN_ID, {"Vault": VAULT})
+            settings, owner = folder / "hourglass.yaml", anvil.accounts[2].address
+            settings.write_text(settings.read_text().replace("delay: 2d", "min_stake: 1, delay: 2d"))
             with pytest.raises(ConfigError, match="need an owner on this chain"):
                 await deploy_contracts(folder, chain, sender, deployed.deliveries)
 
-            settings, owner = folder / "hourglass.yaml", anvil.accounts[2].address
+            creator = str(deployed.admin.address)
             settings.write_text(
-                settings.read_text().replace("owners: {}", f'owners: {{{CHAIN_ID}: "{owner}"}}')
+                settings.read_text().replace("owners: {}", f'owners: {{{CHAIN_ID}: "{creator}"}}')
             )
+            with pytest.raises(ConfigError, match="names the creator's own key"):
+                await deploy_contracts(folder, chain, sender, deployed.deliveries)
+
+            settings.write_text(settings.read_text().replace(creator, str(owner)))
             policy, vault, guard = await deploy_contracts(folder, chain, sender, deployed.deliveries)
             assert (vault.address, vault.gas_used) == (VAULT, 0)
             assert guard.gas_used > 0

@@ -34,6 +34,7 @@ OUTCOME_BY_ERROR = {
     "InitiatorNotTrusted": RefusalOutcome.DECLINED,
     "StartedByStranger": RefusalOutcome.DECLINED,
     "StartedTooEarly": RefusalOutcome.DECLINED,
+    "ResultExpired": RefusalOutcome.HOPELESS,
     "TooOld": RefusalOutcome.HOPELESS,
     "PriceNotPositive": RefusalOutcome.HOPELESS,
     "OtherPayload": RefusalOutcome.DECLINED,

@@ -11,6 +11,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
+from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.guards import read_optional
 from hourglass.workflow.definition import PhaseDefinition, PhaseOptions, WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, OperatorSetId
@@ -104,6 +105,27 @@ class TrustPolicy(DeployedContract):
         ]
         hashes = (digest if any(digest) else None for digest in (current, pending))
         return PolicyState(rules, owner, proposer, is_blocked, next(hashes), next(hashes), admitted_at)
+
+    async def objection_to_reporters(self, deliveries: Address) -> str:
+        """Return the reason why the rules forbid the quorum that signs a deliveries contract's reports, or "".
+
+        The source chain's deliveries contract has no such quorum.
+        """
+        read = partial(read_optional, self.chain, "GuardedRemoteDeliveries", deliveries)
+        if await read("homeChain") is None:
+            return ""
+        avs, number, threshold, stake = [
+            await read(view) for view in ("avs", "operatorSetId", "threshold", "minStake")
+        ]
+        try:
+            await self.read("requireQuorum", (str(avs), number), threshold, stake)
+        except RevertedError:
+            return (
+                f"Policy {self} does not allow the quorum that signs reports here: operator set {avs}/{number}, "
+                f"a threshold of {threshold / 100:g} % and a minimum stake of {stake}. That quorum alone vouches for "
+                "every result here. Deploy a policy that allows it, or ask the AVS for a stricter deliveries contract."
+            )
+        return ""
 
     async def is_trusted_throughout(self, definition_hash: bytes, admitted_at: int) -> bool:
         """Return True if a pending definition's earlier period of trust lasts until it is admitted again.

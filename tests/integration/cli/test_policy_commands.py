@@ -1,0 +1,134 @@
+"""The policy commands on two chains, with a real Safe as the policies' owner."""
+
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+from real_safe import RealSafe
+from safe_commands import SafeUser
+
+from hourglass.bls.signatures import SecretKey
+from hourglass.chain.calls import Account
+from hourglass.chain.codec import load_contract
+from hourglass.errors import ConfigError
+from hourglass.testing.anvil import Anvil
+from hourglass.testing.deployment import OperatorRegistration, deploy_local
+from hourglass.testing.second_chain import start_destination_chain
+
+SOURCE = """
+from hourglass import Context, Workflow
+
+watch = Workflow("watch")
+
+
+@watch.immediate(operator_set=1, threshold="100%", timeout={timeout})
+async def alarm(ctx: Context) -> bool:
+    return True
+"""
+PROJECT = """
+policies:
+  Policy: {{workflow: watch, operator_sets: [1], threshold: {threshold}}}
+destination_contracts:
+  Breaker: [GuardedFixedCall, [$deliveries, $creator, watch, $Policy, 0, $no_payload, 60], $guard, "0x8456cb59"]
+"""
+THERE = "--chain", "31338"
+DELAY_S = 3_600
+
+
+@dataclass
+class Team:
+    user: SafeUser
+    safes: tuple[RealSafe, RealSafe]
+    creator: Account
+    guard: str
+
+    async def as_creator(self, *words: str) -> Any:
+        return await self.user.ask(*words, "--key", self.user.key_file(self.creator))
+
+    async def as_owner(self, *words: str) -> None:
+        (batch,) = (await self.user.propose(*words))["batches"]
+        safe = next(safe for safe in self.safes if safe.chain.chain_id == batch["chain id"])
+        await safe.execute_file(batch["file"])
+
+    async def deploy_policy(self, *options: str) -> str:
+        rules = "--owner", str(self.safes[0].address), "--delay", str(DELAY_S)
+        return str((await self.as_creator("deploy", "policy", "watch", *rules, *options))["policy"])
+
+    def write(self, timeout: int) -> str:
+        file = self.user.folder / f"watch_{timeout}.py"
+        file.write_text(SOURCE.format(timeout=timeout))
+        return str(file)
+
+    async def read(self, contract: str, address: str, *call: Any) -> Any:
+        """Call a view on the destination chain."""
+        abi = load_contract(contract)
+        request = {"to": address, "data": "0x" + abi.encode_call(*call).hex()}
+        result = await self.safes[1].chain.request("eth_call", request, "latest")
+        return abi.decode_result(call[0], bytes.fromhex(result[2:]))[0]
+
+
+@pytest.fixture
+async def team(tmp_path: Path) -> AsyncIterator[Team]:
+    async with Anvil.start() as home:
+        operator = OperatorRegistration(home.accounts[2].address, SecretKey(7), {1: (100,)})
+        deployed = await deploy_local(home, [operator], [home.accounts[1].address])
+        async with start_destination_chain(home, deployed, 1, is_ecdsa=False) as second:
+            first = await RealSafe.deploy(home)
+            safes = first, await RealSafe.deploy(second.anvil, first.owners)
+            chain = deployed.settings(home.rpc_url, home.chain_id) | {"reports": str(second.reports)}
+            user = SafeUser(first, tmp_path, {"chain": chain, "chains": [second.settings()]})
+            team = Team(user, safes, deployed.admin, str(deployed.guard))
+            await team.as_creator("workflow", "register", team.write(60), "--without-release")
+            yield team
+
+
+async def test_an_abandoned_proposal_is_undone_as_the_manual_says(team: Team) -> None:
+    policy, chain = await team.deploy_policy(), team.safes[0].chain
+    show = "policy", "show", policy, "--workflow", "watch", "--creator", str(team.creator.address)
+    abandoned = await team.as_creator("policy", "propose", policy, team.write(61))
+    assert abandoned["state"] == "pending"
+    await chain.increase_time(DELAY_S + 1)
+
+    # On a local network, the creator's account is also the guardian.
+    vetoed, _ = await team.as_creator("guardian", "veto", policy, "--revoke", abandoned["definition"])
+    assert vetoed["state"] == "revoked"
+    with pytest.raises(ConfigError, match=str(team.safes[0].address)):
+        await team.as_creator("policy", "propose", policy, team.write(62))
+    await team.as_owner("policy", "propose", policy, "watch", "--creator", str(team.creator.address))
+    assert (await team.user.ask(*show))["trusted"]
+    await chain.increase_time(30 * 86_400)
+    assert (await team.user.ask(*show))["trusted"]
+
+    await team.as_owner("policy", "allow-proposals", policy, "--proposer", str(team.creator.address))
+    assert (await team.as_creator("policy", "propose", policy, team.write(62)))["state"] == "pending"
+
+
+async def test_a_destination_consumer_needs_a_policy_that_allows_the_reporting_quorum(team: Team) -> None:
+    deploy = "deploy", "fixed-call", "watch", "--target", team.guard, "--call", "stop()", *THERE
+    strict = await team.deploy_policy(*THERE)
+    with pytest.raises(ConfigError, match="does not allow the quorum that signs"):
+        await team.as_creator(*deploy, "--policy", strict)
+
+    policy, starter = await team.deploy_policy("--threshold", "60%", *THERE), str(team.creator.address)
+    deploy_for_any = *deploy, "--policy", policy, "--input", "*", "--connect"
+    with pytest.raises(ConfigError, match="policy allow-starter"):
+        await team.as_creator(*deploy_for_any)
+    await team.as_owner("policy", "allow-starter", policy, starter, *THERE)
+    consumer = (await team.as_creator(*deploy_for_any))["consumer"]
+    assert await team.read("GuardedFixedCall", consumer, "maxResultAge") == 60 + 86_400
+    await team.as_owner("policy", "allow-starter", policy, starter, "--remove", *THERE)
+    assert not await team.read("TrustPolicy", policy, "isStarter", starter)
+
+
+async def test_a_project_deploys_a_guarded_consumer_on_a_destination_chain(
+    team: Team, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(team.user.folder)
+    (team.user.folder / "hourglass.yaml").write_text(PROJECT.format(threshold="100%"))
+    with pytest.raises(ConfigError, match="does not allow the quorum that signs"):
+        await team.as_creator("deploy", "contracts", *THERE)
+    (team.user.folder / "hourglass.yaml").write_text(PROJECT.format(threshold="60%"))
+    _, breaker = await team.as_creator("deploy", "contracts", *THERE)
+    assert str(await team.read("GuardedFixedCall", breaker["address"], "target")) == team.guard
