@@ -214,10 +214,17 @@ def wrap_command(command: Any) -> Any:
     async def in_context(options: dict[str, Any], given: dict[str, Any]) -> Any:
         assert kind is not None
         async with AsyncExitStack() as stack:
-            return await command(kind(stack, **options), **given)
+            context = kind(stack, **options)
+            # Commands take None for the source chain, and users may also name that chain by its ID.
+            if given.get("on_chain") is not None and given["on_chain"] == context.network.chain.chain_id:
+                given = given | {"on_chain": None}
+            return await command(context, **given)
 
     @wraps(command)
     def run(**given: Any) -> Any:
+        from hourglass.cli.common.log_setup import ignore_lost_connections
+
+        ignore_lost_connections()
         return asyncio.run(work(given))
 
     # --output comes last in every command's help.

@@ -22,14 +22,14 @@ def set_up_lazy_logs(min_level: int) -> None:
     Most commands print their own errors and never log. Skipping the import of structlog makes them start faster.
     """
     register_lazy_setup(partial(set_up_logs, min_level))
-    _ignore_lost_connections()
+    ignore_lost_connections()
 
 
 def set_up_logs(min_level: int = logging.INFO) -> None:
     """Configure logging. Call this once when a node starts."""
     import structlog
 
-    _ignore_lost_connections()
+    ignore_lost_connections()
     if logging.lastResort is not None:  # libraries such as asyncio and aiohttp log through it
         logging.lastResort.setFormatter(_RedactingFormatter())
     processors: list[Processor] = [structlog.processors.add_log_level, _add_time]
@@ -64,7 +64,7 @@ def _redact_line(_: object, __: str, line: Any) -> str:
     return redact(line)
 
 
-def _ignore_lost_connections() -> None:
+def ignore_lost_connections() -> None:
     """Suppress the harmless warning that asyncio logs whenever the NATS client loses a TLS connection."""
     logging.getLogger("asyncio").addFilter(lambda record: "eof_received()" not in record.getMessage())
 

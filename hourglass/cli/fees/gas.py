@@ -217,6 +217,8 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
             for address, target in targets.items()
         ],
     }
+    if output is not Format.json:
+        fields["covers"] = "; ".join(fields["covers"]) or "nothing"
     show_record(output, fields)
     steps = {"deposit": account.balance, "limit": account.per_day, "cover": len(targets)}
     if missing := [f"`hourglass gas {command}`" for command, is_done in steps.items() if not is_done]:
