@@ -76,8 +76,8 @@ class Rehearsal:
         return updated
 
     async def _bn254_table(self, key: SetKey, block: str) -> Any:
-        info = await self._read(TABLE_REGISTRY, "calculateOperatorTable", key, block=block)
-        return info if info[1] else None
+        """Return the set's table, even if it is empty: EigenLayer's verifier stores those too."""
+        return await self._read(TABLE_REGISTRY, "calculateOperatorTable", key, block=block)
 
     async def _ecdsa_table(self, key: SetKey, block: str) -> Any:
         members = zip(

@@ -35,7 +35,13 @@ async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> 
     if not newest:
         return OperatorSetState(operator_set, None, staleness_s, (), None)
     timestamp = ReferenceTimestamp(newest)
-    (totals,) = await chain.view(contract, verifier, "getTotalStakeWeights", operator_set, timestamp)
+    try:
+        (totals,) = await chain.view(contract, verifier, "getTotalStakeWeights", operator_set, timestamp)
+    except RevertedError:
+        # A new set's first table may be empty, and EigenLayer's ECDSA verifier reverts for such a table.
+        if any(await chain.view(contract, verifier, "getOperatorCount", operator_set, timestamp)):
+            raise
+        totals = ()
     return OperatorSetState(
         operator_set,
         timestamp,

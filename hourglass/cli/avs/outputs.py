@@ -111,9 +111,11 @@ def network_settings(deployment: AvsDeployment, before: dict[str, Any]) -> dict[
         for site in deployment.destinations
     ]
     settings = before | {"chain": chain, "chains": chains}
-    if config.bus and "bus" not in settings:
-        tls = {"tls": {"ca_file": str(config.bus.ca_file)}} if config.bus.ca_file else {}
-        settings["bus"] = {"url": config.bus.url, **tls}
+    if config.bus:
+        bus = settings["bus"] = {"url": config.bus.url} | (before.get("bus") or {})
+        # The bus's certificate authority usually comes into being after the first run.
+        if config.bus.ca_file and bus["url"] == config.bus.url:
+            bus["tls"] = {"ca_file": str(config.bus.ca_file.absolute())} | (bus.get("tls") or {})
     return settings
 
 

@@ -10,6 +10,7 @@ from hourglass.bus.secured_bus import BusMember
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.arguments import parse_address_argument, parse_operator_set
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
@@ -95,8 +96,14 @@ async def _read_operators(chain: EvmChain, sets: OperatorSets) -> dict[Address, 
     """Map each operator in the latest operator tables to the operator sets that it belongs to."""
     sets_by_operator: dict[Address, OperatorSets] = {}
     for operator_set in sets:
-        table = (await operator_set_state(chain, operator_set)).table
-        if table is None:
+        state = await operator_set_state(chain, operator_set)
+        if not any(state.total_weights):
+            # A new AVS needs its bus, and the bus's certificate, before it invites operators.
+            print_note(
+                f"! {operator_set} has no operator in its table yet. Run this command again once it has."
+            )
+            continue
+        if (table := state.table) is None:
             detail = f"The operators in {operator_set} are unknown: set `chain.eigenlayer`, or name each --operator."
             raise ConfigError(Reason.TABLE_UNAVAILABLE, detail)
         for operator in table.operators:
