@@ -85,6 +85,7 @@ nav:
           - developers/other-chains.md
           - developers/pay-for-gas.md
           - developers/approvals.md
+          - developers/launch.md
           - developers/safe-and-guardian.md
           - developers/check-an-avs.md
           - developers/replay.md

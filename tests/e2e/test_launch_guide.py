@@ -1,0 +1,44 @@
+"""The launch guide, from empty chains to collected fees, with only its own commands."""
+
+import re
+from contextlib import AsyncExitStack
+from decimal import Decimal
+from pathlib import Path
+
+import pytest
+from effort import PATIENCE
+from launch_guide import CHAINS, OPERATORS, Reader
+
+
+def ether(said: str, label: str = "") -> Decimal:
+    found = re.search(rf"{label} +([\d.]+) ETH", said)
+    assert found, said
+    return Decimal(found[1])
+
+
+@pytest.mark.timeout(300 * PATIENCE)
+@pytest.mark.parametrize("owner", ["key", pytest.param("safe", marks=pytest.mark.soak)])
+async def test_the_launch_guide_ends_with_a_feed_on_both_chains_and_everyone_paid(
+    tmp_path: Path, owner: str
+) -> None:
+    async with AsyncExitStack() as stack:
+        reader = Reader(tmp_path / "launch", stack, has_safe=owner == "safe")
+        await reader.follow()
+
+    for chain in CHAINS:
+        feed = reader.output_of(f"hourglass consumer {reader.values[chain]['FEED']} --chain {chain}")
+        assert re.search(r"answer +5001\.00", feed)
+        assert re.search(r"guard state +running", feed)
+        deposit = reader.output_of("hourglass gas show", f"--chain {chain}")
+        assert Decimal("0.49") < ether(deposit, "balance") < Decimal("0.5")
+    for account in (
+        *(f"--key {operator}.key" for operator in OPERATORS),
+        "--key aggregator.key",
+        reader.values[""]["SIGN"],
+    ):
+        assert ether(reader.output_of(f"hourglass fees withdraw {account}")) > 0
+    failed = set(
+        re.findall(r"^(?:fails|unknown) +(\w+)", reader.output_of("hourglass avs check"), re.MULTILINE)
+    )
+    assert failed == ({"roles"} if owner == "key" else set())
+    assert (reader.folder / "owner.key").exists() == (owner == "key")
