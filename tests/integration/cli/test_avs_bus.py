@@ -27,7 +27,7 @@ async def test_the_bus_starts_without_operators_and_its_authority_reaches_the_ne
             return Address.parse(str(launch.rehearsal.addresses.ecdsa_verifier)), 1, True
 
         with monkeypatch.context() as patch:
-            patch.setattr(operator_sets, "_latest_table_info", empty_ecdsa_table)
+            patch.setattr(operator_sets, "latest_table_info", empty_ecdsa_table)
             await launch.command(*init)
         assert [node.name.split("-")[0] for node in (bus / "nodes").iterdir()] == ["aggregator"]
 
