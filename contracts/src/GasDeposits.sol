@@ -8,6 +8,7 @@ import {SafeCast} from "@openzeppelin/contracts/utils/math/SafeCast.sol";
 import {Report} from "./interfaces/IReports.sol";
 import {GasPayments} from "./libraries/GasPayments.sol";
 import {GasPrices} from "./libraries/GasPrices.sol";
+import {StreamProofs} from "./libraries/StreamProofs.sol";
 
 /// @title The functions that GasDeposits calls on a feed or on a RemoteDeliveries contract
 interface IReimbursedTarget {
@@ -32,6 +33,8 @@ contract GasDeposits is ReentrancyGuardTransient {
     error RelayerNotSponsored(address sponsor, address relayer);
     /// @notice The sponsor's interval between paid calls to this contract has not passed. Retry at `dueAt`.
     error PaidTooRecently(uint256 dueAt);
+    /// @notice The value was signed too long before the sponsor's interval ended. Submit the stream's latest value.
+    error ValueBeforeInterval(uint256 earliest, uint256 actual);
     /// @notice The gas price is above the sponsor's cap. Retry when gas is cheaper.
     error GasPriceAboveCap(uint256 cap, uint256 actual);
     /// @notice The call used more gas than the sponsor pays for. The sponsor must raise the target's `maxGas`.
@@ -56,6 +59,8 @@ contract GasDeposits is ReentrancyGuardTransient {
     // ── Constants and storage ────────────────────────────────────────────────────────────────────────
 
     uint256 public constant MAX_RELAYERS = 16;
+    /// @notice A paid value may be signed this many seconds before the interval ends, because certifying it takes time.
+    uint256 public constant VALUE_GRACE = 30;
     /// @dev A lower bound on the gas used after the measurement: a storage write, an event and the transfer.
     uint256 private constant PAYMENT_GAS = 10_000;
     /// @dev The GasPriceOracle predeploy of OP Stack chains. The address has no code on other chains.
@@ -74,12 +79,12 @@ contract GasDeposits is ReentrancyGuardTransient {
     struct Target {
         uint32 maxGas; // zero if the sponsor does not pay for this target
         uint32 interval;
-        uint64 paidAt;
+        uint64 paidAt; // the start of the current interval
         bool isListed; // true once the target is in `Account.targets`
     }
 
     mapping(address sponsor => Account) private _accounts;
-    /// @notice Returns a sponsor's settings for a target, and the time of the latest paid call to it.
+    /// @notice Returns a sponsor's settings for a target, and the time at which its current interval started.
     mapping(address sponsor => mapping(address target => Target)) public targetOf;
 
     // ── Sponsors ─────────────────────────────────────────────────────────────────────────────────────
@@ -116,7 +121,8 @@ contract GasDeposits is ReentrancyGuardTransient {
     /// @notice Lists a feed or a RemoteDeliveries contract that the caller pays for. The caller trusts the target to
     /// report useful work truthfully.
     /// @param maxGas The most gas that one call may use, including its calldata. Zero stops payments.
-    /// @param interval The minimum number of seconds between two paid calls.
+    /// @param interval The minimum number of seconds between two paid calls. For a feed, it starts when the paid
+    /// value was signed, so that an old value cannot keep out a fresh one.
     function setTarget(address target, uint32 maxGas, uint32 interval) external nonReentrant {
         Target storage settings = targetOf[msg.sender][target];
         if (!settings.isListed) _accounts[msg.sender].targets.push(target);
@@ -127,17 +133,18 @@ contract GasDeposits is ReentrancyGuardTransient {
     // ── Relayers ─────────────────────────────────────────────────────────────────────────────────────
 
     /// @notice Calls `feed.update(proof)` and reimburses the caller from the sponsor's balance.
+    /// @param proof A stream value's proof. Every format starts with a `StreamProofs.Proof`.
     /// @return amount The wei paid.
     /// Requirements: the sponsor pays for this feed (TargetNotSponsored) and caller (RelayerNotSponsored), at this time
-    /// (PaidTooRecently) and gas price (GasPriceAboveCap); the feed's `latestRound` increases (FeedNotAdvanced); the
-    /// sponsor covers the gas used (GasAboveCap, GasDepositTooSmall).
+    /// (PaidTooRecently) and gas price (GasPriceAboveCap); the value is recent enough (ValueBeforeInterval); the feed's
+    /// `latestRound` increases (FeedNotAdvanced); the sponsor covers the gas used (GasAboveCap, GasDepositTooSmall).
     function updateFeed(address sponsor, address feed, bytes calldata proof)
         external
         nonReentrant
         returns (uint256 amount)
     {
         uint256 gasAtStart = gasleft();
-        _admit(sponsor, feed);
+        _admit(sponsor, feed, abi.decode(proof, (StreamProofs.Proof)).time);
         uint256 round = _latestRound(feed);
         IReimbursedTarget(feed).update(proof);
         if (_latestRound(feed) <= round) revert FeedNotAdvanced(feed);
@@ -157,7 +164,7 @@ contract GasDeposits is ReentrancyGuardTransient {
         uint256 gasAtStart = gasleft();
         Report memory decoded = abi.decode(report, (Report));
         if (!decoded.isOwnStart) revert StartNotSponsored(decoded.certified.initiator);
-        _admit(decoded.certified.creator, deliveries);
+        _admit(decoded.certified.creator, deliveries, block.timestamp);
         IReimbursedTarget(deliveries).deliver(report, certificate);
         return _reimburse(decoded.certified.creator, deliveries, gasAtStart);
     }
@@ -182,18 +189,20 @@ contract GasDeposits is ReentrancyGuardTransient {
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
     /// @dev Checks the terms before the expensive call, so that a relayer loses little if they have just changed.
-    function _admit(address sponsor, address target) private {
+    /// The next interval starts at `time`, but never before the last one has ended and never in the future.
+    function _admit(address sponsor, address target, uint256 time) private {
         Account storage account = _accounts[sponsor];
         Target storage settings = targetOf[sponsor][target];
         if (settings.maxGas == 0) revert TargetNotSponsored(sponsor, target);
         if (!_allowsCaller(account.relayers)) revert RelayerNotSponsored(sponsor, msg.sender);
         uint256 dueAt = uint256(settings.paidAt) + settings.interval;
         if (block.timestamp < dueAt) revert PaidTooRecently(dueAt);
+        if (time + VALUE_GRACE < dueAt) revert ValueBeforeInterval(dueAt - VALUE_GRACE, time);
         uint256 price = GasPrices.refunded(type(uint256).max);
         if (price > account.maxGasPrice) revert GasPriceAboveCap(account.maxGasPrice, price);
         uint256 available = _available(account);
         if (available <= PAYMENT_GAS * price) revert GasDepositTooSmall(available, PAYMENT_GAS * price + 1);
-        settings.paidAt = uint64(block.timestamp);
+        settings.paidAt = uint64(Math.max(dueAt, Math.min(time, block.timestamp)));
     }
 
     /// @dev Pays for the gas used since `gasAtStart`. The transaction's own costs count only if an EOA calls this

@@ -2,6 +2,7 @@
 pragma solidity ^0.8.30;
 
 import {GasDeposits} from "../../src/GasDeposits.sol";
+import {StreamProofs} from "../../src/libraries/StreamProofs.sol";
 import {Test} from "../support/Test.sol";
 import {MoneyVm} from "../support/Vaults.sol";
 
@@ -10,7 +11,7 @@ contract ScriptedFeed {
     uint256 public latestRound;
 
     function update(bytes calldata proof) external {
-        (uint256 gas, bool isIgnored) = abi.decode(proof, (uint256, bool));
+        (, uint256 gas, bool isIgnored) = abi.decode(proof, (StreamProofs.Proof, uint256, bool));
         for (uint256 end = gasleft() - gas; gasleft() > end;) {}
         if (!isIgnored) ++latestRound;
     }
@@ -75,11 +76,17 @@ contract Sponsors is Test {
         money.txGasPrice(1 gwei + seed % 3 gwei);
         for (uint256 i = 0; i < 4; ++i) {
             (uint256 before, bool isIgnored) = (relayer.balance, seed % 5 == i);
-            bytes memory proof = abi.encode(gas % 100_000, isIgnored);
+            bytes memory proof = _proof(gas % 100_000, isIgnored);
             vm.prank(relayer, relayer);
             try deposits.updateFeed(sponsor(who), address(_feeds[feed % 2]), proof) {} catch {}
             if (relayer.balance != before) _record(sponsor(who), relayer.balance - before, isIgnored);
         }
+    }
+
+    function _proof(uint256 gas, bool isIgnored) private view returns (bytes memory) {
+        StreamProofs.Proof memory value;
+        value.time = uint64(block.timestamp);
+        return abi.encode(value, gas, isIgnored);
     }
 
     function _record(address payer, uint256 paid, bool isIgnored) private {

@@ -78,7 +78,7 @@ contract GasDepositsFeedTest is Streamed {
     function test_anIgnoredUpdateEarnsNothing() external {
         _relay(_proof(5));
         _refuses(_proof(5), GasDeposits.FeedNotAdvanced.selector);
-        _refuses(abi.encode(valueAt(1, 7)), GasDeposits.FeedNotAdvanced.selector);
+        _refuses(abi.encode(valueAt(uint64(block.timestamp - 6), 7)), GasDeposits.FeedNotAdvanced.selector);
     }
 
     function test_updatesArePaidNoMoreOftenThanTheInterval() external {
@@ -87,6 +87,32 @@ contract GasDepositsFeedTest is Streamed {
         vm.warp(block.timestamp + 59);
         _refuses(_proof(0), GasDeposits.PaidTooRecently.selector);
         vm.warp(block.timestamp + 1);
+        _relay(_proof(0));
+    }
+
+    function test_anOldValueDoesNotTakeThePaidSlot() external {
+        deposits.setTarget(feed, MAX_GAS, 60);
+        vm.warp(block.timestamp + 600);
+        _relay(_proof(599));
+        _relay(_proof(0));
+        vm.warp(block.timestamp + 60);
+        _refuses(_proof(31), GasDeposits.ValueBeforeInterval.selector);
+        _relay(_proof(30));
+        vm.warp(block.timestamp + 59);
+        _refuses(_proof(0), GasDeposits.PaidTooRecently.selector);
+    }
+
+    function test_oldValuesArePaidOncePerInterval() external {
+        deposits.setTarget(feed, MAX_GAS, 60);
+        vm.warp(block.timestamp + 600);
+        _relay(_proof(599));
+        _refuses(_proof(598), GasDeposits.ValueBeforeInterval.selector);
+    }
+
+    function test_aValueFromTheFutureDoesNotLengthenTheInterval() external {
+        deposits.setTarget(feed, MAX_GAS, 60);
+        _relay(signedBy(EVERYBODY, valueAt(uint64(block.timestamp + 50), 5_000)));
+        vm.warp(block.timestamp + 60);
         _relay(_proof(0));
     }
 
@@ -119,8 +145,9 @@ contract GasDepositsFeedTest is Streamed {
     function test_aFeedCannotWithdrawDuringItsUpdate() external {
         address hostile = address(new WithdrawingFeed(deposits));
         deposits.deposit{value: 1 ether}(hostile);
+        bytes memory proof = _proof(0);
         vm.expectRevert(bytes4(keccak256("ReentrancyGuardReentrantCall()")));
-        deposits.updateFeed(hostile, hostile, "");
+        deposits.updateFeed(hostile, hostile, proof);
     }
 
     function test_theL1DataFeeIsPaidUpToTheCostOfOneCall() external {

@@ -9,7 +9,7 @@ from hourglass.chain.port import Block, Chain
 from hourglass.workflow.identifiers import Address
 
 CONTRACT = "GasDeposits"
-GAS_DEPOSITS = Address.parse("0x3Ea97787f6Ee9B6879D026a67Ad88923C3C1fa3D")
+GAS_DEPOSITS = Address.parse("0x3800c32eCd36B919f8c6e5a3367be9eDAAA7dA3c")
 """The contract's CREATE2 address, which is the same on every chain."""
 MAX_RELAYERS = 16
 WHOLE_BALANCE = 2**256 - 1
