@@ -69,6 +69,7 @@ nav:
       - concepts/slashing-protection.md
       - concepts/speculative-execution.md
       - concepts/fees.md
+      - concepts/monthly-costs.md
       - concepts/glossary.md
   - Guides:
       - For workflow authors:
