@@ -16,6 +16,7 @@ from local_network_driver import WORKFLOWS
 from typer.testing import CliRunner
 
 from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import deploy_if_missing
@@ -27,7 +28,14 @@ from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ConfigError
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
-from hourglass.workflow.identifiers import Address, Attempt, BlockNumber, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import (
+    ZERO_ADDRESS,
+    Address,
+    Attempt,
+    BlockNumber,
+    ExecutionId,
+    PhaseIndex,
+)
 
 FILE = WORKFLOWS / "paid_ticker.py"
 STAKES = (500, 250, 150, 100)
@@ -173,6 +181,30 @@ async def test_a_cancelled_stream_pays_the_operators_that_signed() -> None:
         assert (
             await vault.credit(None, network.deployment.admin.address) == quoted - earned - protocol - repaid
         )
+
+
+@pytest.mark.soak
+async def test_restarted_aggregators_settle_and_refund_a_stream_of_a_replaced_vault() -> None:
+    async with paid_service("paid", is_ecdsa=False) as service:
+        network, chain = service.network, service.chain
+        stream = await service.start()
+        execution = "0x" + stream.execution.hex()
+        turn_off = CallContract(chain.state_machine, chain.machine.encode_call("setFeeVault", ZERO_ADDRESS))
+        await TransactionSender(chain, network.deployment.admin).send(turn_off)
+        for node in network.aggregators:
+            await node.process.kill()
+        await network.aggregators[0].process.start()
+        before = len(await service.periods(stream))
+        while len(await service.periods(stream)) < before + 2:
+            await asyncio.sleep(0.5)
+
+        await service.run("workflow", "cancel", execution)
+        await network.aggregators[0].process.kill()
+        await network.anvil.increase_time(RATE.window_s)
+        await network.aggregators[0].process.start()
+        while (bill := await service.run("fees", "bill", execution))["state"] != "refunded":
+            await asyncio.sleep(0.5)
+        assert bill["seconds settled"] > 0
 
 
 @pytest.mark.soak

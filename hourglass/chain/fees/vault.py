@@ -15,6 +15,7 @@ from hourglass.workflow.identifiers import (
     WORD_BYTES,
     ZERO_ADDRESS,
     Address,
+    BlockNumber,
     ExecutionId,
     OperatorSetId,
     PhaseIndex,
@@ -117,6 +118,17 @@ class FeeVault(DeployedContract):
         """Return the state machine's current fee vault, or None if it has none."""
         (address,) = await chain.view(chain.machine, chain.state_machine, "feeVault")
         return None if address == ZERO_ADDRESS else cls(chain, address)
+
+    @classmethod
+    async def find_installed(cls, chain: EvmChain, first: BlockNumber, last: BlockNumber) -> "list[FeeVault]":
+        """Return the vaults that the state machine switched to in these blocks. An execution keeps its vault."""
+        addresses: dict[Address, None] = {}
+        read = partial(chain.logs_matching, chain.state_machine, (chain.machine.event_topic("FeeVaultSet"),))
+        async for _, logs in read_in_ranges(read, first, last, size=RangeSize(FIRST_RANGE, WIDEST_RANGE)):
+            for log in logs:
+                if known := chain.machine.event(list(log.topics), log.data):
+                    addresses[known[1]["feeVault"]] = None
+        return [cls(chain, address) for address in addresses if address != ZERO_ADDRESS]
 
     @classmethod
     async def find_or_raise(cls, chain: EvmChain) -> "FeeVault":

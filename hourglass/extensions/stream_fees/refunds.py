@@ -3,6 +3,7 @@
 Anyone may close a bill. Aggregators do it because a payer such as a schedule contract cannot act by itself.
 """
 
+import asyncio
 from collections.abc import Coroutine, Iterable
 from dataclasses import dataclass, field
 from typing import Any
@@ -14,11 +15,13 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.streams import Bill, StreamMeter
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.stream_fees.calls import CloseBill
-from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 
 RETRY_POLICY = RetryPolicy(initial_backoff_s=3.0, max_backoff_s=300.0)
 MAX_POLL_INTERVAL_S = 600.0
 """Maximum seconds between two checks of whether an execution has ended."""
+REREAD_BLOCKS = 64
+"""The number of blocks whose events are read again, in case a reorg has moved one."""
 
 
 @dataclass(slots=True, eq=False)
@@ -44,15 +47,17 @@ class RefundWork(Work[OpenBill]):
     bills: dict[ExecutionId, OpenBill] = field(default_factory=dict)
     _meters: dict[Address, StreamMeter] = field(default_factory=dict)
     """Every meter seen so far. Running executions stay with their meter when the vault is replaced."""
+    _searched_to: BlockNumber | None = None
+    """The last block that has been searched for changes of the vault."""
+    _searching: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def find_bill(self, execution: ExecutionId) -> tuple[StreamMeter, Bill] | None:
         """Return an execution's open bill and its meter, and close that bill later. Raises ChainError."""
-        await self._find_current_meter()
-        for meter in tuple(self._meters.values()):
-            if (bill := await meter.bill(execution)) is not None and not bill.is_closed:
-                self._watch(execution, meter)
-                return meter, bill
-        return None
+        await self._add_meter(await FeeVault.find(self.chain))
+        if (found := await self._find_in_known_meters(execution)) is not None:
+            return found
+        await self._add_past_meters()
+        return await self._find_in_known_meters(execution)
 
     def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
         """Return the task that finds the bills from before this node started."""
@@ -84,15 +89,33 @@ class RefundWork(Work[OpenBill]):
         """Return the fields that identify the bill in logs."""
         return {"execution": item.execution.hex()}
 
-    async def _find_current_meter(self) -> StreamMeter | None:
-        meter = await StreamMeter.of_vault(await FeeVault.find(self.chain))
-        if meter is not None:
+    async def _find_in_known_meters(self, execution: ExecutionId) -> tuple[StreamMeter, Bill] | None:
+        for meter in tuple(self._meters.values()):
+            if (bill := await meter.bill(execution)) is not None and not bill.is_closed:
+                self._watch(execution, meter)
+                return meter, bill
+        return None
+
+    async def _add_meter(self, vault: FeeVault | None) -> None:
+        if (meter := await StreamMeter.of_vault(vault)) is not None:
             self._meters[meter.address] = meter
-        return meter
+
+    async def _add_past_meters(self) -> None:
+        async with self._searching:
+            first, last = await self.chain.start_block(), (await self.chain.head()).number
+            if self._searched_to is not None:
+                first = BlockNumber(max(first, min(self._searched_to, last) - REREAD_BLOCKS))
+            for vault in await FeeVault.find_installed(self.chain, first, last):
+                await self._add_meter(vault)
+            self._searched_to = last
+
+    async def _add_all_meters(self) -> None:
+        await self._add_meter(await FeeVault.find(self.chain))
+        await self._add_past_meters()
 
     async def _recover_bills(self) -> None:
-        meter = await retry_forever(self._find_current_meter, what="the stream meter")
-        if meter is not None:
+        await retry_forever(self._add_all_meters, what="the stream meters")
+        for meter in tuple(self._meters.values()):
             for execution in await retry_forever(meter.open_bills, what="open stream bills"):
                 self._watch(execution, meter)
 

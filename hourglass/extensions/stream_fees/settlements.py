@@ -23,7 +23,7 @@ from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, PointError, RevertedError
 from hourglass.extensions.stream_fees.calls import CorrectPeriod, SettlePeriod
 from hourglass.extensions.stream_fees.paid_stream import PaidStream
-from hourglass.extensions.stream_fees.refunds import RETRY_POLICY, RefundWork
+from hourglass.extensions.stream_fees.refunds import REREAD_BLOCKS, RETRY_POLICY, RefundWork
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber
 from messages.types import Attestation
@@ -32,8 +32,6 @@ MAX_POLL_INTERVAL_S = 10.0
 """Maximum seconds between two reads while a settlement is due. It leaves time to settle in a stream's last minute."""
 FREE_STREAM_S = 600.0
 """Seconds without a tick after which a stream that pays nothing is forgotten."""
-REREAD_BLOCKS = 64
-"""The number of blocks whose events are read again, in case a reorg has moved a settlement."""
 
 log = structlog.get_logger(__name__)
 
