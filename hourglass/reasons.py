@@ -895,6 +895,12 @@ class Reason(Enum):
             "creator's key as stolen."
         ),
     )
+    REFUND_NOT_DUE = (
+        "refund_not_due", Fault.NOBODY,
+        "The stream's deposit cannot be refunded yet.",
+        "The execution is still running, or aggregators may still settle its last ticks.",
+        "`hourglass fees bill` shows when the refund is due.",
+    )
     NOT_DUE = (
         "not_due", Fault.NOBODY,
         "The schedule is not due.",

@@ -7,6 +7,7 @@ from pydantic import Field, model_validator
 from hourglass.avs.networks import STAKE_CHAIN_OF, EigenLayerAddresses, with_built_in_addresses
 from hourglass.avs.values import AddressList, Amount, BusUrl, Curve, Name, NonZeroAddress, Threshold
 from hourglass.chain.config import ConnectionConfig, TransactionsConfig
+from hourglass.chain.fees.streams import DEFAULT_PERIOD_S, DEFAULT_WINDOW_S
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.settings.types import FilePath, StrictModel
@@ -139,9 +140,9 @@ class FeesConfig(StrictModel):
     """The price of one second of one stream. With 0, a stream costs only its phase fee."""
     stream_gas_allowance: Amount = Field(default=0, le=MAX_FEE)
     """The most that an aggregator is reimbursed for one settlement of a stream."""
-    stream_period_s: int = Field(default=DAY_S, gt=0, lt=2**32)
+    stream_period_s: int = Field(default=DEFAULT_PERIOD_S, gt=0, lt=2**32)
     """The least stream time that one settlement covers."""
-    stream_window_s: int = Field(default=3_600, ge=60, le=7 * DAY_S)
+    stream_window_s: int = Field(default=DEFAULT_WINDOW_S, ge=60, le=7 * DAY_S)
     """The time after an execution's end in which aggregators can settle its streams."""
 
     @model_validator(mode="after")

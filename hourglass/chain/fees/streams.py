@@ -79,6 +79,8 @@ class Bill:
     reserved: int
     """The amount that is settled but not yet claimed."""
     rate: StreamRate
+    gas_left: int
+    """The part of the deposit that is set aside for gas."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,11 +145,11 @@ class StreamMeter(DeployedContract):
 
     async def bill(self, execution: ExecutionId) -> Bill | None:
         """Return an execution's bill, or None if it paid for no stream here."""
-        vault, schedule_id, is_closed, _gas, reserved, rate = await self.read_one("billOf", execution)
+        vault, schedule_id, is_closed, gas_left, reserved, rate = await self.read_one("billOf", execution)
         return (
             None
             if vault == ZERO_ADDRESS
-            else Bill(vault, schedule_id, is_closed, reserved, StreamRate(*rate))
+            else Bill(vault, schedule_id, is_closed, reserved, StreamRate(*rate), gas_left)
         )
 
     async def deposit(self, execution: ExecutionId, bill: Bill) -> Deposit:

@@ -26,7 +26,7 @@ from hourglass.cli.fees.claims import FeeClaimer
 from hourglass.cli.fees.stream_bills import StreamBill
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, PhaseIndex
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 app = typer.Typer()
 
@@ -89,7 +89,10 @@ async def claim(
     """
     operator_address, execution_id = context.address(operator), parse_execution_id(execution)
     payer = await context.payer()
-    claims = FeeClaimer(payer, await _find_vault(payer.chain, vault), execution_id, operator_address)
+    paid_vault = await await_with_progress(
+        "Finding the vault", _find_paid_vault(payer.chain, vault, execution_id)
+    )
+    claims = FeeClaimer(payer, paid_vault, execution_id, operator_address)
     definition = (await fetch_execution_workflow(payer.chain, execution_id)).definition
     all_phases = map(PhaseIndex, range(len(definition.phases)))
     streams, rows = await StreamBill.find(claims.vault, execution_id), []
@@ -100,6 +103,10 @@ async def claim(
             if streams is not None and stream.id.phase == index:
                 claim = await await_with_progress("Claiming", streams.claim(payer, stream, operator_address))
                 rows.append({"phase": index, "name": stream.name, **asdict(claim)})
+    if streams is not None and not streams.streams and not streams.bill.is_closed:
+        print_note(
+            f"No ticks are settled yet. Aggregators settle them every {streams.bill.rate.period_s:,} s."
+        )
     print_rows(output, f"Shares of {operator_address}", rows)
     raise typer.Exit(Exit.FINE if any(row["claimed"] for row in rows) else Exit.FAILED)
 
@@ -111,7 +118,7 @@ async def bill(
     """Show what an execution's streams have cost so far, and what is left of its deposit."""
     execution_id = parse_execution_id(execution)
     with show_progress("Querying the stream meter"):
-        found = await StreamBill.find_or_raise(await _find_vault(await context.chain(), vault), execution_id)
+        found = await _find_bill(await context.chain(), vault, execution_id)
         fields = await found.summary()
     show_record(output, fields)
 
@@ -123,7 +130,7 @@ async def ticks(
     """Show how many settled ticks of an execution's streams each operator signed and missed, and what it earned."""
     execution_id = parse_execution_id(execution)
     with show_progress("Querying the stream meter"):
-        found = await StreamBill.find_or_raise(await _find_vault(await context.chain(), vault), execution_id)
+        found = await _find_bill(await context.chain(), vault, execution_id)
         rows = await found.operator_rows()
     print_rows(output, "Settled ticks", rows)
 
@@ -142,7 +149,7 @@ async def refund(
     """
     execution_id, payer = parse_execution_id(execution), await context.payer()
     with show_progress("Querying the stream meter"):
-        found = await StreamBill.find_or_raise(await _find_vault(payer.chain, vault), execution_id)
+        found = await _find_bill(payer.chain, vault, execution_id)
     rows = await found.refund(payer)
     if not rows:
         print_note("Everything has been refunded. The payer collects it with `hourglass fees withdraw`.")
@@ -273,10 +280,10 @@ async def _price_fields(vault: FeeVault) -> dict[str, Any]:
         "fees are in": str(schedule.token or NO_TOKEN),
         "to register a workflow": currency.format_amount(schedule.workflow_fee),
         "to execute, by the phase": f"as {schedule.pricer} says" if schedule.pricer else execution,
-        **streams,
         "of it the protocol's": f"{schedule.protocol_bps / BPS_PER_PERCENT:g} %",
         "for submitting a result": currency.format_amount(schedule.submitter_bounty),
         "gas is paid back at up to": f"{schedule.max_gas_price_wei / WEI_PER_GWEI:g} gwei",
+        **streams,
     }
 
 
@@ -306,6 +313,24 @@ async def _find_vault(chain: EvmChain, address: str | None) -> FeeVault:
         if address is None
         else FeeVault(chain, parse_address_argument(address))
     )
+
+
+async def _find_paid_vault(chain: EvmChain, address: str | None, execution: ExecutionId) -> FeeVault:
+    """Find the fee vault as `_find_vault` does, but prefer a replaced vault that the execution paid."""
+    if address is None:
+        current = await FeeVault.find(chain)
+        if current is not None and await current.escrow(execution):
+            return current
+        first, last = await chain.start_block(), (await chain.head()).number
+        for vault in await FeeVault.find_installed(chain, first, last):
+            if await vault.escrow(execution):
+                print_note(f"The execution paid a replaced vault. To withdraw, pass --vault {vault.address}.")
+                return vault
+    return await _find_vault(chain, address)
+
+
+async def _find_bill(chain: EvmChain, address: str | None, execution: ExecutionId) -> StreamBill:
+    return await StreamBill.find_or_raise(await _find_paid_vault(chain, address, execution), execution)
 
 
 async def _find_vault_with_allowances(chain: EvmChain, address: str | None) -> FeeVault:

@@ -7,9 +7,12 @@ from hourglass.chain.fees.streams import Bill, Progress, StreamId, StreamMeter
 from hourglass.chain.fees.tokens import Currency, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.arguments import fetch_execution_workflow
+from hourglass.cli.common.output import format_timestamp
 from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.cli.fees.claims import ClaimResult
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, Attempt, ExecutionId, PhaseIndex
 
 
@@ -70,9 +73,8 @@ class StreamBill:
         """Read an execution's bill. Raises ConfigError if the execution paid this vault for no stream."""
         found = await cls.find(vault, execution)
         if found is None:
-            raise invalid_config_error(
-                f"Execution 0x{execution.hex()} paid the fee vault {vault.address} for no stream. If it used an "
-                "earlier vault, pass --vault."
+            raise unknown_name_error(
+                f"Execution 0x{execution.hex()} paid the fee vault {vault.address} for no stream."
             )
         return found
 
@@ -82,6 +84,9 @@ class StreamBill:
         deposit = await self.meter.deposit(self.execution, self.bill)
         seconds = sum(stream.progress.ticks * stream.progress.interval_s for stream in self.streams)
         state = "refunded" if self.bill.is_closed else "settling" if deposit.ended_at else "running"
+        refund_from = f"{rate.window_s:,} s after the execution ends"
+        if deposit.ended_at:
+            refund_from = format_timestamp(deposit.ended_at + rate.window_s)
         return {
             "state": state,
             "price per second": amount(rate.per_second),
@@ -89,7 +94,9 @@ class StreamBill:
             "price of those seconds": amount(seconds * rate.per_second),
             "not yet claimed": amount(self.bill.reserved),
             "deposit left": amount(deposit.amount - self.bill.reserved),
-            "refund from": deposit.ended_at + rate.window_s if deposit.ended_at else None,
+            "of that, set aside for gas": amount(self.bill.gas_left),
+            "settled every": f"{rate.period_s:,} s",
+            "refund from": refund_from,
         }
 
     async def operator_rows(self) -> list[dict[str, object]]:
@@ -152,13 +159,15 @@ class StreamBill:
 
     async def _require_due(self, ended_at: int) -> None:
         if not ended_at:
-            raise invalid_config_error(
+            raise ConfigError(
+                Reason.REFUND_NOT_DUE,
                 f"Execution 0x{self.execution.hex()} is still running. To stop paying for its stream, cancel it "
-                "with `hourglass workflow cancel`."
+                "with `hourglass workflow cancel`.",
             )
         left_s = ended_at + self.bill.rate.window_s - (await self.meter.chain.head()).timestamp
         if left_s > 0:
-            raise invalid_config_error(
+            raise ConfigError(
+                Reason.REFUND_NOT_DUE,
                 f"Aggregators may settle the last ticks of execution 0x{self.execution.hex()} for another "
-                f"{left_s:,} seconds. Run the command again after that."
+                f"{left_s:,} seconds. Run the command again after that.",
             )
