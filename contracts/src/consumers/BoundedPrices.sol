@@ -80,6 +80,14 @@ abstract contract BoundedPrices {
         return true;
     }
 
+    /// @dev Returns what `_tryMove` would return, without opening a window.
+    function _mayMove(Window storage window, int192 latest, int192 price) internal view returns (bool) {
+        if (!_hasValidSign(price)) return false;
+        if (maxChange == 0 || latest == 0) return true;
+        uint32 periods = (uint32(block.timestamp) - window.openedAt) / changePeriod;
+        return periods == 0 ? _isWithin(window.anchor, price, window.periods) : _isWithin(latest, price, periods);
+    }
+
     function _hasValidSign(int256 price) internal view returns (bool) {
         return price > 0 || allowNonPositive;
     }

@@ -40,8 +40,11 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
     uint8 public immutable decimals;
     /// @notice The stream's tick interval in seconds, which tells `parsePriceFeedUpdatesUnique` which tick is first.
     uint32 public immutable interval;
-    /// @notice The time of the newest value stored for any key. GasDeposits pays only for updates that advance it.
-    uint256 public latestRound;
+    /// @notice The number of values stored so far. GasDeposits pays only for updates that advance it. A time would not
+    /// do, because an update of one key is still useful after a newer update of another.
+    uint224 public latestRound;
+    /// @notice The time of the newest value stored for any key.
+    uint32 public latestTime;
 
     mapping(bytes32 id => Stored) private _stored;
     mapping(bytes32 id => Window) private _windows;
@@ -105,6 +108,17 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
         values = new Stored[](ids.length);
         for (uint256 i = 0; i < ids.length; ++i) {
             values[i] = _valid(ids[i], resumedAt);
+        }
+    }
+
+    /// @notice Returns for each key whether the bounds allow this price now. Relayers use it to avoid paying for values
+    /// that an update would skip.
+    function withinBounds(bytes32[] calldata ids, int64[] calldata prices) external view returns (bool[] memory are) {
+        if (ids.length != prices.length) revert InvalidArgument();
+        uint64 resumedAt = guard.requireRunning();
+        are = new bool[](ids.length);
+        for (uint256 i = 0; i < ids.length; ++i) {
+            are[i] = _mayMove(_windows[ids[i]], _valid(ids[i], resumedAt).price, prices[i]);
         }
     }
 
@@ -201,7 +215,10 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
             return;
         }
         _stored[entry.id] = Stored(entry.value, entry.confidence, time, lastPrice, lastTime);
-        if (time > latestRound) latestRound = time;
+        unchecked {
+            ++latestRound;
+        }
+        if (time > latestTime) latestTime = time;
         emit PriceFeedUpdate(entry.id, time, entry.value, entry.confidence);
     }
 

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-import {IBN254CertificateVerifier, IBN254CertificateVerifierTypes} from "../interfaces/IBN254CertificateVerifier.sol";
-import {IECDSACertificateVerifier, IECDSACertificateVerifierTypes} from "../interfaces/IECDSACertificateVerifier.sol";
+import {IBN254CertificateVerifier} from "../interfaces/IBN254CertificateVerifier.sol";
+import {IECDSACertificateVerifier} from "../interfaces/IECDSACertificateVerifier.sol";
 import {PhaseDigests} from "./PhaseDigests.sol";
 import {Quorum} from "./Quorum.sol";
 import {StreamProofs} from "./StreamProofs.sol";
@@ -78,23 +78,32 @@ library DefinitionProofs {
             );
     }
 
-    /// @dev Has EigenLayer's verifier check a certificate for the message `expected`.
+    /// @dev Has EigenLayer's verifier check a certificate for the message `expected`. The certificate is forwarded as
+    /// encoded, because decoding it and encoding it again costs thousands of gas. The structs of both curves begin with
+    /// the reference timestamp and the message hash, and both verifiers return the weights first.
     function _signedStake(StreamProofs.Source memory source, bytes memory certificate, bytes32 expected)
         private
         returns (uint256[] memory weights, uint32 referenceTimestamp)
     {
-        if (source.isEcdsa) {
-            IECDSACertificateVerifierTypes.ECDSACertificate memory cert =
-                abi.decode(certificate, (IECDSACertificateVerifierTypes.ECDSACertificate));
-            if (cert.messageHash != expected) revert StreamProofs.OtherStream(expected, cert.messageHash);
-            referenceTimestamp = cert.referenceTimestamp;
-            (weights,) = IECDSACertificateVerifier(address(source.verifier)).verifyCertificate(source.operatorSet, cert);
-        } else {
-            IBN254CertificateVerifierTypes.BN254Certificate memory cert =
-                abi.decode(certificate, (IBN254CertificateVerifierTypes.BN254Certificate));
-            if (cert.messageHash != expected) revert StreamProofs.OtherStream(expected, cert.messageHash);
-            referenceTimestamp = cert.referenceTimestamp;
-            weights = IBN254CertificateVerifier(address(source.verifier)).verifyCertificate(source.operatorSet, cert);
+        (, uint32 timestamp, bytes32 signed) = abi.decode(certificate, (uint256, uint32, bytes32));
+        if (signed != expected) revert StreamProofs.OtherStream(expected, signed);
+        bytes memory data = abi.encodePacked(
+            source.isEcdsa
+                ? IECDSACertificateVerifier.verifyCertificate.selector
+                : IBN254CertificateVerifier.verifyCertificate.selector,
+            abi.encode(source.operatorSet),
+            certificate
+        );
+        // Overwrite the certificate's first word, its offset, so that the verifier reads the fields checked above.
+        assembly ("memory-safe") {
+            mstore(add(data, 100), 96)
         }
+        (bool succeeded, bytes memory returned) = address(source.verifier).call(data);
+        if (!succeeded) {
+            assembly ("memory-safe") {
+                revert(add(returned, 32), mload(returned))
+            }
+        }
+        return (abi.decode(returned, (uint256[])), timestamp);
     }
 }

@@ -50,7 +50,8 @@ contract KeyedFeedTest is Trusting {
             IPythPrices.Price memory price = feed.getPrice(idOf(i));
             vm.assertTrue(price.price == values[i] && price.conf == i && price.expo == -8, "price");
         }
-        vm.assertTrue(!feed.priceFeedExists(idOf(values.length)) && feed.latestRound() == NOW, "nothing else");
+        vm.assertTrue(!feed.priceFeedExists(idOf(values.length)) && feed.latestTime() == NOW, "nothing else");
+        vm.assertTrue(feed.latestRound() == values.length, "one round per value");
     }
 
     /// forge-config: default.fuzz.runs = 32
@@ -67,6 +68,37 @@ contract KeyedFeedTest is Trusting {
         if (part == 5) update.proof.time += 1 + noise % 60;
         bytes4 why = part == 5 ? StreamProofs.OtherStream.selector : KeyedProofs.NotInTree.selector;
         _bothRefuse(encoded(update), why);
+    }
+
+    function test_anOlderValueOfAnotherKeyAdvancesTheRound() external {
+        feed.update(encoded(keyedUpdate(NOW + 1, valuesOf(100, 200), 1)));
+        feed.update(encoded(keyedUpdate(NOW, valuesOf(100, 200), 2)));
+        vm.assertTrue(feed.latestRound() == 2 && feed.latestTime() == NOW + 1, "only the second key is stored");
+    }
+
+    /// forge-config: default.fuzz.runs = 32
+    function testFuzz_withinBoundsPredictsAnUpdate(uint8[3] memory prices, uint8[3] memory waits) external {
+        bytes32[] memory one = new bytes32[](1);
+        one[0] = idOf(0);
+        uint64 time = NOW;
+        for (uint256 i = 0; i < prices.length; ++i) {
+            time += 1 + uint64(waits[i] % 4) * feed.changePeriod() / 2;
+            vm.warp(time);
+            int64[] memory values = _values(1, prices[i] % 8 == 0 ? int64(0) : 100 + int64(uint64(prices[i] % 32)));
+            (bool predicted, uint256 round) = (feed.withinBounds(one, values)[0], feed.latestRound());
+            feed.update(encoded(keyedUpdate(time, values, 1)));
+            vm.assertTrue(predicted == feed.latestRound() > round, "prediction");
+        }
+    }
+
+    function test_aCertificateCannotPointTheVerifierAtOtherFields() external {
+        KeyedProofs.Update memory genuine = keyedUpdate(NOW, valuesOf(100, 200), 2);
+        KeyedProofs.Update memory forged = keyedUpdate(NOW, valuesOf(666, 666), 2);
+        (, uint32 timestamp, bytes32 message) = abi.decode(forged.proof.certificate, (uint256, uint32, bytes32));
+        // The offset skips the forged head, and leads to the struct of the genuine certificate.
+        forged.proof.certificate = bytes.concat(abi.encode(128, timestamp, message), genuine.proof.certificate);
+        (bool succeeded,) = address(feed).call(abi.encodeCall(feed.update, (encoded(forged))));
+        vm.assertTrue(!succeeded, "refused");
     }
 
     function test_theRootMustBeSignedAsARoot_byATrustedDefinition() external {

@@ -149,7 +149,7 @@ async def _read_stream_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
 
 async def _read_keyed_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
     decimals, interval_s, updated = [
-        await _try_view_single(chain, KEYED, feed, name) for name in ("decimals", "interval", "latestRound")
+        await _try_view_single(chain, KEYED, feed, name) for name in ("decimals", "interval", "latestTime")
     ]
     fields = {"decimals": decimals, "interval": format_duration(interval_s)}
     return (
