@@ -6,9 +6,12 @@ of a quorum's stake therefore cannot add a key, move a value outside the honest 
 width of that range.
 """
 
+from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from itertools import accumulate
+from operator import itemgetter, sub
 from typing import NamedTuple
 
 from hourglass.certificate.certification import AnyTable
@@ -49,10 +52,13 @@ def reduce_keyed(reports: Sequence[Report], table: AnyTable, threshold: BasisPoi
         columns = zip(*map(weights.__getitem__, lists), strict=True)
         if quorum_reached([StakeWeight(sum(column)) for column in columns], table.total_weights, threshold):
             reporters = [report for keys in lists for report in by_list[keys]]
+            numbers = _reduce_ids(ids, reporters)
+            if len(by_list) == 1:
+                return KeyedTree(lists[0], *map(tuple, numbers))
             # Only IDs are signed. Where lists spell an ID differently, the list with the most stake names it.
             naming = max(lists, key=weights.__getitem__)
             names = (naming.names[naming.positions[id]] for id in ids)
-            reduced.update(zip(names, _reduce_ids(ids, reporters), strict=True))
+            reduced.update(zip(names, zip(*numbers, strict=True), strict=True))
     if not 1 <= len(reduced) <= MAX_KEYS:
         raise ValueError(f"{len(reduced)} keys were reported by a quorum, but a tick needs 1 to {MAX_KEYS}")
     keys = key_list_of(tuple(reduced))
@@ -77,13 +83,25 @@ def _group_ids(lists: Sequence[KeyList]) -> list[tuple[Sequence[KeyList], Sequen
     ]
 
 
-def _reduce_ids(ids: Sequence[bytes], reporters: Sequence[Report]) -> Iterator[tuple[int, int]]:
-    """Yield the value and the confidence of each ID, which all reporters have observed."""
+def _reduce_ids(ids: Sequence[bytes], reporters: Sequence[Report]) -> tuple[list[int], list[int]]:
+    """Return the values and the confidences of the IDs, which all reporters have observed."""
     stakes = [report.stake for report in reporters]
-    half, indices = (sum(stakes) + 1) // 2, range(len(stakes))
+    rows = [_values_of(report.observed, ids) for report in reporters]
+    values = _medians(rows, stakes)
+    return values, _medians([map(abs, map(sub, row, values)) for row in rows], stakes)
+
+
+def _medians(rows: Sequence[Iterable[int]], stakes: Sequence[StakeWeight]) -> list[int]:
+    """Apply the rule of `stake_weighted_median` to each column, without an object per observation."""
+    half, indices, columns = (sum(stakes) + 1) // 2, range(len(stakes)), zip(*rows, strict=True)
+    first, last = (
+        bisect_left([*accumulate(sorted(stakes, reverse=is_down))], half) for is_down in (True, False)
+    )
+    if first == last:
+        # The stakes are so even that the median has the same rank in any order.
+        return [*map(itemgetter(first), map(sorted, columns))]
 
     def median(numbers: Sequence[int]) -> int:
-        # The rule of `stake_weighted_median`, without an object per observation.
         missing = half
         for index in sorted(indices, key=numbers.__getitem__):
             missing -= stakes[index]
@@ -91,13 +109,10 @@ def _reduce_ids(ids: Sequence[bytes], reporters: Sequence[Report]) -> Iterator[t
                 break
         return numbers[index]
 
-    rows = (_values_of(report.observed, ids) for report in reporters)
-    for column in zip(*rows, strict=True):
-        value = median(column)
-        yield value, median([abs(number - value) for number in column])
+    return [*map(median, columns)]
 
 
-def _values_of(observed: KeyedObservation, ids: Sequence[bytes]) -> Iterable[int]:
+def _values_of(observed: KeyedObservation, ids: Sequence[bytes]) -> Sequence[int]:
     if ids is observed.keys.ids:
         return observed.values
-    return map(observed.values.__getitem__, map(observed.keys.positions.__getitem__, ids))
+    return [*map(observed.values.__getitem__, map(observed.keys.positions.__getitem__, ids))]
