@@ -26,7 +26,14 @@ from hourglass.bus.permissions import stream_create_subject, stream_update_subje
 from hourglass.cli.doctor.bus import check_bus_server
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.testing.nats_server import NatsServer
-from messages.subjects import MAX_RESPONSES_PER_SUBJECT, RESPONSES, STREAMS, aggregator_consumer_name
+from messages.subjects import (
+    MAX_REQUESTS_PER_SUBJECT,
+    MAX_RESPONSES_PER_SUBJECT,
+    PHASES,
+    RESPONSES,
+    STREAMS,
+    aggregator_consumer_name,
+)
 
 AS_RELEASED = {
     "name": "RESPONSES",
@@ -116,6 +123,23 @@ async def test_what_an_operator_repeats_takes_little_room(tmp_path: Path) -> Non
         assert found["state"]["messages"] == MAX_RESPONSES_PER_SUBJECT + 1
         async with hearing(asking, RESPONSES.name, aggregator_consumer_name(AGGREGATOR)) as heard:
             assert await next_of(heard) == (answer(ALICE), b"first")
+
+
+async def test_a_stream_s_proposals_do_not_displace_other_executions(tmp_path: Path) -> None:
+    proposal = bytes(1_000)
+    spec = replace(PHASES, max_bytes=2 * MAX_REQUESTS_PER_SUBJECT * len(proposal))
+    async with NatsServer.start(tmp_path) as server, NatsBus.connect(BusConfig(url=server.url)) as bus:
+        await bus.ensure_streams(
+            (replace(spec, max_messages_per_subject=None),)
+        )  # as earlier releases create it
+        await bus.ensure_streams((spec,))
+        await bus.publish("propose.set.other.0", b"kept")
+        for _ in range(4 * MAX_REQUESTS_PER_SUBJECT):
+            await bus.client.publish("propose.set.keyed.0", proposal)
+        await bus.publish("propose.set.keyed.0", proposal)
+        found = await bus.fetch_stream_info(PHASES.name)
+        assert found is not None
+        assert (found["state"]["first_seq"], found["state"]["messages"]) == (1, MAX_REQUESTS_PER_SUBJECT + 1)
 
 
 async def test_a_full_stream_says_since_when_it_has_all(tmp_path: Path) -> None:
