@@ -12,6 +12,7 @@ from hourglass.chain.transactions.storage_costs import read_storage_prices
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.devtools.bench.deliveries import DeliveryMeter
 from hourglass.devtools.bench.gas_meter import ETHER, KEYS, MAJOR_OPERATOR_COUNT, PHASE_FEE_WEI, GasMeter
+from hourglass.devtools.bench.keyed_gas import measure_keyed_feed
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
 from hourglass.testing.anvil import Anvil
@@ -56,6 +57,7 @@ async def measure(contracts: Path | None) -> list[dict[str, Any]]:
             vault = FeeVault(chain, await _deploy_fee_vault(anvil, deployed, contracts))
             await meter.measure_refund(workflow, vault)
             await deliveries.measure_refund(vault, 2 * PHASE_FEE_WEI)
+            await measure_keyed_feed(meter, anvil, deployed)
             return meter.rows
 
 

@@ -28,6 +28,9 @@ async def test_each_transaction_is_measured_on_the_given_contracts() -> None:
     assert measured["deliver, to a bare consumer"]["gas"] == pytest.approx(DELIVER.gas, rel=0.05)
     assert measured["setConsumer"]["gas"] == pytest.approx(SET_CONSUMER.gas, rel=0.05)
     assert measured["storeHashesOnly"]["gas"] == pytest.approx(STORE_HASHES.gas, rel=0.05)
+    first, further = measured["update of a keyed feed, first key"], measured["for each further key"]
+    assert first["new slots"] == further["new slots"] == 0
+    assert 15_000 < further["gas"] <= 25_000 < first["gas"] <= 270_000
     for consumer in ("a bare consumer", "PriceFeed", "FixedCall", "WorkflowStarter"):
         later, first = (measured[f"deliver, to {consumer}{which}"] for which in ("", ", first of 256"))
         assert first["new slots"] > later["new slots"]
