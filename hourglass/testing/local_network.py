@@ -111,6 +111,8 @@ class NetworkPlan:
     """The agents' `sandbox` setting, which confines the operators' workflow files."""
     fees: bool = False
     """If True, executions pay the fees in `LOCAL_FEES`."""
+    free_feeds: bool = True
+    """If False, aggregators update the admin's feeds only if a gas deposit reimburses them."""
 
 
 @dataclass(slots=True)
@@ -339,7 +341,7 @@ def _build_aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, acc
         "pace": dict(plan.pace),
         # Local ether has no value, so do not limit spending on executions that third parties start.
         "strangers_ether_per_day": None,
-        "feeds_of": [str(network.deployment.admin.address)],
+        "feeds_of": [str(network.deployment.admin.address)] if plan.free_feeds else [],
         "judge": str(network.deployment.judge),
     } | _tracing_settings(plan, name)
     if number < len(plan.streams_ports):

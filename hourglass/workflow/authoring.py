@@ -360,7 +360,7 @@ class Workflow(AutomaticStarts):
             keep: With "all", the result is a `Series` of every certified value. With "latest", the phase is a stream:
                 it is not limited to 168 ticks, clients and contracts can use each value immediately, and the result is
                 a `Latest`. A stream cannot have `after`.
-            deliver_when: When to update the `StreamFeed` contracts in a stream's `deliver_to`. See `moved_by`.
+            deliver_when: When to update the feeds in a stream's `deliver_to`. See `moved_by`.
             sign_definition: Sign the workflow's definition hash with each value of a stream, so that a feed can check
                 which release produced the value. Feeds with a trust policy need this; a plain `StreamFeed` rejects
                 such values. A keyed stream always signs the hash.
@@ -812,8 +812,17 @@ def _check_stream(phase: Phase[Any], deliver_when: object) -> None:
             f"{where}: set when its feeds are updated, because each update costs gas: "
             '`deliver_when=moved_by("0.5%", or_older_than="1h")`.'
         )
-    if phase.value_type != INT:
-        raise DefinitionError(f"{where}: a feed takes prices, so the handler must return an int.")
+    if phase.value_type is KEYED:
+        if not deliver_when.keys:
+            raise DefinitionError(
+                f'{where}: choose the keys to update, because each costs gas: `moved_by(…, keys=["BTC/USD"])`.'
+            )
+    elif deliver_when.keys:
+        raise DefinitionError(f"{where}: `keys` is for streams whose handler returns dict[str, int].")
+    elif phase.value_type != INT:
+        raise DefinitionError(
+            f"{where}: a feed takes prices, so the handler must return an int or dict[str, int]."
+        )
 
 
 def _check_keyed_options(is_keyed: bool, reduce: Reducer[Any], max_keys: object, where: str) -> None:

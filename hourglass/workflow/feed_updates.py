@@ -1,15 +1,21 @@
 """Deviation and heartbeat rules that decide when a stream's value is pushed to a price feed."""
 
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.identifiers import BasisPoints
+from hourglass.workflow.keyed.keys import parse_chosen_keys
 from hourglass.workflow.phase_arguments import PERCENT, Duration, parse_seconds, parse_threshold
 from hourglass.workflow.streams import StreamValue
 
 FULL_BPS = 10_000
 """100% in basis points."""
 MAX_HEARTBEAT_S = 7 * 86_400
+KEY_PREFIX_BYTES = 5
+"""A rule identifies a key by this many leading bytes of its ID, so that 100 keys fit in a phase's metadata. A collision
+only makes aggregators push one more certified value.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +45,8 @@ class UpdateRule:
     """The minimum change from the feed's price that triggers an update, in basis points."""
     heartbeat_s: int
     """The age in seconds at which the feed's price is updated even if it has not changed."""
+    keys: frozenset[bytes] = frozenset()
+    """The ID prefixes of the keys to update in a keyed feed. Empty for a stream of single values."""
 
     def is_update_due(self, new: TimedPrice, known: TimedPrice) -> bool:
         """Return True if the feed, which currently holds `known`, should be updated to `new`."""
@@ -48,13 +56,23 @@ class UpdateRule:
         has_moved = moved > 0 and moved * FULL_BPS >= self.deviation * abs(known.price)
         return not known.time or has_moved or new.time - known.time >= self.heartbeat_s
 
+    def select(self, ids: Iterable[bytes]) -> list[bytes]:
+        """Return the IDs that the rule applies to."""
+        return [id for id in ids if id[:KEY_PREFIX_BYTES] in self.keys]
 
-def moved_by(share: str, *, or_older_than: Duration) -> UpdateRule:
+    def due_keys(self, new: Mapping[bytes, TimedPrice], known: Mapping[bytes, TimedPrice]) -> list[bytes]:
+        """Return the IDs that should be updated, starting with the oldest, so that busy keys cannot starve others."""
+        due = (id for id, price in new.items() if self.is_update_due(price, known.get(id, NO_PRICE)))
+        return sorted(due, key=lambda id: known.get(id, NO_PRICE).time)
+
+
+def moved_by(share: str, *, or_older_than: Duration, keys: Sequence[str] | None = None) -> UpdateRule:
     """Create the `deliver_when` rule of a stream from a deviation threshold and a heartbeat.
 
     Args:
         share: Update a feed when the price differs from the feed's price by at least this percentage, such as "0.5%".
         or_older_than: Also update a feed when its price reaches this age, from 1 second to 7 days.
+        keys: For a keyed stream, the 1 to 100 keys to update. The rule applies to each key separately.
 
     Returns:
         The update rule.
@@ -75,4 +93,16 @@ def moved_by(share: str, *, or_older_than: Duration) -> UpdateRule:
         raise DefinitionError(f"moved_by: `share` must be at most 100%, not {share}.")
     if not 1 <= heartbeat_s <= MAX_HEARTBEAT_S:
         raise DefinitionError(f"moved_by: `or_older_than` must be 1 s to 7 days, not {heartbeat_s} s.")
-    return UpdateRule(deviation, heartbeat_s)
+    return UpdateRule(deviation, heartbeat_s, frozenset() if keys is None else _key_prefixes(keys))
+
+
+def _key_prefixes(keys: object) -> frozenset[bytes]:
+    if isinstance(keys, str) or not isinstance(keys, Iterable):
+        raise DefinitionError(f'moved_by: `keys` must be a list such as ["BTC/USD"], not {keys!r}.')
+    listed = list(keys)
+    if not all(isinstance(key, str) for key in listed):
+        raise DefinitionError('moved_by: `keys` must hold strings, such as "BTC/USD".')
+    try:
+        return frozenset(id[:KEY_PREFIX_BYTES] for id in parse_chosen_keys(listed))
+    except ValueError as error:
+        raise DefinitionError(f"moved_by: `keys` cannot be used: {error}.") from error

@@ -5,6 +5,7 @@ schedule never drifts. `hourglass.workflow.tick_clock` provides the current time
 """
 
 import re
+from base64 import b64decode, b64encode
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
@@ -20,7 +21,7 @@ from hourglass.workflow.definition import (
     PhaseDefinition,
     is_stream_metadata,
 )
-from hourglass.workflow.feed_updates import UpdateRule
+from hourglass.workflow.feed_updates import KEY_PREFIX_BYTES, UpdateRule
 from hourglass.workflow.identifiers import BasisPoints, ChainTime, StakeWeight, Tick
 from hourglass.workflow.phases import PLANS, PhaseType
 from hourglass.workflow.reducers import Weighed, stake_weighted_median
@@ -56,6 +57,8 @@ FORMAT_MARKERS = {StreamFormat.WITH_DEFINITION: "sign=definition ", StreamFormat
 """The text that precedes the reducer's name in a stream's metadata, for each format other than PLAIN."""
 MAX_KEYS_PATTERN = re.compile(r"max_keys=([0-9]{1,4}) ")
 """Matches a keyed stream's `max_keys`, which follows the format's marker."""
+DELIVERED_KEYS_PATTERN = re.compile(r"deliver_keys=([A-Za-z0-9+/=]+) ")
+"""Matches the keys of a keyed stream's `deliver_when`, which follow `max_keys`: their sorted ID prefixes in base64."""
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Series[int](…)
@@ -233,6 +236,8 @@ def encode_continuous_metadata(
             raise ValueError(f"a reducer's name can't begin with {reducer.split()[0]!r}")
         rule = "" if deliver_when is None else f"deliver={deliver_when.deviation},{deliver_when.heartbeat_s} "
         keys = f"max_keys={max_keys} " if max_keys else ""
+        if deliver_when is not None and deliver_when.keys:
+            keys += f"deliver_keys={b64encode(b''.join(sorted(deliver_when.keys))).decode()} "
         name = STREAM_PREFIX + rule + FORMAT_MARKERS.get(format, "") + keys + reducer
         return abi.encode(["uint256", "uint256", "string"], [interval_s, 1, name])
     if reducer.startswith(STREAM_PREFIX):
@@ -259,6 +264,10 @@ def decode_continuous_metadata(metadata: bytes) -> ContinuousPlan:
         reducer = reducer.removeprefix(FORMAT_MARKERS.get(format, ""))
         if format is StreamFormat.KEYED and (keys_match := MAX_KEYS_PATTERN.match(reducer)):
             plan, reducer = replace(plan, max_keys=int(keys_match[1])), reducer[keys_match.end() :]
+        if format is StreamFormat.KEYED and rule and (keys_match := DELIVERED_KEYS_PATTERN.match(reducer)):
+            joined, reducer = b64decode(keys_match[1]), reducer[keys_match.end() :]
+            starts = range(0, len(joined), KEY_PREFIX_BYTES)
+            rule = replace(rule, keys=frozenset(joined[at : at + KEY_PREFIX_BYTES] for at in starts))
         return replace(plan, reducer=reducer, keeps_latest=True, deliver_when=rule, format=format)
     if plan.reducer == DEFAULT_REDUCER:
         raise ValueError("the metadata names the default reducer, which must be omitted")

@@ -152,11 +152,11 @@ class Drill:
 
 
 @asynccontextmanager
-async def start_drill(folder: Path, *others: OperatorPlan) -> AsyncIterator[Drill]:
+async def start_drill(folder: Path, *others: OperatorPlan, **options: Any) -> AsyncIterator[Drill]:
     (folder / "project").mkdir()
     (folder / "project" / "hourglass.yaml").write_text("workflows: [workflow.py]\n")
     operators = OperatorPlan("operator-1", {1: 100}, (), releases={}), *others
-    plan = NetworkPlan(operators, operator_sets=(1, 2) if others else (1,), pace=PACE, chains=2)
+    plan = NetworkPlan(operators, operator_sets=(1, 2) if others else (1,), pace=PACE, chains=2, **options)
     async with AsyncExitStack() as stack:
         network = await stack.enter_async_context(start_local(plan))
         config = load_network(network.network_file)

@@ -1,9 +1,10 @@
-"""Sends a stream's values to a `StreamFeed` contract when the price has moved enough or the last update is too old.
+"""Sends a stream's values to its feed when the price has moved enough or the last update is too old.
 
 Other contracts can then read the feed without first submitting a signed value.
 """
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.cli.common.screen import print_note
@@ -11,15 +12,24 @@ from hourglass.cli.common.sending import Payer
 from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_feed
+from hourglass.extensions.delivery.contracts.stream_feed import (
+    SINGLE,
+    build_update_call,
+    fit_update,
+    prices_in,
+    read_prices,
+)
 from hourglass.reasons import Reason
-from hourglass.workflow.feed_updates import NO_PRICE, TimedPrice, UpdateRule, decode_price
+from hourglass.workflow.feed_updates import NO_PRICE, TimedPrice, UpdateRule
 from hourglass.workflow.identifiers import Address
+
+MAX_UPDATE_GAS = 5_000_000
+"""The most gas that an update of several keys uses. Further keys go into another transaction."""
 
 
 @dataclass(slots=True)
 class FeedUpdater:
-    """Keeps one `StreamFeed` up to date, paying gas from the given account."""
+    """Keeps one feed up to date, paying gas from the given account."""
 
     payer: Payer
     feed: Address
@@ -28,20 +38,24 @@ class FeedUpdater:
     """The payload of the executions whose values are submitted."""
     is_single_run: bool = False
     """True if no later value will follow, so that a failed update must fail the command."""
-    _latest_answer: TimedPrice = NO_PRICE
+    keys: Mapping[bytes, str] = field(default_factory=dict)
+    """The keys to update in a keyed feed, by ID. Empty for a feed of single values."""
+    _stored: dict[bytes, TimedPrice] = field(default_factory=dict)
     _last_error: str = ""
 
+    @property
+    def _deploy_command(self) -> str:
+        return f"hourglass deploy {'keyed' if self.keys else 'stream'}-feed"
+
     async def check(self) -> None:
-        """Check that the address has a `StreamFeed` for this payload. Raises ConfigError otherwise."""
+        """Check that the address has a feed of the right kind for this payload. Raises ConfigError otherwise."""
         try:
-            found = await read_feed(self.payer.chain, self.feed)
+            found = await read_prices(self.payer.chain, self.feed, {} if self.keys else {SINGLE: NO_PRICE})
         except ChainError as error:
             if error.reason is not Reason.CONTRACT_MISSING:
                 raise
-            chain_id = self.payer.chain.chain_id
             raise unknown_name_error(
-                f"Chain {chain_id} has no StreamFeed at {self.feed}: check the address, or select the feed's chain "
-                "with --chain."
+                f"{error.detail.removesuffix('.')}: check the address, or select the feed's chain with --chain."
             ) from None
         if found.payload_hash != keccak(self.payload):
             accepted = (
@@ -51,35 +65,51 @@ class FeedUpdater:
             )
             raise invalid_config_error(
                 f"The feed {self.feed} accepts only values of executions with {accepted}, which differs from "
-                "--input. Pass the feed's payload, or deploy a feed with `hourglass deploy stream-feed --input`."
+                f"--input. Pass the feed's payload, or deploy a feed with `{self._deploy_command} --input`."
             )
 
-    async def update_if_due(self, proof: StreamProof) -> bool:
-        """Submit this value if an update is due, and return True if the feed was updated.
+    async def update_if_due(self, proof: StreamProof) -> StreamProof | None:
+        """Submit the values whose update is due. Return the proof of the submitted values, or None if there are none.
 
         A failed update is not retried, because the next value gives another opportunity. Raises ChainError if this
         is a single run, and ConfigError if the feed can never accept this stream's values.
         """
-        new = decode_price(proof.signed)
-        if not self.rule.is_update_due(new, self._latest_answer):
-            return False
+        new, sent = prices_in(proof), list[StreamProof]()
+        if not self.rule.due_keys(new, self._stored):
+            return None
         try:
             # Read the feed again, because another account may have updated it.
-            self._latest_answer = (await read_feed(self.payer.chain, self.feed)).latest
-            if not self.rule.is_update_due(new, self._latest_answer):
-                return False
-            await self.payer.send(build_update_call(self.feed, proof), "Updating the feed")
+            found = await read_prices(self.payer.chain, self.feed, new)
+            self._stored |= found.stored
+            due = self.rule.due_keys(new, self._stored)
+            allowed = [id for id in due if id not in found.out_of_bounds]
+            while allowed:
+                sent.append(await self._send(proof, allowed))
+                allowed = allowed[len(prices_in(sent[-1])) :]
+            if skipped := ", ".join(self.keys[id] for id in due if id in found.out_of_bounds):
+                raise ChainError(
+                    Reason.CONSUMER_FAILED, f"The feed's bounds do not allow the value of {skipped}."
+                )
+            self._last_error = ""
         except ChainError as error:
             if isinstance(error, RevertedError) and error.error_name == "OtherStream":
                 raise invalid_config_error(
                     f"The feed {self.feed} is for another workflow, creator, phase or operator set. See its stream "
-                    "with `hourglass consumer`, or deploy a feed with `hourglass deploy stream-feed`."
+                    f"with `hourglass consumer`, or deploy a feed with `{self._deploy_command}`."
                 ) from error
             if self.is_single_run:
                 raise
             if (message := str(error)) != self._last_error:
-                print_note(f"Could not update the feed with the price of {new.time}: {message}")
+                print_note(f"Could not update the feed with the price of {proof.signed.time}: {message}")
             self._last_error = message
-            return False
-        self._latest_answer, self._last_error = new, ""
-        return True
+        return replace(proof, keyed=tuple(one for part in sent for one in part.keyed)) if sent else None
+
+    async def _send(self, proof: StreamProof, ids: list[bytes]) -> StreamProof:
+        """Submit as many of the IDs as fit in one transaction, and return their proof."""
+        if self.keys:
+            proof, _ = await fit_update(
+                self.payer.chain, self.payer.address, self.feed, proof, ids, MAX_UPDATE_GAS
+            )
+        await self.payer.send(build_update_call(self.feed, proof), "Updating the feed")
+        self._stored |= prices_in(proof)
+        return proof

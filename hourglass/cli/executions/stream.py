@@ -62,7 +62,8 @@ async def stream(
         str | None,
         typer.Option(
             metavar="ADDRESS",
-            help="Push values to this StreamFeed, paying the gas. Only the submitted values are printed.",
+            help="Push values to this feed, paying the gas. A keyed stream needs --key. "
+            "Only the submitted values are printed.",
         ),
     ] = None,
     on_chain: Annotated[
@@ -102,15 +103,20 @@ async def stream(
     keys = chosen_keys(registered.definition.phases[index], key or None)
     updates = None
     if feed is not None:
-        if keyed_plan_of(registered.definition.phases[index]) is not None:
-            raise invalid_config_error("--feed updates a feed of one value, but this stream is keyed.")
+        if keyed_plan_of(registered.definition.phases[index]) is not None and keys is None:
+            raise invalid_config_error("Choose the keys to push with --key, because each costs gas.")
         try:
             moved = parse_threshold(deviation, "--deviation")
         except DefinitionError as error:
             raise invalid_config_error(error.detail) from error
         rule = UpdateRule(moved, parse_duration_option(heartbeat, "--heartbeat"))
         updates = FeedUpdater(
-            await context.payer(on_chain), parse_address_argument(feed), rule, parse_payload(payload), once
+            await context.payer(on_chain),
+            parse_address_argument(feed),
+            rule,
+            parse_payload(payload),
+            once,
+            keys or {},
         )
         await updates.check()
 
@@ -121,8 +127,10 @@ async def stream(
         )
         async with aclosing(proofs) as proven:
             async for proof in proven:
-                if updates is None or await updates.update_if_due(proof):
+                if updates is None:
                     _print_value(proof, keys, output)
+                elif (sent := await updates.update_if_due(proof)) is not None:
+                    _print_value(sent, keys and {one.id: keys[one.id] for one in sent.keyed}, output)
                 if once:
                     return
 

@@ -3,14 +3,14 @@
 from collections.abc import AsyncIterator
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
 from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.errors import ChainError, RevertedError
+from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.guards import read_optional
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
-from hourglass.reasons import Reason
-from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address, PhaseIndex
+from hourglass.workflow.series import keyed_plan_of
 
 
 async def review_feed_kinds(
@@ -41,23 +41,27 @@ async def _review(
     chain: EvmChain, definition: WorkflowDefinition, contracts: dict[PhaseIndex, Address]
 ) -> AsyncIterator[Finding]:
     for phase, address in contracts.items():
-        is_stream = definition.phases[phase].is_stream
-        if not await chain.has_code(address) or is_stream == await _is_stream_feed(chain, address):
-            continue
-        problem = (
-            "is not a stream feed, so it never receives this stream's values. Use `hourglass deploy stream-feed`."
-            if is_stream
-            else "is a stream feed, but this phase is not a stream. Use `hourglass deploy price-feed`."
+        if await chain.has_code(address) and (
+            problem := await _mismatch(chain, definition.phases[phase], address)
+        ):
+            yield Finding(
+                Severity.WARNING, "wrong_feed", f"{address} on chain {chain.chain_id} {problem}", phase
+            )
+
+
+async def _mismatch(chain: EvmChain, phase: PhaseDefinition, address: Address) -> str:
+    """Explain why the contract cannot take the phase's values, or return ""."""
+    # Every stream feed has this view, and no result consumer needs it.
+    is_feed = await read_optional(chain, "StreamFeed", address, "tableOverlap") is not None
+    if not phase.is_stream:
+        return (
+            "is a stream feed, but this phase is not a stream. Use `hourglass deploy price-feed`."
+            if is_feed
+            else ""
         )
-        yield Finding(Severity.WARNING, "wrong_feed", f"{address} on chain {chain.chain_id} {problem}", phase)
-
-
-async def _is_stream_feed(chain: EvmChain, address: Address) -> bool:
-    """Probe a view that every stream feed has and no result consumer needs."""
-    try:
-        await chain.view(load_contract("StreamFeed"), address, "tableOverlap")
-    except ChainError as error:
-        if isinstance(error, RevertedError) or error.reason is Reason.CONTRACT_MISSING:
-            return False
-        raise
-    return True
+    is_keyed = keyed_plan_of(phase) is not None
+    if is_feed and is_keyed == (await read_optional(chain, "KeyedFeed", address, "interval") is not None):
+        return ""
+    kind = "keyed" if is_keyed else "stream"
+    actual = "is a keyed feed" if is_feed and not is_keyed else f"is not a {kind} feed"
+    return f"{actual}, so it never receives this stream's values. Use `hourglass deploy {kind}-feed`."

@@ -12,6 +12,8 @@ from hourglass.workflow.identifiers import Address
 
 COST_MARGIN_PERCENT = 25
 """The reserve that a deposit needs on top of a call's estimated cost, for a rising base fee and L1 data fees."""
+FORWARDING_GAS = 90_000
+"""An allowance for the gas that `GasDeposits` adds to a forwarded call."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +44,14 @@ class Offer:
     """The rest of the sponsor's interval between paid calls."""
     max_gas: int = 0
     """The most gas that the deposit and the remaining daily limit cover at the current gas price."""
+    max_call_gas: int = 0
+    """The most gas that the sponsor pays for one call to this contract."""
+
+    def fitting_gas(self, limit: int) -> int:
+        """Lower a call's gas limit to what this offer pays for, if it pays at all."""
+        if self.refusal or self.wait_s or not self.max_call_gas:
+            return limit
+        return min(limit, min(self.max_gas, self.max_call_gas) - FORWARDING_GAS)
 
 
 def evaluate_terms(
@@ -57,7 +67,7 @@ def evaluate_terms(
         cap = account.max_gas_price / 10**9
         return Offer(f"Gas costs {price / 10**9:g} gwei, above the gas deposit's cap of {cap:g} gwei.")
     max_gas = account.available * 100 // (max(price, 1) * (100 + COST_MARGIN_PERCENT))
-    return Offer("", max(0, target.paid_at + target.interval_s - now), max_gas)
+    return Offer("", max(0, target.paid_at + target.interval_s - now), max_gas, target.max_gas)
 
 
 @dataclass(frozen=True, slots=True)

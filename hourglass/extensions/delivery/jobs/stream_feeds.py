@@ -1,14 +1,15 @@
 """The aggregator job that pushes stream values to the feeds in a phase's `deliver_to`. Each chain has its own job.
 
 An update is due when the value has deviated enough or the feed's value is too old. The current leader then reads the
-feed again and calls `StreamFeed.update`.
+feed again and calls its `update`. In a keyed stream the rule applies to each chosen key, and one transaction carries as
+many due keys as fit in the gas limit.
 
 A single stream can cause an update in every block for days. A node therefore sends an update only if the creator's gas
 deposit reimburses it, or if the node's `feeds_of` allowlist has the creator.
 """
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -18,6 +19,7 @@ from aggregator.leader_rotation import FEED_RETRY_POLICY, RetryState, WorkState
 from aggregator.session_driver import SendCall
 from aggregator.streams import MAX_STREAMS, ProvenStreamValue, StreamKey
 from aggregator.work.base import Work
+from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.chain.port import Chain
 from hourglass.chain.watcher import HeadAdvanced
@@ -26,16 +28,23 @@ from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
 from hourglass.extensions.delivery.contracts.reimbursement import Offer, ReimbursedFeedUpdate, Reimbursements
 from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet
-from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_feed
+from hourglass.extensions.delivery.contracts.stream_feed import (
+    build_update_call,
+    fit_update,
+    prices_in,
+    read_prices,
+)
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.feed_updates import TimedPrice, decode_price
+from hourglass.workflow.feed_updates import NO_PRICE, TimedPrice
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.streams import StreamFormat
 
 FEED_REFRESH_INTERVAL_S = 60.0
 """Interval at which a feed is read again, because another account or a reorg may have changed its value."""
 MAX_VALUE_AGE_S = 60.0
 """Maximum age, in seconds, of a certified value that the job still sends. Feed contracts reject old values."""
+MAX_NAMED_KEYS = 5
 STATES = ("up to date", "due", "failing", "declined")
 
 log = structlog.get_logger(__name__)
@@ -57,8 +66,10 @@ class TrackedFeed:
     the timer after which a backup aggregator takes over.
     """
     consumer: Consumer | None = None
-    on_chain_answer: TimedPrice | None = None
-    """The value that was last read from the feed contract. None if this node does not update this feed."""
+    stored: Mapping[bytes, TimedPrice] | None = None
+    """The prices that were last read from the feed contract. None if this node does not update this feed."""
+    out_of_bounds: frozenset[bytes] = frozenset()
+    """The keys whose prices the feed's bounds did not allow when it was last read."""
     read_at: float = float("-inf")
     offer: Offer = field(default_factory=lambda: Offer("The gas deposit has not been read."))
     """The terms of the creator's gas deposit when the feed was last read."""
@@ -66,21 +77,48 @@ class TrackedFeed:
     """The earliest time of the next attempt, if this node has to wait for the gas deposit to pay."""
 
     @property
+    def proof(self) -> StreamProof:
+        """The latest value's proof. For a keyed stream, it covers the chosen keys that the tick has."""
+        proof, rule = self.value.proof, self.value.rule
+        return (
+            proof if proof.tree is None or rule is None else proof.with_keys(rule.select(proof.tree.keys.ids))
+        )
+
+    def due_keys(self, known: Mapping[bytes, TimedPrice] | None) -> list[bytes]:
+        """Return the IDs to update in a feed that holds `known`, the oldest first."""
+        rule = self.value.rule
+        return [] if rule is None or known is None else rule.due_keys(prices_in(self.proof), known)
+
+    @property
     def needs_update(self) -> bool:
         """True if the feed should be updated with the stream's latest value, according to the feed's update rule."""
-        rule, known = self.value.rule, self.on_chain_answer
-        return (
-            rule is not None
-            and known is not None
-            and rule.is_update_due(decode_price(self.value.proof.signed), known)
-        )
+        return bool(self.due_keys(self.stored))
+
+    @property
+    def key_problem(self) -> str:
+        """A description of the chosen keys that cannot be updated, or ""."""
+        tree, rule = self.value.proof.tree, self.value.rule
+        if tree is None or rule is None or self.stored is None:
+            return ""
+        keys = tree.keys
+        if skipped := [
+            keys.names[keys.positions[id]] for id in self.due_keys(self.stored) if id in self.out_of_bounds
+        ]:
+            more = ", …" if len(skipped) > MAX_NAMED_KEYS else ""
+            return f"The feed's bounds do not allow the latest value of {', '.join(skipped[:MAX_NAMED_KEYS])}{more}."
+        if (missing := len(rule.keys) - len(rule.select(keys.ids))) > 0:
+            return (
+                f"The latest tick lacks {missing} of the {len(rule.keys)} keys in `deliver_when`. Compare them with "
+                "the output of `hourglass stream`."
+            )
+        return ""
 
     @property
     def state(self) -> str:
         """The feed's state for status reports and metrics: one of `STATES`."""
         if self.progress.state is WorkState.DECLINED:
             return "declined"
-        if self.progress.error:
+        if self.progress.error or self.key_problem:
             return "failing"
         return "due" if self.needs_update else "up to date"
 
@@ -103,7 +141,8 @@ class StreamFeedWork(Work[TrackedFeed]):
 
     def on_value_certified(self, key: StreamKey, value: ProvenStreamValue) -> None:
         """Record a stream's new certified value, and wake the job if an update may be due."""
-        if value.rule is None:
+        # A keyed value has no tree if the tick's proposal never reached this node.
+        if value.rule is None or (value.proof.signed.format is StreamFormat.KEYED and not value.is_keyed):
             return
         now = self.now
         # Reinsert the entry, so that the cache evicts the stream that has been idle the longest.
@@ -147,26 +186,37 @@ class StreamFeedWork(Work[TrackedFeed]):
 
     async def process_item(self, tracked: TrackedFeed) -> None:
         """Read the feed, and send the latest value if the feed still needs an update."""
-        before = tracked.on_chain_answer
+        before, is_partial = tracked.stored, False
         declined = await self._refresh_feed(tracked)
-        # If the feed has changed, another aggregator is active. Leave the update to it unless this node is the leader.
-        should_update = tracked.on_chain_answer == before or not self.turns.predecessors(
-            ExecutionId(tracked.key[0]), tracked.key[1]
-        )
+        due = [id for id in tracked.due_keys(tracked.stored) if id not in tracked.out_of_bounds]
         if (
             tracked.consumer is not None
-            and tracked.needs_update
-            and should_update
+            and due
+            and self._should_update(tracked, before)
             and self.now >= tracked.paid_from
             and not self.stopping.is_set()
         ):
-            declined = await self._send_feed_update(tracked, tracked.consumer)
-        tracked.is_due = False
+            declined, is_partial = await self._send_feed_update(tracked, tracked.consumer, due)
+        # The keys that did not fit follow at once, because the next tick may be far off.
+        tracked.is_due = is_partial
         if declined and declined != tracked.progress.error:
             log.warning("a feed is not updated", detail=declined, **self.log_fields(tracked))
         tracked.progress.reset(self.now)
         if declined:
             tracked.progress.mark_terminal(WorkState.DECLINED, declined)
+
+    def _should_update(self, tracked: TrackedFeed, before: Mapping[bytes, TimedPrice] | None) -> bool:
+        """Return True if this node is the leader, or if no other aggregator has updated the feed since `before`.
+
+        Every aggregator starts with the oldest due key. Changes of other keys may come from readers, so they must not
+        keep a backup from taking over.
+        """
+        if not self.turns.predecessors(ExecutionId(tracked.key[0]), tracked.key[1]):
+            return True
+        oldest = next((id for id in tracked.due_keys(before) if id not in tracked.out_of_bounds), None)
+        if oldest is None or before is None or tracked.stored is None:
+            return False
+        return tracked.stored.get(oldest, NO_PRICE) == before.get(oldest, NO_PRICE)
 
     async def _refresh_feed(self, tracked: TrackedFeed) -> str:
         """Read the feed's current state from the chain.
@@ -181,39 +231,46 @@ class StreamFeedWork(Work[TrackedFeed]):
                 tracked.paid_from = self.now + tracked.offer.wait_s
                 declined = _unpaid_text(tracked, tracked.offer.refusal)
         if tracked.consumer is not None and not declined:
-            found = await read_feed(self.chain, tracked.consumer.account)
+            found = await read_prices(self.chain, tracked.consumer.account, prices_in(tracked.proof))
             if found.payload_hash == payload_hash:
-                known = found.latest
+                known, tracked.out_of_bounds = found.stored, found.out_of_bounds
             else:
                 declined = "The feed accepts only values from executions with a different payload."
-        tracked.on_chain_answer, tracked.read_at = known, self.now
+        tracked.stored, tracked.read_at = known, self.now
         return declined
 
-    async def _send_feed_update(self, tracked: TrackedFeed, feed: Consumer) -> str:
-        """Send the latest value. Return the reason why nobody would pay for it, or "" once it is mined."""
-        proof, certificate_gas = tracked.value.proof, tracked.value.certificate_gas
-        call = build_update_call(feed.account, proof)
-        gas = await self.chain.estimate_gas(call, self.sender)
+    async def _send_feed_update(
+        self, tracked: TrackedFeed, feed: Consumer, due: list[bytes]
+    ) -> tuple[str, bool]:
+        """Send the latest values of as many due keys as fit in one transaction.
+
+        Returns the reason why nobody would pay for it, or "" once it is mined, and whether further keys are waiting.
+        """
         # Certificate gas is allowed on top of `gas_limit`, because the creator cannot predict the number of
         # non-signers.
-        if gas > feed.gas_limit + certificate_gas:
+        certificate_gas = tracked.value.certificate_gas
+        limit, is_allowlisted = feed.gas_limit + certificate_gas, tracked.value.creator in self.creators
+        wanted = limit if is_allowlisted else tracked.offer.fitting_gas(limit)
+        proof, gas = await fit_update(self.chain, self.sender, feed.account, tracked.proof, due, wanted)
+        call = build_update_call(feed.account, proof)
+        if gas > limit:
             detail = (
                 f"An update takes {gas:,} gas. The feed's `gas_limit` is {feed.gas_limit:,}, and its certificate may "
                 f"take {certificate_gas:,} more. Raise `gas_limit` and register the workflow again."
             )
             raise ChainError(Reason.CONSUMER_FAILED, detail)
-        is_allowlisted = tracked.value.creator in self.creators
         paid = build_call("updateFeed", tracked.value.creator, feed.account, proof.encode())
         if not (refusal := await self.reimbursements.refusal(tracked.offer, paid)):
             call = ReimbursedFeedUpdate(paid.to, paid.data, is_allowlisted=is_allowlisted)
         elif not is_allowlisted:
             # Retry soon, because the cause may only be that another relayer was faster.
             tracked.paid_from = self.now + FEED_RETRY_POLICY.initial_backoff_s
-            return _unpaid_text(tracked, refusal)
+            return _unpaid_text(tracked, refusal), False
         receipt = await self.send(call)
-        tracked.on_chain_answer = decode_price(proof.signed)
-        log.info("updated a feed", gas_used=receipt.gas_used, **self.log_fields(tracked))
-        return ""
+        sent = prices_in(proof)
+        tracked.stored = {**(tracked.stored or {}), **sent}
+        log.info("updated a feed", gas_used=receipt.gas_used, values=len(sent), **self.log_fields(tracked))
+        return "", len(sent) < len(due)
 
     def log_fields(self, tracked: TrackedFeed) -> dict[str, object]:
         """Return the log fields that identify the feed."""
@@ -235,7 +292,7 @@ class StreamFeedWork(Work[TrackedFeed]):
                 "chain_id": self.chain.chain_id,
                 "feed": str(tracked.consumer.account),
                 "state": tracked.state,
-                "error": tracked.progress.error,
+                "error": tracked.progress.error or tracked.key_problem,
             }
             for tracked in self.feeds.values()
             if tracked.consumer is not None and tracked.value.execution_id == execution_id

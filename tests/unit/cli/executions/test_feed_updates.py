@@ -6,11 +6,13 @@ from typing import Any, cast
 import pytest
 from stream_feeds import FeedChain
 
+from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.cli.executions.feed_updates import FeedUpdater
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.feed_updates import TimedPrice, UpdateRule
 from hourglass.workflow.identifiers import Address, BasisPoints
+from hourglass.workflow.streams import StreamValue
 
 RULE = UpdateRule(BasisPoints(50), 3_600)
 FEED = Address(b"\x01" * 20)
@@ -39,9 +41,7 @@ def test_the_first_price_is_always_due_and_an_equal_one_never_has_moved() -> Non
 
 
 def proof(price: int, time: int) -> Any:
-    return SimpleNamespace(
-        signed=SimpleNamespace(value=price.to_bytes(32, "big", signed=True), time=time), encode=lambda: b""
-    )
+    return StreamProof(1, 1, FEED, 1, 1, 0, StreamValue(time, 1, price.to_bytes(32, "big", signed=True)), b"")
 
 
 async def test_nobody_pays_for_what_somebody_else_has_brought(capsys: pytest.CaptureFixture[str]) -> None:

@@ -272,7 +272,7 @@ def test_each_term_of_a_deposit_can_refuse_a_call(changes: Any, words: str) -> N
         GasAccount(1_375, 1_375, 1_375, 11),
         (GasTarget(9, 60, 100), STRANGER, FeeQuote(10, 1), 150),
     )
-    assert evaluate_terms(account, *rest) == Offer("", wait_s=10, max_gas=100)
+    assert evaluate_terms(account, *rest) == Offer("", wait_s=10, max_gas=100, max_call_gas=9)
     assert words in evaluate_terms(replace(account, **changes), *rest).refusal
 
 

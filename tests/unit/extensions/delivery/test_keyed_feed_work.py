@@ -1,0 +1,236 @@
+"""Aggregators push the chosen keys of a keyed stream: each by its own rule, and several per transaction."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+import samples
+from eth_abi import encode
+
+from aggregator.leader_rotation import LeaderRotation
+from aggregator.streams import ProvenStreamValue
+from hourglass import Consumer, Context, Workflow, key_id, moved_by
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.chain.codec import load_contract
+from hourglass.common.keccak import keccak
+from hourglass.errors import DefinitionError
+from hourglass.extensions.delivery.contracts.reimbursement import FORWARDING_GAS, Offer
+from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.aggregator_order import submission_order
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.keyed.tree import KeyedTree
+from hourglass.workflow.release import with_release
+from hourglass.workflow.series import decode_continuous_metadata
+from hourglass.workflow.streams import StreamFormat, StreamValue
+
+CREATOR, FEED = Address(b"\1" * 20), Address(b"\3" * 20)
+STREAM = (b"\x0f" * 32, 0, keccak(b""))
+ORDER = submission_order([one.address for one in samples.AGGREGATORS], *STREAM[:2])
+NAMES = {key_id(name): name for name in "abcdefgz"}
+RULE = moved_by("1%", or_older_than="100s", keys=list("abcdefg"))
+CALM = dict.fromkeys(NAMES.values(), 1_000)
+BASE_GAS, KEY_GAS, HIGHEST_PRICE = 200_000, 100_000, 10**6
+
+
+def proof_in(call: Any) -> StreamProof:
+    return StreamProof.decode(
+        load_contract("KeyedFeed" if call.to == FEED else "GasDeposits").decode_call(call.data)[1][-1]
+    )
+
+
+@dataclass
+class Scene:
+    """Two aggregators, and a feed in whose default gas limit three keys fit."""
+
+    chain_id: int = 1
+    terms: Offer = field(default_factory=lambda: Offer("", 0, 10**9, 10**9))
+    stored: dict[str, tuple[int, int]] = field(default_factory=dict)
+    updates: list[tuple[int, str]] = field(default_factory=list)
+    """The sender's turn and the keys of each transaction."""
+    second: int = 0
+
+    def __post_init__(self) -> None:
+        self.works = [self._work(turn) for turn in range(2)]
+
+    async def head(self) -> None:
+        return None
+
+    async def offer(self, *_: object) -> Offer:
+        return self.terms
+
+    async def refusal(self, *_: object) -> str:
+        return ""
+
+    async def estimate_gas(self, call: Any, _sender: Address) -> int:
+        return BASE_GAS + KEY_GAS * len(proof_in(call).keyed)
+
+    async def call_at_block(self, _feed: Address, data: bytes, _block: None) -> bytes:
+        view, arguments = load_contract("KeyedFeed").decode_call(data)
+        if view == "stored":
+            known = (self.stored.get(NAMES[id], (0, 0)) for id in arguments[0])
+            return encode(
+                ["(int64,uint64,uint32,int64,uint32)[]"], [[(price, 0, time, 0, 0) for price, time in known]]
+            )
+        if view == "withinBounds":
+            return encode(["bool[]"], [[price <= HIGHEST_PRICE for price in arguments[1]]])
+        return keccak(b"")
+
+    def _work(self, turn: int) -> StreamFeedWork:
+        async def consumer_of(*_: object) -> Consumer:
+            return Consumer(FEED)
+
+        async def send(call: Any) -> Any:
+            proof = proof_in(call)
+            assert all(one.root == proof.signed.value for one in proof.keyed)
+            self.stored |= {NAMES[one.id]: (one.value, proof.signed.time) for one in proof.keyed}
+            self.updates.append((turn, "".join(sorted(NAMES[one.id] for one in proof.keyed))))
+            return SimpleNamespace(gas_used=0)
+
+        fake = cast("Any", self)
+        return StreamFeedWork(
+            turns=LeaderRotation(ORDER[turn], allowlist=ORDER),
+            chain=fake,
+            consumer_of=consumer_of,
+            send=send,
+            sender=ORDER[turn],
+            creators=frozenset(),
+            reimbursements=fake,
+        )
+
+    async def stream(self, values: dict[str, int], ticks: int = 1, interval_s: int = 1) -> None:
+        tree = KeyedTree.from_mapping({key: (value, 0) for key, value in values.items()})
+        for _ in range(ticks):
+            self.second += interval_s
+            signed = StreamValue(self.second, self.second, tree.root, bytes(32), StreamFormat.KEYED)
+            proof = StreamProof(1, 1, CREATOR, 1, self.second, 0, signed, b"", tree=tree)
+            for work in self.works:
+                work.on_value_certified(
+                    STREAM, ProvenStreamValue(samples.EXECUTION, "p", proof, CREATOR, 1, RULE)
+                )
+            await asyncio.sleep(interval_s)
+
+    async def settle(self) -> None:
+        await self.stream(CALM, 20)
+        self.updates.clear()
+
+    def play(self, story: Callable[[], Awaitable[None]]) -> dict[str, Any]:
+        """Return the leader's final status."""
+
+        async def run() -> None:
+            async with asyncio.TaskGroup() as group:
+                tasks = [group.create_task(work.run(group)) for work in self.works]
+                await story()
+                for task in tasks:
+                    task.cancel()
+
+        run_simulated(run, 0)
+        return self.works[0].status(samples.EXECUTION)[0]
+
+
+@pytest.mark.parametrize(
+    ("deposit_gas", "sizes"), [(10**9, [3, 3, 1]), (FORWARDING_GAS + BASE_GAS + 2 * KEY_GAS, [2, 2, 2, 1])]
+)
+def test_one_tick_is_split_to_fit_the_gas_limit_and_the_deposit(deposit_gas: int, sizes: list[int]) -> None:
+    scene = Scene(terms=Offer("", 0, 10**9, deposit_gas))
+    assert scene.play(lambda: scene.stream(CALM, interval_s=50))["state"] == "up to date"
+    assert [(turn, len(keys)) for turn, keys in scene.updates] == [(0, size) for size in sizes]
+    assert sorted(scene.stored) == list("abcdefg")
+
+
+def test_each_key_has_its_own_deviation_and_heartbeat() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.settle()
+        await scene.stream(CALM | {"a": 1_010, "b": 1_009, "z": 5_000}, 95)
+
+    scene.play(story)
+    assert scene.updates[0] == (0, "a")
+    assert sorted("".join(keys for _, keys in scene.updates[1:])) == list("bcdefg")
+
+
+def test_busy_keys_share_the_transactions_and_the_backup_pays_nothing() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        for step in range(30):
+            await scene.stream(dict.fromkeys(CALM, 1_000 + 100 * step))
+
+    scene.play(story)
+    assert {turn for turn, _ in scene.updates} == {0}
+    assert min(scene.stored[key][1] for key in "abcdefg") >= scene.second - 5
+
+
+def test_the_backup_takes_over_although_readers_update_another_key() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.settle()
+        del scene.works[0]
+        for _ in range(20):
+            scene.stored["a"] = 1_000, scene.second
+            await scene.stream(CALM | {"b": 2_000})
+
+    scene.play(story)
+    assert scene.updates == [(1, "b")]
+
+
+@pytest.mark.parametrize(
+    ("values", "words"),
+    [
+        (CALM | {"a": HIGHEST_PRICE + 1}, "do not allow the latest value of a."),
+        (dict.fromkeys("bcdefg", 1000), "lacks 1 of the 7 keys"),
+    ],
+)
+def test_a_key_that_cannot_be_updated_is_reported_and_holds_up_no_other(
+    values: dict[str, int], words: str
+) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.settle()
+        await scene.stream(values | {"b": 2_000}, 20)
+
+    status = scene.play(story)
+    assert scene.updates == [(0, "b")]
+    assert status["state"] == "failing"
+    assert words in status["error"]
+
+
+def define(returns: Any, **options: Any) -> Workflow:
+    async def prices(ctx: Context) -> Any: ...
+
+    prices.__annotations__["return"] = returns
+    workflow = Workflow("perps")
+    workflow.continuous(
+        operator_set=1, threshold="67%", timeout="1h", interval="1s", keep="latest", **options
+    )(prices)
+    return workflow
+
+
+def test_the_longest_rule_fits_in_the_metadata_of_a_release() -> None:
+    rule = moved_by("100%", or_older_than="7d", keys=[f"0x{number:02x}{'0' * 62}" for number in range(100)])
+    definition = define(dict[str, int], deliver_when=rule, max_keys=2_000).compile()
+    plan = decode_continuous_metadata(with_release(definition, bytes(32)).phases[0].metadata)
+    assert (plan.deliver_when, plan.max_keys, len(rule.keys)) == (rule, 2_000, 100)
+    assert plan.reducer.startswith("stake_weighted_median")
+
+
+@pytest.mark.parametrize(
+    ("returns", "keys", "words"),
+    [
+        (dict[str, int], None, "choose the keys"),
+        (int, ["a"], "`keys` is for streams"),
+        (dict[str, int], "BTC/USD", "must be a list"),
+        (dict[str, int], [1], "must hold strings"),
+        (dict[str, int], [], "1 to 100 keys"),
+        (dict[str, int], ["a,b"], "comma"),
+    ],
+)
+def test_a_rule_that_does_not_fit_its_stream_is_refused(returns: Any, keys: Any, words: str) -> None:
+    with pytest.raises(DefinitionError, match=words):
+        define(returns, deliver_when=moved_by("1%", or_older_than="1h", keys=keys))
