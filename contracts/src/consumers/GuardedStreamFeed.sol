@@ -70,6 +70,12 @@ contract GuardedStreamFeed is GuardedStream, LatestRound {
         return Price(int64(answer), 0, -int32(uint32(decimals)), _capped(time));
     }
 
+    /// @notice Returns the latest price. Reverts with StalePrice if it is older than `staleAfter`, or than `maxAge` if
+    /// the feed has no such limit.
+    function getPrice(bytes32 id) external view returns (Price memory) {
+        return getPriceNoOlderThan(id, staleAfter == 0 ? maxAge : staleAfter);
+    }
+
     function _update(bytes calldata encoded, uint64 resumedAt) internal override {
         (StreamProofs.Proof memory proof, bytes32 definitionHash) = abi.decode(encoded, (StreamProofs.Proof, bytes32));
         if (proof.time <= _time) return;

@@ -32,6 +32,7 @@ contract GuardedStreamFeedTest is Trusting {
             vm.assertTrue(round == START + 5 && answer == 100 && updatedAt == START, "Chainlink");
             IPythPrices.Price memory price = feed.getPriceNoOlderThan(ID, 0);
             vm.assertTrue(price.price == 100 && price.expo == -8 && price.publishTime == START, "Pyth");
+            vm.assertTrue(feed.getPrice(ID).price == 100, "Pyth's default age");
             vm.expectRevert(IPythPrices.PriceFeedNotFound.selector);
             feed.getPriceUnsafe("another");
             useEcdsa();

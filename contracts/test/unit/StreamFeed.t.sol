@@ -246,6 +246,22 @@ contract StreamFeedTest is Streamed {
         return StreamFeed(deployed("StreamFeedWithLimits", arguments));
     }
 
+    function test_pythsConditionalUpdateAndDefaultAge() external {
+        StreamFeedWithLimits limited = StreamFeedWithLimits(address(_feedWith(1, 1 days)));
+        (bytes[] memory proofs, bytes32[] memory ids, uint64[] memory times) =
+            (new bytes[](1), new bytes32[](1), new uint64[](1));
+        (proofs[0], ids[0], times[0]) = (signedBy(EVERYBODY, valueAt(_now(), 7)), ID, _now());
+        limited.updatePriceFeedsIfNecessary(proofs, ids, times);
+        vm.assertTrue(limited.getPrice(ID).price == 7, "price");
+        vm.expectRevert(StreamFeedWithLimits.NoFreshUpdate.selector);
+        limited.updatePriceFeedsIfNecessary(proofs, ids, times);
+        vm.expectRevert(StreamFeedWithLimits.InvalidArgument.selector);
+        limited.updatePriceFeedsIfNecessary(proofs, ids, new uint64[](0));
+        vm.warp(block.timestamp + MAX_AGE + 1);
+        vm.expectRevert(bytes4(keccak256("StalePrice()")));
+        limited.getPrice(ID);
+    }
+
     function test_updateSignedByOneWeiOfStakeReverts() external {
         (source.operatorSet, source.isEcdsa) = (keyed, true);
         source.verifier = ICertificateVerifier(address(ecdsaTable));
