@@ -123,7 +123,7 @@ async def test_chosen_keys_reach_two_chains_through_an_upgrade_and_a_stop(tmp_pa
 
         assert "with --key" in await drill.refusal("stream", "oracle", "--feed", drill.feeds[0])
         by_hand = "--feed", drill.feeds[1], "--key", "K1", "--key", "K12", "--once", *drill.chain_options[1]
-        assert list((await drill.ask("stream", "oracle", *by_hand))["values"]) == ["K12"]
+        assert list((await drill.in_project("stream", "oracle", *by_hand))["values"]) == ["K12"]
 
         unmoved = await values(drill, 0, "K0")
         write(drill, 110, 1_000)
