@@ -85,7 +85,8 @@ abstract contract BoundedPrices {
         if (!_hasValidSign(price)) return false;
         if (maxChange == 0 || latest == 0) return true;
         uint32 periods = (uint32(block.timestamp) - window.openedAt) / changePeriod;
-        return periods == 0 ? _isWithin(window.anchor, price, window.periods) : _isWithin(latest, price, periods);
+        if (periods == 0) return price == latest || _isWithin(window.anchor, price, 1);
+        return _isWithin(latest, price, periods);
     }
 
     function _hasValidSign(int256 price) internal view returns (bool) {
