@@ -48,6 +48,7 @@ READY = {
 }
 REPEATED: dict[str, Callable[[str], object]] = {
     "hourglass avs join": lambda said: re.findall(r"Waiting for ([\w ]+):", said) == ["bus credentials"],
+    "hourglass release publish $SIGN": lambda said: "ticker version 1" in said,
     "hourglass consumer": lambda said: re.search(r"5,?001\.00|500,?100", said),
     "hourglass fees ticks": lambda said: said.count("0x") >= len(OPERATORS),
 }
