@@ -24,9 +24,10 @@ dev: .setup/run .setup/chain ## Keep a local network running
 
 test: ## Run the standard test suite, excluding tests that need Docker
 	+@$(MAKE) --no-print-directory -j 4 ready
+	cd clients/typescript && npm test --silent
 	$(BIN)/pytest -n $(WORKERS) --dist worksteal -m "not containers and not soak" $(PYTEST)
 
-ready: .setup/dev .setup/chain .setup/helm compiled
+ready: .setup/dev .setup/chain .setup/helm .setup/typescript compiled
 
 compiled: .setup/contracts
 	@echo "Compiling the contracts: this takes one to six minutes if they have changed"
@@ -35,7 +36,7 @@ compiled: .setup/contracts
 test-containers: .setup/dev .setup/chain ## Run the tests that need a Docker engine, installing and starting one if need be
 	PYTHONPATH=tests $(BIN)/python -m containers $(PYTEST)
 
-lint: .setup/dev .setup/contracts ## Check style, types and the import rules
+lint: .setup/dev .setup/contracts .setup/typescript ## Check style, types and the import rules
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy hourglass agent aggregator messages examples
@@ -44,6 +45,7 @@ lint: .setup/dev .setup/contracts ## Check style, types and the import rules
 	$(BIN)/lint-imports
 	$(BIN)/codespell
 	cd contracts && node_modules/.bin/forge fmt --check
+	cd clients/typescript && npm run --silent lint
 
 images: ## Build the container images (works without registry access)
 	deploy/build-images
@@ -102,7 +104,7 @@ lock: ## Regenerate the dependency lock files
 	$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-find-links --no-emit-trusted-host -o requirements/install.txt requirements/install.in
 
 clean: ## Remove the installed tools and environments
-	rm -rf .venv .setup site docs/assets/mermaid.js node_modules deploy/helm/node_modules contracts/node_modules contracts/out contracts/cache
+	rm -rf .venv .setup site docs/assets/mermaid.js node_modules deploy/helm/node_modules clients/typescript/{node_modules,build,dist} contracts/node_modules contracts/out contracts/cache
 
 # ── Setup: each stamp file is rebuilt only when its lock file changes ─────────────────────────────────
 
@@ -137,6 +139,12 @@ clean: ## Remove the installed tools and environments
 	@echo "Setting up: Solidity tools"
 	@mkdir -p .setup
 	@cd contracts && npm ci --loglevel=error --no-fund --no-audit > /dev/null
+	@touch $@
+
+.setup/typescript: clients/typescript/package-lock.json
+	@echo "Setting up: TypeScript tools"
+	@mkdir -p .setup
+	@cd clients/typescript && npm ci --loglevel=error --no-fund --no-audit > /dev/null
 	@touch $@
 
 # Only `make soak` needs these analysis tools.

@@ -80,6 +80,7 @@ CONTRACTS_FOR_PROJECTS = (
     "services/GuardedTreasury",
     "services/local/Coin",
     "services/local/InterestVault",
+    "services/local/PaperMarket",
     "services/local/Vault",
 )
 """The contracts that generated projects deploy. Their sources ship through the link hourglass/solidity."""

@@ -43,6 +43,7 @@ RUN python3 -m venv /opt/hourglass \
 COPY pyproject.toml README.md LICENSE ./
 COPY examples examples
 COPY contracts/src contracts/src
+COPY clients/typescript/src clients/typescript/src
 COPY hourglass hourglass
 COPY agent agent
 COPY aggregator aggregator

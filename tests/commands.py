@@ -81,13 +81,18 @@ def until(what: str, holds: Callable[[], bool]) -> None:
 
 @contextmanager
 def local_network(
-    folder: Path, *specs: str, operators: int = 5, chains: int = 1, fees: bool = False
+    folder: Path,
+    *specs: str,
+    operators: int = 5,
+    chains: int = 1,
+    fees: bool = False,
+    options: tuple[str, ...] = (),
 ) -> Iterator[Shell]:
     """`hourglass dev` in this folder, serving these workflows, until the context is left."""
     served = [part for spec in specs for part in ("--workflow", spec)]
     served += ["--operators", str(operators), "--chains", str(chains), *(["--fees"] if fees else [])]
     process = subprocess.Popen(
-        [sys.executable, "-m", "hourglass.cli", "dev", *served],
+        [sys.executable, "-m", "hourglass.cli", "dev", *served, *options],
         cwd=folder,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

@@ -16,6 +16,8 @@ SERIES_CENTS = (499_812, 500_140, 500_455, 500_120, 499_930, 501_015)
 HIGH_SERIES_CENTS = tuple(cents + 1_500 for cents in SERIES_CENTS)
 """A price series that stays above 5,000 dollars, so that the example workflow's condition holds."""
 NOISE_CENTS = 75
+SCALES = {"BTC-USD": 19.0, "SOL-USD": 0.04}
+"""The factor by which a pair's price differs from the series. Other pairs get the series itself."""
 PRICE_HOSTS = ("a.prices.example", "b.prices.example", "c.prices.example")
 """The host names for which this server responds on local networks. They use the reserved domain `.example`, so they
 never reach a real server.
@@ -33,9 +35,12 @@ async def serve_prices(
         operator = request.match_info["operator"]
         if request.host in PRICE_HOSTS:
             operator = f"{operator}@{request.host}"
+        pair = request.match_info.get("pair", "")
+        if pair in SCALES:
+            operator = f"{operator}/{pair}"
         step = last_step[operator] = last_step.get(operator, -1) + 1
         noise = Random(f"{seed}/{operator}/{step}").randint(-NOISE_CENTS, NOISE_CENTS)
-        cents = series[step % len(series)] + noise
+        cents = round((series[step % len(series)] + noise) * SCALES.get(pair, 1))
         return web.json_response(
             {"price": cents / 100, "source": "replayed series with noise, for demonstration"}
         )

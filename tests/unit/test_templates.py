@@ -35,12 +35,22 @@ def test_its_contracts_can_be_made(template: str, tmp_path: Path) -> None:
     write_project(tmp_path / "my-service", template)
     project = load_project(tmp_path / "my-service")
     contracts = project.all_contracts
-    names = "creator", "deliveries", "guard", "avs", *project.policies, *contracts
+    names = (
+        "creator",
+        "deliveries",
+        "guard",
+        "avs",
+        "state_machine",
+        "verifier",
+        *project.policies,
+        *contracts,
+    )
     network = {name: Address(bytes(20)) for name in names} | {"source_chain_id": LOCAL_CHAIN}
     named = with_project_references(project, network, LOCAL_CHAIN)
     assert all(policy_code(policy, named) for policy in project.policies.values())
     for contract, *arguments in contracts.values():
-        assert (tmp_path / "my-service" / "out" / f"{contract}.sol" / f"{contract}.json").exists()
+        artifact = tmp_path / "my-service" / "out" / f"{contract}.sol" / f"{contract}.json"
+        assert artifact.exists() or contract == "KeyedFeed"
         assert creation_code(tmp_path / "my-service", contract, arguments, named)
 
 
@@ -48,7 +58,7 @@ def test_its_contracts_can_be_made(template: str, tmp_path: Path) -> None:
 def test_its_consumer_pins_the_phase_that_delivers_to_it(template: str, tmp_path: Path) -> None:
     write_project(tmp_path / "my-service", template)
     project = load_project(tmp_path / "my-service")
-    ((_, (*_, policy, phase, _, _), *_),) = project.contracts.values()
+    _, (*_, policy, phase, _, _), *_ = next(iter(project.contracts.values()))
     definition = load_workflow(project.specs(tmp_path / "my-service")[0]).compile()
     assert list(definition.consumers) == [int(phase)]
     assert project.policies[policy.removeprefix("$")].workflow == definition.name

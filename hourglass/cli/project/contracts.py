@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from hourglass.testing.local_network import LocalNetwork
 
 POLL_S = 0.05
+HASHED_TEXT = re.compile(r"keccak\((.*)\)")
 OCTAL = re.compile(r"[+-]?0[0-9_]+")
 
 
@@ -210,6 +211,8 @@ def _convert_argument(kind: AbiType, given: Any, addresses: References) -> Any:
             raise ValueError(f"{given} is unknown; use one of {', '.join('$' + name for name in addresses)}")
         value = addresses[given[1:]]
         return str(value) if isinstance(value, Address) else value
+    if kind.name == "bytes32" and (hashed := HASHED_TEXT.fullmatch(given)):
+        return keccak(hashed[1].encode())
     if kind.name == "bool" and given.lower() in SafeLoader.bool_values:
         return SafeLoader.bool_values[given.lower()]
     if kind.name.startswith(("uint", "int")):

@@ -8,6 +8,8 @@ policies:
   Policy: {workflow: service-name, operator_sets: [1], threshold: 66.67%, delay: 2d}
   # Remove this policy if you do not use stream.py.
   StreamPolicy: {workflow: service-name-stream, operator_sets: [1], threshold: 66.67%, delay: 2d}
+  # Remove this policy, MarketFeed and Market if you do not use markets.py.
+  MarketPolicy: {workflow: service-name-markets, operator_sets: [1], threshold: 66.67%, delay: 2d}
 
 # On a real network, name a multisig for each chain ID, as in {1: "0x…"}. It becomes $owner. Locally, $owner is the creator.
 owners: {}
@@ -23,6 +25,22 @@ contracts:
     - [900, 7200, 1000, 300, false]
     - 8 # decimals
     - ETH / USD
+
+  # To trade on another chain, move these two entries to `destination_contracts`.
+  MarketFeed:
+    - KeyedFeed
+    # The stream: chain, state machine, creator, workflow, phase index, payload and operator set. Then its verifier, true if the
+    # set uses ECDSA, the threshold in basis points, and the seconds for which a replaced operator table stays valid.
+    - [$source_chain_id, $state_machine, $creator, keccak(service-name-markets), 0, $no_payload, [$avs, 1], $verifier, false, 6667, 691200]
+    - [1, 864000] # the operator table's least stake, which you must raise on a real network, and its greatest age in seconds
+    - $MarketPolicy
+    - [60, 3600, 1000, 300, false] # bounds, as for Feed
+    - 8 # decimals
+    - 1 # the stream's interval in seconds
+  Market: [PaperMarket, $MarketFeed, 30] # a trade's price is at most 30 s old
+
+release:
+  exclude: [web] # operators do not need the page
 
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release

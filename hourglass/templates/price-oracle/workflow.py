@@ -25,18 +25,19 @@ SOURCES = ["a.prices.example", "b.prices.example", "c.prices.example"]
 oracle = Workflow("service-name", hosts=SOURCES)  # handlers can reach no other host
 
 
-async def fetch_price(ctx: Context, host: str) -> Decimal:
+async def fetch_price(ctx: Context, host: str, pair: str) -> Decimal:
     """Fetch the price in dollars from a source that returns JSON such as {"price": 4998.12}."""
-    response = await ctx.http.get(f"https://{host}/ETH-USD", timeout=5)
+    response = await ctx.http.get(f"https://{host}/{pair}", timeout=5)
     price = Decimal(response.raise_for_status().json(parse_float=Decimal)["price"])
     if not price.is_finite() or price <= 0:  # a failing source may return zero
         raise ValueError(f"{host} returned {price}, not a positive price")
     return price
 
 
-async def my_price(ctx: Context) -> Decimal:
+async def my_price(ctx: Context, pair: str = "ETH-USD") -> Decimal:
     """Return the median of the sources' prices. Most sources must respond."""
-    results = await asyncio.gather(*(fetch_price(ctx, host) for host in SOURCES), return_exceptions=True)
+    requests = (fetch_price(ctx, host, pair) for host in SOURCES)
+    results = await asyncio.gather(*requests, return_exceptions=True)
     prices = [result for result in results if isinstance(result, Decimal)]
     if 2 * len(prices) <= len(SOURCES):
         raise ValueError(f"too few sources returned a price: {results}")

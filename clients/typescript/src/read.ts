@@ -1,0 +1,167 @@
+/** Reads a stream from several aggregators at once, so that one honest aggregator is enough. */
+
+import { ensure, StreamError } from "./errors.js";
+import { parseValue, type StreamValue } from "./values.js";
+import type { Verifier } from "./verifier.js";
+
+export interface ReadOptions {
+  /** The base URLs of the aggregators' public ports. */
+  aggregators: readonly string[];
+  verifier: Verifier;
+  /** The keys of a keyed stream to read and prove, at most 100. Without it, all keys are read and none is proven. */
+  keys?: readonly string[];
+  /** The phase's name. It is needed if the workflow has several streams. */
+  phase?: string;
+  /** The greatest age of a current value, in seconds. Default: 60. Raise it for a stream with a longer interval. */
+  maxAge?: number;
+}
+
+export interface SubscribeOptions extends ReadOptions {
+  /** Receives verified values in order of time, each second once. */
+  onValue(value: StreamValue): void;
+  /** Receives each failure of one aggregator. The subscription continues. */
+  onError?(error: unknown, aggregator: string): void;
+}
+
+const DEFAULT_MAX_AGE_S = 60;
+const MAX_CHOSEN_KEYS = 100;
+const MAX_LINE_LENGTH = 512 * 1024;
+const RECONNECT_MS = 1_000;
+const MAX_RECONNECT_MS = 8_000;
+/** Aggregators send a comment every 15 s, so a longer silence means that the connection is dead. */
+const SILENCE_MS = 40_000;
+const FETCH_TIMEOUT_MS = 10_000;
+/** A key's absence is not proven, so a value that lacks a key waits for another aggregator's. */
+const MISSING_KEY_GRACE_MS = 250;
+const WAITING = ": waiting: ";
+
+/** Follows a stream across workflow versions and reconnects for ever. Returns a function that ends the subscription. */
+export function subscribe(options: SubscribeOptions): () => void {
+  checkOptions(options);
+  const { verifier, keys, maxAge = DEFAULT_MAX_AGE_S } = options;
+  const stop = new AbortController();
+  let lastTime = 0;
+
+  async function receive(json: string): Promise<void> {
+    const { proof, value } = parseValue(json, verifier.source, keys);
+    if (value.time <= lastTime) return;
+    await verifier.verify(proof, maxAge);
+    await waitForMissingKeys(value, options);
+    if (value.time <= lastTime || stop.signal.aborted) return;
+    lastTime = value.time;
+    // An exception in the callback is the application's, and must not count against the aggregator.
+    queueMicrotask(() => options.onValue(value));
+  }
+
+  async function follow(aggregator: string): Promise<void> {
+    for (let delay = RECONNECT_MS; !stop.signal.aborted; delay = Math.min(2 * delay, MAX_RECONNECT_MS)) {
+      const report = (error: unknown) => queueMicrotask(() => options.onError?.(error, aggregator));
+      try {
+        const url = streamUrl(aggregator, "events", options);
+        if (lastTime) url.searchParams.set("after", String(lastTime));
+        for await (const line of readLines(url, stop.signal)) {
+          if (line.startsWith(WAITING)) report(new StreamError("unavailable", line.slice(WAITING.length, 200)));
+          if (!line.startsWith("data:")) continue;
+          await receive(line.slice("data:".length));
+          delay = RECONNECT_MS;
+        }
+        throw new StreamError("unavailable", "The aggregator closed the connection.");
+      } catch (error) {
+        if (stop.signal.aborted) return;
+        report(error);
+      }
+      // The random part keeps all readers of a restarted aggregator from returning at once.
+      await sleep(delay * (0.5 + Math.random() / 2));
+    }
+  }
+
+  for (const aggregator of options.aggregators) void follow(aggregator);
+  return () => stop.abort();
+}
+
+/**
+ * Returns the first verified answer of any aggregator: a current value, or the value for the past second `time`.
+ *
+ * That is the first tick from `time` on, so give the stream's `interval` in seconds if it is not 1. Rejects with an
+ * AggregateError of each aggregator's failure.
+ */
+export async function fetchValue(options: ReadOptions & { time?: number; interval?: number }): Promise<StreamValue> {
+  checkOptions(options);
+  const { verifier, keys, time, interval = 1, maxAge = DEFAULT_MAX_AGE_S } = options;
+  const stop = new AbortController();
+  const timer = setTimeout(() => stop.abort(), FETCH_TIMEOUT_MS);
+
+  async function ask(aggregator: string): Promise<StreamValue> {
+    const url = streamUrl(aggregator, time === undefined ? "latest" : `at/${time}`, options);
+    for await (const line of readLines(url, stop.signal)) {
+      const { proof, value } = parseValue(line, verifier.source, keys);
+      const isAsked = time === undefined || (value.time >= time && value.time < time + interval);
+      ensure(isAsked, "bad_time", `${aggregator} answered with the value of ${value.time}, not ${time}.`);
+      await verifier.verify(proof, time === undefined ? maxAge : Infinity);
+      await waitForMissingKeys(value, options);
+      return value;
+    }
+    throw new StreamError("unavailable", `${aggregator} sent an empty response.`);
+  }
+
+  try {
+    return await Promise.any(options.aggregators.map(ask));
+  } finally {
+    clearTimeout(timer);
+    stop.abort();
+  }
+}
+
+function checkOptions({ aggregators, keys }: ReadOptions): void {
+  if (!aggregators.length) throw new RangeError("`aggregators` is empty: list at least one URL.");
+  if (keys && (!keys.length || keys.length > MAX_CHOSEN_KEYS || keys.some((key) => !key || key.includes(",")))) {
+    throw new RangeError(`\`keys\` must list 1 to ${MAX_CHOSEN_KEYS} keys without commas, or be omitted.`);
+  }
+}
+
+function streamUrl(aggregator: string, route: string, { verifier: { source }, keys, phase }: ReadOptions): URL {
+  const stream = `${source.creator.toLowerCase()}/${encodeURIComponent(source.workflow)}`;
+  const url = new URL(`${aggregator.replace(/\/$/, "")}/streams/${stream}/${route}`);
+  // A fixed order lets readers of the same keys share the aggregator's encoding and a CDN's copy.
+  if (keys) url.searchParams.set("keys", [...keys].sort().join());
+  if (phase) url.searchParams.set("phase", phase);
+  if (source.payload !== "0x") url.searchParams.set("payload", source.payload);
+  return url;
+}
+
+async function* readLines(url: URL, signal: AbortSignal): AsyncGenerator<string> {
+  const request = new AbortController();
+  const abort = () => request.abort();
+  let timer = setTimeout(abort, SILENCE_MS);
+  signal.addEventListener("abort", abort);
+  try {
+    const response = await fetch(url, { signal: request.signal, credentials: "omit" });
+    ensure(response.body, "unavailable", `${url.origin} answered ${response.status} without a body.`);
+    const [reader, decoder] = [response.body.getReader(), new TextDecoder()];
+    let rest = "";
+    for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+      clearTimeout(timer);
+      timer = setTimeout(abort, SILENCE_MS);
+      rest += decoder.decode(chunk.value, { stream: true });
+      if (!response.ok) break;
+      const lines = rest.split("\n");
+      rest = lines.pop() ?? "";
+      ensure(rest.length <= MAX_LINE_LENGTH, "malformed", `A line exceeds ${MAX_LINE_LENGTH} characters.`);
+      yield* lines;
+    }
+    ensure(response.ok, "unavailable", `${url.origin} answered ${response.status}: ${rest.slice(0, 300)}`);
+    if (rest) yield rest;
+  } finally {
+    clearTimeout(timer);
+    signal.removeEventListener("abort", abort);
+    abort();
+  }
+}
+
+async function waitForMissingKeys(value: StreamValue, { keys, aggregators }: ReadOptions): Promise<void> {
+  if (aggregators.length > 1 && keys?.some((key) => !value.values.has(key))) await sleep(MISSING_KEY_GRACE_MS);
+}
+
+function sleep(milliseconds: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, milliseconds));
+}

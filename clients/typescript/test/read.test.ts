@@ -1,0 +1,158 @@
+/** Reading from aggregators that fail or lie. `tests/console/test_trading_page.py` uses real ones and a real chain. */
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer, type RequestListener } from "node:http";
+import type { AddressInfo } from "node:net";
+import { type TestContext, test } from "node:test";
+import {
+  createClient,
+  custom,
+  decodeFunctionData,
+  encodeAbiParameters,
+  type Hex,
+  parseAbiParameters,
+  toFunctionSelector,
+  toHex,
+} from "viem";
+import {
+  createVerifier,
+  decodeProof,
+  feedAbi,
+  fetchValue,
+  type StreamValue,
+  selectKeys,
+  subscribe,
+  type TrustedSource,
+  updateCall,
+} from "../src/index.js";
+import { encodeProof } from "../src/proofs.js";
+import { find, sourceOf, tables, trees } from "./vectors.js";
+
+const [good, source, table] = [find("ecdsa", 4, 5), sourceOf("ecdsa"), tables.ecdsa];
+const decoded = decodeProof(good.proof, "ecdsa");
+const json = (proof: Hex, values?: unknown) => JSON.stringify({ proof, values });
+
+/** Returns a verifier whose endpoint answers as a chain with the vectors' table would. */
+function verifierWith(views: Record<string, unknown> = {}, changes: Partial<TrustedSource> = {}, now = good.time) {
+  const set = "(address,uint32)";
+  const answers: Record<string, [string, unknown]> = {
+    [`isReferenceTimestampSet(${set},uint32)`]: ["bool", true],
+    [`latestReferenceTimestamp(${set})`]: ["uint32", table.referenceTimestamp],
+    [`maxOperatorTableStaleness(${set})`]: ["uint32", 0],
+    [`getTotalStakeWeights(${set},uint32)`]: ["uint256[]", table.totalWeights],
+    [`getOperatorInfos(${set},uint32)`]: ["(address key, uint256[] weights)[]", table.operators],
+    "domainSeparator()": ["bytes32", table.domainSeparator],
+    "operatorTableUpdater()": ["address", source.avs],
+    "isRootValidByTimestamp(uint32)": ["bool", true],
+    "isTrusted(bytes32)": ["bool", true],
+    "listsStarters()": ["bool", false],
+    "isStarter(address)": ["bool", false],
+    "guard()": ["address", source.avs],
+    "stopped()": ["bool", false],
+    "resumedAt()": ["uint64", 0],
+  };
+  async function request({ method, params }: { method: string; params: [{ data: Hex }] }) {
+    if (method === "eth_getBlockByNumber") return { timestamp: toHex(now) };
+    const found = Object.entries(answers).find(([name]) => params[0].data.startsWith(toFunctionSelector(name)));
+    assert(found);
+    const [name, [type, value]] = found;
+    return encodeAbiParameters(parseAbiParameters([type]), [views[name.replace(/\(.*/, "")] ?? value] as never);
+  }
+  return createVerifier(createClient({ transport: custom({ request }) }), {
+    ...source,
+    policy: source.avs,
+    ...changes,
+  });
+}
+
+async function aggregator(context: TestContext, listener: RequestListener): Promise<string> {
+  const server = createServer(listener).listen(0, "127.0.0.1");
+  context.after(() => server.close().closeAllConnections());
+  await once(server, "listening");
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+test("the verifier applies the chain's limits on tables, definitions and time", async () => {
+  await verifierWith().verify(decoded, 60);
+  for (const [verifier, reason] of [
+    [verifierWith({ isReferenceTimestampSet: false }), /not on this chain/],
+    [verifierWith({ isRootValidByTimestamp: false }), /disabled/],
+    [verifierWith({ latestReferenceTimestamp: table.referenceTimestamp + 101 }), /replaced/],
+    [verifierWith({ maxOperatorTableStaleness: 10 }), /expired/],
+    [verifierWith({}, { maxTableAge: 10 }), /expired/],
+    [verifierWith({}, { minStake: 1_001n }), /less than 1001 stake/],
+    [verifierWith({ getOperatorInfos: table.operators.slice(1) }), /not in the operator table/],
+    [verifierWith({ isTrusted: false }), /does not admit/],
+    [verifierWith({ listsStarters: true }), /does not list/],
+    [verifierWith({ stopped: true }), /has stopped/],
+    [verifierWith({ resumedAt: good.time }), /precedes/],
+    [verifierWith({}, {}, good.time + 61), /more than 60 s old/],
+  ] as const) {
+    await assert.rejects(verifier.verify(decoded, 60), reason);
+  }
+  await assert.rejects(verifierWith().verify(decodeProof(find("ecdsa", 2, 4).proof, "ecdsa"), 60), /sign_definition/);
+  await assert.rejects(
+    verifierWith().verify({ ...decoded, header: { ...decoded.header, time: 2n ** 40n } }, 60),
+    /future/,
+  );
+});
+
+test("a subscription outlasts aggregators that lie, hide a key, hang or restart", async (context) => {
+  const later = encodeProof({ ...decoded, header: { ...decoded.header, time: decoded.header.time + 1n } });
+  const hidden = json(encodeProof({ ...decoded, entries: [] }));
+  const lies = [json(later), json(find("ecdsa", 4, 2).proof), "{", json("0x00")];
+  const faulty = await Promise.all([
+    ...lies.map((lie) => aggregator(context, (_, response) => response.write(`data: ${lie}\n\n`))),
+    aggregator(context, (_, response) => response.write("x".repeat(600_000))),
+    aggregator(context, () => {}),
+  ]);
+  let [requests, hide] = [0, () => {}];
+  const hiding = await aggregator(context, (_, response) => {
+    hide = () => response.write(`data: ${hidden}\n\n`);
+  });
+  const restarting = await aggregator(context, (_, response) => {
+    if (requests++ === 0) return void response.writeHead(502).end();
+    hide();
+    setTimeout(() => response.write(`data: ${json(good.proof)}\n\n`.repeat(2)), 20);
+  });
+  const [values, failed] = [[] as StreamValue[], new Set<string>()];
+  const stop = subscribe({
+    aggregators: [...faulty, hiding, restarting],
+    verifier: verifierWith(),
+    keys: ["ETH/USD"],
+    onValue: (value) => values.push(value),
+    onError: (_, url) => failed.add(url),
+  });
+  context.after(stop);
+  for (let wait = 0; wait < 100 && !values.length; wait++) await new Promise((resolve) => setTimeout(resolve, 300));
+  assert.deepEqual(
+    values.map(({ time, values }) => [time, ...values]),
+    [[good.time, ["ETH/USD", { value: 351_020_000_000n, confidence: 0n }]]],
+  );
+  assert.deepEqual(failed, new Set([...faulty.slice(0, -1), restarting]));
+});
+
+test("all keys are checked against the root, and a past value against the time asked for", async (context) => {
+  const all = Object.fromEntries(trees.at(-1)?.values.map((one) => [one.key, one]) ?? []);
+  const serving = (values: unknown) => aggregator(context, (_, response) => response.end(json(good.proof, values)));
+  const [honest, lying] = [await serving(all), await serving({ ...all, zero: { value: "1", confidence: "0" } })];
+  const verifier = verifierWith();
+  const value = await fetchValue({ aggregators: [lying, honest], verifier, time: good.time - 1, interval: 2 });
+  assert.deepEqual([value.values.size, value.values.get("zero")?.value], [7, 0n]);
+  const because = (code: string) => (error: AggregateError) => error.errors[0].code === code;
+  await assert.rejects(fetchValue({ aggregators: [lying], verifier }), because("not_in_tree"));
+  await assert.rejects(fetchValue({ aggregators: [honest], verifier, time: good.time - 1 }), because("bad_time"));
+});
+
+test("calldata carries only the chosen keys", async (context) => {
+  const url = await aggregator(context, (_, response) => response.end(json(`${good.proof}ffff`)));
+  const value = await fetchValue({ aggregators: [url], verifier: verifierWith(), keys: ["ETH/USD", "BTC/USD"] });
+  assert.equal(decodeProof(value.proof, "ecdsa").entries.length, 2);
+  assert.throws(() => selectKeys(value, ["funding"]), /does not cover funding/);
+  const { args } = decodeFunctionData({
+    abi: feedAbi,
+    data: updateCall(source.avs, selectKeys(value, ["BTC/USD"])).data,
+  });
+  assert.deepEqual(args, [[encodeProof({ ...decoded, entries: decoded.entries.slice(0, 1) })]]);
+});

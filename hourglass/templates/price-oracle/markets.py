@@ -1,0 +1,35 @@
+"""Several markets' prices under one certificate per second. The page in web/ shows them and trades on them."""
+
+import asyncio
+from decimal import Decimal
+
+from hourglass import Context, Workflow
+
+from workflow import SOURCES, my_price
+
+DECIMALS = 8  # also set for MarketFeed in hourglass.yaml
+MARKETS = ["BTC/USD", "ETH/USD", "SOL/USD"]  # also listed in web/config.ts
+
+markets = Workflow("service-name-markets", hosts=SOURCES)
+
+
+@markets.continuous(
+    operator_set=1,
+    threshold="66.67%",
+    interval="1s",
+    keep="latest",
+    timeout="1d2m",  # overlaps with the next daily execution, so that the stream has no gap
+    max_keys=100,
+)
+async def prices(ctx: Context) -> dict[str, int]:
+    """Return this operator's prices. A market whose sources fail is left out, and holds up no other."""
+    requests = (asyncio.wait_for(my_price(ctx, market.replace("/", "-")), 0.8) for market in MARKETS)
+    results = await asyncio.gather(*requests, return_exceptions=True)
+    return {
+        market: int(price * 10**DECIMALS)
+        for market, price in zip(MARKETS, results, strict=True)
+        if isinstance(price, Decimal)
+    }
+
+
+markets.every("@daily", overlap="start")

@@ -1,0 +1,14 @@
+"""Test the keyed stream on an in-memory network."""
+
+import httpx
+from hourglass.testing.network import memory_network
+from markets import DECIMALS, markets, prices
+
+
+async def test_a_market_without_sources_does_not_hold_up_the_others() -> None:
+    def source(request: httpx.Request) -> httpx.Response:
+        return httpx.Response(503 if "SOL" in request.url.path else 200, json={"price": 5})
+
+    async with memory_network(markets, [1] * 3, http=source) as network:
+        values = await network.streamed(await network.execute(), prices)
+    assert values == {"BTC/USD": 5 * 10**DECIMALS, "ETH/USD": 5 * 10**DECIMALS}

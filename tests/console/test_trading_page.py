@@ -1,0 +1,130 @@
+"""The price-oracle template's page and the TypeScript client, in Chromium against real aggregators and chains.
+
+To renew the manual's screenshot, run the first test with SCREENSHOT=docs/assets/trading-page.png.
+"""
+
+import asyncio
+import os
+import re
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager
+from pathlib import Path
+
+import pytest
+from aiohttp import web
+from commands import local_network
+from playwright.async_api import Browser, Page, expect
+
+from hourglass.cli.common.network import load_network
+from hourglass.cli.local.project import LocalProject
+from hourglass.cli.project.new import write_project
+from hourglass.cli.schedule.declared import start_declared_schedules
+from hourglass.project.workflow_files import load_workflow
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.testing.nats_server import free_port
+
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(400)]
+PACKAGES = Path(__file__).parents[2] / "clients" / "typescript" / "node_modules"
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Path:
+    if not PACKAGES.is_dir():
+        pytest.skip("The TypeScript tools are not installed: run `make ready`.")
+    write_project(tmp_path / "perps", "price-oracle")
+    (tmp_path / "perps" / "web" / "node_modules").symlink_to(PACKAGES)
+    return tmp_path / "perps"
+
+
+def edit(path: Path, changes: dict[str, str]) -> None:
+    text = path.read_text("utf-8")
+    for old, new in changes.items():
+        assert old in text
+        text = text.replace(old, new)
+    path.write_text(text, "utf-8")
+
+
+def build(project: Path, rpc_url: str, chain_id: int, ports: tuple[int, ...]) -> None:
+    urls = str([f"http://127.0.0.1:{port}" for port in ports])
+    changes = {"31337": str(chain_id), "http://127.0.0.1:8545": rpc_url, '["http://127.0.0.1:9080"]': urls}
+    edit(project / "web" / "config.ts", changes)
+    check = "--noEmit --strict --skipLibCheck --module nodenext --target es2022 --resolveJsonModule main.ts"
+    for command in ([PACKAGES / ".bin" / "tsc", *check.split()], ["npm", "run", "build"]):
+        done = subprocess.run(command, cwd=project / "web", capture_output=True, text=True)
+        assert done.returncode == 0, done.stdout + done.stderr
+
+
+@asynccontextmanager
+async def opened(browser: Browser, project: Path) -> AsyncIterator[Page]:
+    """The built page on an origin of its own, once it shows verified prices."""
+    application, errors = web.Application(), []
+    application.add_routes([web.static("/", project / "web" / "public")])
+    runner = web.AppRunner(application)
+    await runner.setup()
+    page = await browser.new_page(viewport={"width": 820, "height": 400})
+    page.on("pageerror", lambda error: errors.append(str(error)))
+    try:
+        await web.TCPSite(runner, "127.0.0.1", 0).start()
+        await page.goto(f"http://127.0.0.1:{runner.addresses[0][1]}/index.html")
+        await expect(page.locator("#status")).to_contain_text("verified here", timeout=90_000)
+        yield page
+    finally:
+        await page.close()
+        await runner.cleanup()
+    assert not errors
+
+
+async def trade(page: Page, button: str, outcome: str) -> None:
+    await page.get_by_role("button", name=button).click()
+    await expect(page.locator("#trades li").first).to_contain_text(re.compile(outcome))
+
+
+@pytest.mark.parametrize("is_remote_ecdsa", [False, pytest.param(True, marks=pytest.mark.soak)])
+async def test_page_trades_on_verified_prices(browser: Browser, project: Path, is_remote_ecdsa: bool) -> None:
+    port = await free_port()
+    options = ["--streams-port", str(port)]
+    if is_remote_ecdsa:
+        options += ["--ecdsa-set", "1", "--chains", "2"]
+        moved = {"  MarketFeed:\n": "destination_contracts:\n  MarketFeed:\n"}
+        edit(project / "hourglass.yaml", moved | {"$verifier, false": "$ecdsa_verifier, true"})
+    with ExitStack() as stack:
+        starting = local_network(project, "markets.py", operators=3, options=tuple(options))
+        network = load_network((await asyncio.to_thread(stack.enter_context, starting)).network_file)
+        chain = network.chains[0] if is_remote_ecdsa else network.chain
+        await asyncio.to_thread(build, project, chain.rpc_url, chain.chain_id, (port,))
+        async with opened(browser, project) as page:
+            await trade(page, "Buy 1 BTC/USD", r"Bought 1 BTC/USD at \$9[45],\d{3}\.\d\d in block")
+            await trade(page, "Sell 1 ETH/USD", r"Sold 1 ETH/USD at \$[45],\d{3}\.\d\d in block")
+            await expect(page.locator("tbody td:nth-child(4)")).to_have_text(["1", "-1", ""])
+            if path := os.environ.get("SCREENSHOT"):
+                await expect(page.locator("tbody td:nth-child(2)")).to_contain_text(["$", "$", "$"])
+                await page.screenshot(path=path)
+
+
+@pytest.mark.soak
+async def test_page_and_event_source_outlast_aggregators(browser: Browser, project: Path) -> None:
+    spec, ports = str(project / "markets.py"), (await free_port(), await free_port())
+    edit(Path(spec), {'my_price(ctx, market.replace("/", "-"))': "asyncio.sleep(0, Decimal(7))"})
+    operators = tuple(OperatorPlan(f"operator-{number}", 100, (spec,)) for number in range(3))
+    plan = NetworkPlan(operators, aggregators=2, streams_ports=ports)
+    async with start_local(plan, prepare=LocalProject(project, print).prepare) as network:
+        await start_declared_schedules(load_network(network.network_file), load_workflow(spec), 1)
+        await asyncio.to_thread(build, project, network.anvil.rpc_url, network.anvil.chain_id, ports)
+        url = f"http://127.0.0.1:{ports[0]}/streams/{network.deployment.admin.address}/perps-markets/events"
+        async with opened(browser, project) as page:
+            await page.evaluate(
+                "url => { window.seen = 0; new EventSource(url).onmessage = () => seen++ }", url
+            )
+            await page.wait_for_function("seen > 0")
+            first, second = (node.process for node in network.aggregators)
+            await first.stop(at_once=True)
+            await asyncio.sleep(8)
+            await trade(page, "Buy 1 SOL/USD", r"Bought 1 SOL/USD at \$7\.00")
+            await second.stop(at_once=True)
+            await expect(page.locator("#status")).to_contain_text(re.compile("stopped|No prices"))
+            await expect(page.get_by_role("button", name="Buy 1 SOL/USD")).to_be_disabled()
+            await page.evaluate("seen = 0")
+            await first.start()
+            await page.wait_for_function("seen > 0", timeout=60_000)
+            await trade(page, "Sell 1 SOL/USD", r"Sold 1 SOL/USD at \$7\.00")
