@@ -176,6 +176,14 @@ def stream(
         ),
     ] = None,
     operators: Annotated[int, typer.Option(min=3, max=25, help="Number of operators.")] = 5,
+    readers: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            max=2_500,
+            help="With --keys, measure the largest stream without and then with this many subscribers.",
+        ),
+    ] = None,
     network_delay: Annotated[
         str | None,
         typer.Option(
@@ -195,6 +203,8 @@ def stream(
     compared with a COORDINATION phase for the same value; the gas used by `StreamFeed.update`; and the memory of the
     nodes' Python objects during one long stream, simulated on virtual time.
     """
+    if readers is not None and keys is None:
+        raise typer.BadParameter("Add --keys, such as --keys 1000.", param_hint="--readers")
     if network_delay is not None:
         trips_s = sorted(trip_ms / 1_000 for trip_ms in _parse_int_list(network_delay))
         if keys is not None or len(trips_s) > 2 or not 0 <= trips_s[0] <= trips_s[-1] <= 2:
@@ -218,7 +228,11 @@ def stream(
             raise typer.BadParameter(
                 f"{operators} operators have room for 1 to {room} keys.", param_hint="--keys"
             )
-        keyed = bench.measure_keyed(sizes, seconds, block_time, operators)
+        keyed = (
+            bench.measure_keyed(sizes, seconds, block_time, operators)
+            if readers is None
+            else bench.measure_readers(readers, max(sizes), seconds, block_time, operators)
+        )
         _run_and_show(output, "Streams", "Streaming on a local network", keyed)
         return
     rows = _run_benchmark(

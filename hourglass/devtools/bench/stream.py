@@ -20,7 +20,7 @@ from hourglass.client.connection import Connection
 from hourglass.client.execution import wait_until_ended
 from hourglass.client.streaming import verified_proofs
 from hourglass.common.keccak import keccak
-from hourglass.devtools.bench import stream_memory
+from hourglass.devtools.bench import stream_memory, stream_readers
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.overhead import cpu_ms
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
@@ -28,6 +28,7 @@ from hourglass.records.sources import Sources
 from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.local_network import LocalNetwork
+from hourglass.testing.nats_server import free_port
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.keyed.keys import parse_chosen_keys
@@ -95,6 +96,31 @@ async def measure_keyed(keys: list[int], seconds: int, block_s: int, operators: 
     return rows
 
 
+async def measure_readers(
+    readers: int, keys: int, seconds: int, block_s: int, operators: int
+) -> list[dict[str, Any]]:
+    """Return a row for one keyed stream without other readers, and a row with this many on the public port."""
+    port, code = await free_port(), KEYED_WORKFLOW.format(keys=keys)
+    async with _start_bench("keyed", code, operators, block_s, (port,)) as bench:
+        await _sync_chain_clock(bench.network.anvil, block_s)
+        bench.keys = keys
+        alone = await bench.measure_streams(1, seconds)
+        path = f"/streams/{bench.payer.address}/bench-keyed/events?payload=0x{_stream_payload(0).hex()}"
+        names = [f"T{number:04}/USD" for number in range(keys)]
+        async with stream_readers.subscribed(port, path, names, readers) as results:
+            crowded = await bench.measure_streams(1, seconds)
+    complete, p99 = "readers with every value", "readers' p99 (ms)"
+    return [
+        alone | {"": f"{keys:,} keys, no readers", complete: "", p99: ""},
+        crowded
+        | {
+            "": f"{keys:,} keys, {readers:,} readers",
+            complete: results["complete"],
+            p99: round(results["p99_ms"]),
+        },
+    ]
+
+
 def memory_rows(ticks: int) -> list[dict[str, Any]]:
     """Return memory rows after 1,000 ticks, at each further power of ten, and after the last tick."""
     counts = [count for power in range(3, 7) if (count := 10**power) < ticks]
@@ -110,9 +136,13 @@ def memory_rows(ticks: int) -> list[dict[str, Any]]:
 
 
 @asynccontextmanager
-async def _start_bench(name: str, code: str, operators: int, block_s: int) -> AsyncIterator["_Bench"]:
+async def _start_bench(
+    name: str, code: str, operators: int, block_s: int, streams_ports: tuple[int, ...] = ()
+) -> AsyncIterator["_Bench"]:
     """Start a network and register the named workflow from this code."""
-    async with start_bench_network({name: code}, operators, block_s=block_s or None) as (network, payer):
+    async with start_bench_network(
+        {name: code}, operators, block_s=block_s or None, streams_ports=streams_ports
+    ) as (network, payer):
         yield _Bench(
             network, payer, await require_latest_workflow(payer.chain, payer.address, f"bench-{name}")
         )
