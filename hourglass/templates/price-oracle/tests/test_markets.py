@@ -2,6 +2,7 @@
 
 import httpx
 from hourglass.testing.network import memory_network
+
 from markets import DECIMALS, markets, prices
 
 
