@@ -109,7 +109,7 @@ async def test_page_and_event_source_outlast_aggregators(browser: Browser, proje
     operators = tuple(OperatorPlan(f"operator-{number}", 100, (spec,)) for number in range(3))
     plan = NetworkPlan(operators, aggregators=2, streams_ports=ports)
     async with start_local(plan, prepare=LocalProject(project, print).prepare) as network:
-        await start_declared_schedules(load_network(network.network_file), load_workflow(spec), 1)
+        await start_declared_schedules(load_network(network.network_file), load_workflow(spec), "1")
         await asyncio.to_thread(build, project, network.anvil.rpc_url, network.anvil.chain_id, ports)
         url = f"http://127.0.0.1:{ports[0]}/streams/{network.deployment.admin.address}/perps-markets/events"
         async with opened(browser, project) as page:
