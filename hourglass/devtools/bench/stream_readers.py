@@ -8,7 +8,10 @@ import sys
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from itertools import cycle
 
+MAX_CONNECTING = 80
+"""The number of readers that connect at once. It is below the server's backlog."""
 KEY_CHOICES = 10
 """The number of different keys among which the readers are divided."""
 
@@ -41,13 +44,17 @@ async def _read(lines: asyncio.StreamReader, arrivals: dict[int, float]) -> None
 async def _run(port: int, path: str, keys: list[str], count: int) -> None:
     """Connect, print a line, read until a line arrives on standard input, and print the results."""
     readers: list[dict[int, float]] = [{} for _ in range(count)]
-    connections = []
-    for number, arrivals in enumerate(readers):
-        lines, writer = await asyncio.open_connection("127.0.0.1", port)
-        # HTTP/1.0 has no chunk headers between the lines.
-        writer.write(f"GET {path}&keys={keys[number % len(keys)]} HTTP/1.0\r\n\r\n".encode())
-        await lines.readline()
+    connections, backlog = [], asyncio.Semaphore(MAX_CONNECTING)
+
+    async def connect(key: str, arrivals: dict[int, float]) -> None:
+        async with backlog:
+            lines, writer = await asyncio.open_connection("127.0.0.1", port)
+            # HTTP/1.0 has no chunk headers between the lines.
+            writer.write(f"GET {path}&keys={key} HTTP/1.0\r\n\r\n".encode())
+            await lines.readline()
         connections.append((writer, asyncio.create_task(_read(lines, arrivals))))
+
+    await asyncio.gather(*map(connect, cycle(keys), readers))
     start = time.time()
     sys.stdout.write("connected\n")
     sys.stdout.flush()
