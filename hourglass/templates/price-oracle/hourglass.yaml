@@ -32,7 +32,8 @@ contracts:
     # The stream: chain, state machine, creator, workflow, phase index, payload and operator set. Then its verifier, true if the
     # set uses ECDSA, the threshold in basis points, and the seconds for which a replaced operator table stays valid.
     - [$source_chain_id, $state_machine, $creator, keccak(service-name-markets), 0, $no_payload, [$avs, 1], $verifier, false, 6667, 691200]
-    - [1, 864000] # the operator table's least stake, which you must raise on a real network, and its greatest age in seconds
+    # The operator table's least stake, which must be at least MarketPolicy's `min_stake`, and its greatest age in seconds.
+    - [1, 864000]
     - $MarketPolicy
     - [60, 3600, 1000, 300, false] # bounds, as for Feed
     - 8 # decimals
