@@ -103,7 +103,10 @@ async def test_page_trades_on_verified_prices(browser: Browser, project: Path, i
 
 
 @pytest.mark.soak
-async def test_page_and_event_source_outlast_aggregators(browser: Browser, project: Path) -> None:
+async def test_page_and_event_source_outlast_aggregators(
+    browser: Browser, project: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(project)  # Registering proposes the definition to the current project's policy.
     spec, ports = str(project / "markets.py"), (await free_port(), await free_port())
     edit(Path(spec), {'my_price(ctx, market.replace("/", "-"))': "asyncio.sleep(0, Decimal(7))"})
     operators = tuple(OperatorPlan(f"operator-{number}", 100, (spec,)) for number in range(3))
