@@ -20,7 +20,7 @@ contracts:
   Feed:
     - GuardedPriceFeed
     - [$deliveries, $creator, service-name, $Policy, 2, $no_payload, 3600]
-    # Bounds: a result is at most 900 s old, reads revert after 7,200 s, and the price moves at most 1,000 basis points per 300 s.
+    # Bounds: a result is at most 900 s old, reads revert after 7,200 s, and the price may drift by 1,000 basis points per 300 s.
     # The last entry would allow zero and negative prices.
     - [900, 7200, 1000, 300, false]
     - 8 # decimals
