@@ -129,8 +129,9 @@ async def test_chosen_keys_reach_two_chains_through_an_upgrade_and_a_stop(tmp_pa
         write(drill, 110, 1_000)
         assert not (await drill.in_project("release", "publish", code=4))["registered"]
         await drill.advance(DELAY_S + 1)
-        assert (await drill.in_project("release", "publish"))["registered"]
-        execution = await drill.execute()
+        (handover,) = (await drill.in_project("release", "publish"))["streams"]
+        assert handover["state"] == "replaced"
+        execution = handover["replacement"]
         upgraded = dict.fromkeys(CHOSEN, "110") | {"K0": "100", "WILD": "100"}
         for index, options in enumerate(drill.chain_options):
             await until_answers(drill, index, dict(upgraded))
@@ -142,10 +143,13 @@ async def test_chosen_keys_reach_two_chains_through_an_upgrade_and_a_stop(tmp_pa
         guard = "Guard", drill.play.network.deployment.guard
         await drill.send(1, drill.guardian, *guard, "stop")
         await until_answers(drill, 1, {"K1": None})
-        await until_explained(drill, execution, Reason.GUARD_STOPPED.code)
         await until_answers(drill, 0, {"K1": "110"})
-        await drill.send(1, drill.owner, *guard, "resume")
-        await until_answers(drill, 1, upgraded | {"WILD": "1000", "K12": None})
+        # `why` names only the first failing feed, which is the source chain's.
+        await drill.send(0, drill.guardian, *guard, "stop")
+        await until_explained(drill, execution, Reason.GUARD_STOPPED.code)
+        for index in (0, 1):
+            await drill.send(index, drill.owner, *guard, "resume")
+            await until_answers(drill, index, upgraded | {"WILD": "1000", "K12": None})
 
 
 async def test_deposits_pay_for_a_guarded_stream_feed_and_a_guarded_report(tmp_path: Path) -> None:

@@ -13,6 +13,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.port import Chain
+from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.feed_updates import TimedPrice, decode_price
@@ -21,6 +22,8 @@ from hourglass.workflow.streams import StreamFormat
 
 SINGLE = b""
 """The ID of the only price in a feed without keys."""
+GUARD_STOPPED_DATA = keccak(b"GuardStopped()")[:4]
+"""The revert data of a stopped feed. `call_at_block` does not decode custom errors."""
 MIN_GAS_PER_KEY = 10_000
 """A lower bound on the gas that a key adds to an update. It keeps the first estimate within an endpoint's limits."""
 
@@ -101,9 +104,9 @@ def _explaining_failure(chain: Chain, feed: Address, contract: str) -> Iterator[
     try:
         yield
     except (RevertedError, ValueError) as error:
-        if isinstance(error, RevertedError) and error.reason is Reason.GUARD_STOPPED:
+        if isinstance(error, RevertedError) and error.data == GUARD_STOPPED_DATA:
             raise ChainError(
-                error.reason, f"Feed {feed} on chain {chain.chain_id} takes no update."
+                Reason.GUARD_STOPPED, f"Feed {feed} on chain {chain.chain_id} takes no update."
             ) from error
         detail = f"Chain {chain.chain_id} has no {contract} at {feed}."
         raise ChainError(Reason.CONTRACT_MISSING, detail) from error
