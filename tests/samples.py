@@ -191,9 +191,9 @@ def observation_message(number: int, value: int, **changes: Any) -> Observation:
     return replace(Observation(OBSERVATION_SLOT, SET, INPUTS, observation(number, value)), **changes)
 
 
-def keyed_observation(number: int, values: dict[str, int]) -> Observation:
-    """Operator `number`'s observation for the first tick of a keyed stream."""
-    slot = OBSERVATION_SLOT.at_tick(Tick(1))
+def keyed_observation(number: int, values: dict[str, int], tick: int = 1) -> Observation:
+    """Operator `number`'s observation for a tick of a keyed stream."""
+    slot = OBSERVATION_SLOT.at_tick(Tick(tick))
     data = StreamValue(STARTED_AT, 0, KEYED.encode(values), format=StreamFormat.KEYED).encode()
     signature = sign_digest(SECRETS[number], observation_digest(slot, SET, INPUTS, data))
     return Observation(slot, SET, INPUTS, SignedObservation(OPERATORS[number], data, signature))

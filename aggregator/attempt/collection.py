@@ -33,6 +33,7 @@ from aggregator.attempt.events import (
     SignProposal,
     SignSeries,
 )
+from aggregator.attempt.key_quorums import should_wait_for_keys
 from aggregator.attempt.pacing import GracePeriod, SlotTimers
 from aggregator.attempt.presence import StreamPresence
 from aggregator.attempt.rounds import LeaderRounds, RoundSchedule
@@ -146,6 +147,8 @@ class ResponseCollector:
     """Operators that have already sent an invalid signature for this slot."""
     _recovery: TreeRecovery | None = None
     """The search for the certified values, if the slot is a tick of a keyed stream."""
+    _may_wait_for_keys: bool = False
+    """True in a tick of a keyed stream, until its wait for the keys' quorums has ended or proved unnecessary."""
 
     def __post_init__(self) -> None:
         self.tally = Tally(self.terms.table, self.terms.phase.consensus_threshold)
@@ -157,7 +160,7 @@ class ResponseCollector:
             self.terms, self.slot, FIRST_SPECULATIVE_ROUND if self.terms.is_speculative else None
         )
         if self.slot.tick and keyed_plan_of(self.terms.phase) is not None:
-            self._recovery = TreeRecovery(self.terms)
+            self._recovery, self._may_wait_for_keys = TreeRecovery(self.terms), True
 
     def on_proposal_signed(self, proposal: Proposal | SeriesProposal) -> Effects:
         """Record this node's newly signed proposal and return the effect that publishes it."""
@@ -634,14 +637,21 @@ class ResponseCollector:
     def _is_observation_collection_done(self, now: float) -> bool:
         """Return True if the node may stop waiting for observations.
 
-        A quorum must have sent observations, and the grace period for the other operators must be over.
+        A quorum must have sent observations, and the grace period for the other operators must be over. A keyed
+        stream may then wait longer for keys that lack a quorum, but never for an absent operator.
         """
         if not self._is_quorum(self.observed_weight):
             return False
         missing = self.terms.table.members - self.observations.keys()
         if missing and self.presence is not None:
             missing -= self.presence.observers.absent_at(self.slot.tick)
-        return not missing or self.timers.has_grace_period_expired(GracePeriod.LAST_OBSERVATIONS, now)
+        if missing and not self.timers.has_grace_period_expired(GracePeriod.LAST_OBSERVATIONS, now):
+            return False
+        if missing and self._may_wait_for_keys:
+            self._may_wait_for_keys = should_wait_for_keys(
+                self.terms, self.slot.tick, self.observations.values(), missing
+            ) and not self.timers.has_key_grace_expired(now)
+        return not missing or not self._may_wait_for_keys
 
     def _is_round_used(self, round: Round) -> bool:
         """Return True if operators' signatures show that a proposal was already sent in this round.

@@ -38,6 +38,8 @@ PROPOSER_TIMEOUT_DIVISOR = 3
 
 Streams need this separate timeout because a tick can end before a regular round would time out.
 """
+KEY_GRACE_DIVISOR, MAX_KEY_GRACE_S = 3, 1.0
+"""A tick of a keyed stream waits for its keys' quorums for at most 1/3 of its duration, and at most 1 s."""
 
 MIN_CONDITION_POLLS = 300
 """The minimum number of times that the aggregator aims to poll a phase's condition before the deadline."""
@@ -57,6 +59,7 @@ class GracePeriod(Enum):
     """The kinds of grace period: optional waits before the aggregator proceeds."""
 
     LAST_OBSERVATIONS = "a quorum has observed: the more are in a value, the better it is"
+    KEYS = "a quorum has observed, but some keys need more observations for theirs"
     ANYBODY = "any stake suffices: most stake is to decide, and not haste"
     LAST_SIGNATURES = "stake suffices: each operator that is missing costs gas to prove"
     PROPOSER = "a stream's tick is another aggregator's to propose: it may be down"
@@ -92,6 +95,11 @@ class SlotTimers:
         """Return True if the grace period has expired. The first call starts the period."""
         gather_s = self.pace.gather_s if self.terms.phase.consensus_threshold else self.pace.gather_any_s
         return self._has_elapsed(period, gather_s, now)
+
+    def has_key_grace_expired(self, now: float) -> bool:
+        """Return True if the wait for the quorums of a tick's keys has expired. The first call starts the wait."""
+        lasts_s = min(self.length_s / KEY_GRACE_DIVISOR, MAX_KEY_GRACE_S)
+        return self._has_elapsed(GracePeriod.KEYS, lasts_s, now)
 
     def is_proposer_late(self, now: float) -> bool:
         """Return True if the first proposer of a stream's tick has timed out. The first call starts the timeout."""

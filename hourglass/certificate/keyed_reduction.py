@@ -66,6 +66,17 @@ def reduce_keyed(reports: Sequence[Report], table: AnyTable, threshold: BasisPoi
     return KeyedTree(keys, values, confidences)
 
 
+def count_keys_by_reporters(reports: Iterable[Report]) -> dict[frozenset[Address], int]:
+    """Return the number of keys that exactly these operators reported, for each such set of operators."""
+    by_list: dict[KeyList, list[Address]] = defaultdict(list)
+    for report in reports:
+        by_list[report.observed.keys].append(report.operator)
+    return {
+        frozenset(operator for keys in lists for operator in by_list[keys]): len(ids)
+        for lists, ids in _group_ids(tuple(by_list))
+    }
+
+
 def _group_ids(lists: Sequence[KeyList]) -> list[tuple[Sequence[KeyList], Sequence[bytes]]]:
     """Group the IDs by the lists that contain them, so that each group needs one quorum check."""
     if len(lists) == 1:

@@ -25,6 +25,7 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certificates import certify
+from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.aggregator_order import round_leader
@@ -246,3 +247,52 @@ def test_values_that_nobody_has_are_reported_and_given_up() -> None:
     made, _ = keyed_tick(None)
     assert Reason.TICK_VALUES_MISSING in [note.reason for note in of(RecordProblem, at(made, 6))]
     assert Tick(1) not in made.collections
+
+
+ALL_KEYS = {f"K{number}": 100 + number for number in range(50)}
+ALL_BUT_ONE = dict([*ALL_KEYS.items()][1:])
+
+
+def proposed_ticks(reports: dict[int, tuple[float, dict[str, int]]]) -> list[tuple[float, int]]:
+    """The delay and the number of keys of four ticks, in which each operator reports these values after this delay."""
+    made, outcomes = session(phase=samples.keyed_streaming()), []
+    for tick in range(1, 5):
+        at(made, tick - 1)
+        for step in range(20):
+            now, effects = tick - 1 + step / 20, list[Any]()
+            for number, (delay_s, values) in reports.items():
+                if delay_s == step / 20:
+                    message = samples.keyed_observation(number, values, tick)
+                    effects += made.receive(ObservationReceived(message), now)
+            effects += made.receive(TimerFired(samples.STARTED_AT + now), now + 1e-6)
+            for wish in of(SignProposal, tuple(effects)):
+                if wish.slot.tick == tick:
+                    observed = decode_reports(wish.observations, samples.TABLE)
+                    tree = reduce_keyed(observed, samples.TABLE, samples.THRESHOLD)
+                    outcomes.append((step / 20, len(tree.values)))
+    return outcomes
+
+
+@pytest.mark.parametrize("lie", [{"junk": 1}, {"K0": 100}])
+def test_a_small_operator_cannot_empty_a_tick(lie: dict[str, int]) -> None:
+    reports = {4: (0.0, lie), 0: (0.0, ALL_KEYS), 1: (0.0, ALL_KEYS), 2: (0.2, ALL_KEYS), 3: (0.9, ALL_KEYS)}
+    assert proposed_ticks(reports) == [(0.2, 50)] * 4
+
+
+def test_invented_keys_cause_no_wait() -> None:
+    reports = dict.fromkeys((0, 2, 3), (0.0, ALL_KEYS))
+    invented = {f"junk{number}": 1 for number in range(99)}
+    assert proposed_ticks(reports | {4: (0.0, invented), 1: (0.9, ALL_KEYS)}) == [(0.1, 50)] * 4
+
+
+@pytest.mark.parametrize(("delay_s", "waited"), [(0.3, (0.3, 50)), (0.9, (0.45, 49))])
+def test_an_operator_that_a_key_needs_delays_only_every_second_tick(
+    delay_s: float, waited: tuple[float, int]
+) -> None:
+    reports = {0: (0.0, ALL_KEYS), 1: (0.0, ALL_BUT_ONE), 2: (0.0, ALL_KEYS), 4: (0.0, ALL_KEYS)}
+    assert proposed_ticks(reports | {3: (delay_s, ALL_KEYS)}) == [waited, (0.1, 49)] * 2
+
+
+def test_no_key_waits_for_an_absent_operator() -> None:
+    reports = {0: (0.0, ALL_KEYS), 1: (0.0, ALL_BUT_ONE), 2: (0.0, ALL_KEYS), 4: (0.0, ALL_KEYS)}
+    assert proposed_ticks(reports)[2:] == [(0.0, 49)] * 2
