@@ -39,6 +39,7 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
 
     uint8 public immutable decimals;
     /// @notice The stream's tick interval in seconds, which tells `parsePriceFeedUpdatesUnique` which tick is first.
+    /// Operators do not sign it, so the policy must admit no definition with another interval.
     uint32 public immutable interval;
     /// @notice The number of values stored so far. GasDeposits pays only for updates that advance it. A time would not
     /// do, because an update of one key is still useful after a newer update of another.
@@ -261,22 +262,34 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
         for (uint256 i = 0; i < tick.entries.length; ++i) {
             KeyedProofs.Entry memory entry = tick.entries[i];
             if (entry.id != id) continue;
-            if (!_isPlausible(entry, time, resumedAt)) return false;
-            if (stores && !_isTooOld(time)) _store(entry, time, resumedAt);
+            Stored memory last = _valid(id, resumedAt);
+            if (!_isPlausible(entry, time, last)) return false;
+            if ((stores || _renewsBound(time, last.time)) && !_isTooOld(time)) _store(entry, time, resumedAt);
             (feed.id, feed.price) = (id, Price(entry.value, entry.confidence, _exponent(), time));
             return true;
         }
         return false;
     }
 
-    /// @dev Applies the bounds to a value of any age, so that parsing is no way around them. The value may differ from
-    /// the stored one by `maxChange` for each period, whole or begun, between the two.
-    function _isPlausible(KeyedProofs.Entry memory entry, uint32 time, uint64 resumedAt) private view returns (bool) {
+    /// @dev Applies the bounds to a value of any age, so that parsing is no way around them. The reference is the
+    /// window's anchor, because anyone can move the stored value within the window. The limit compounds for each
+    /// period, whole or begun, between the value and the stored one.
+    function _isPlausible(KeyedProofs.Entry memory entry, uint32 time, Stored memory last) private view returns (bool) {
         if (!_hasValidSign(entry.value)) return false;
-        if (maxChange == 0) return true;
-        Stored memory last = _valid(entry.id, resumedAt);
-        uint256 distance = time > last.time ? time - last.time : last.time - time;
-        return last.time == 0 || _isWithin(last.price, entry.value, 1 + distance / changePeriod);
+        if (maxChange == 0 || last.time == 0 || entry.value == last.price) return true;
+        Window storage window = _windows[entry.id];
+        uint256 periods = 1 + (time > last.time ? time - last.time : last.time - time) / changePeriod;
+        bool isNearAnchor = _isWithin(window.anchor, entry.value, periods);
+        if (time <= last.time) return isNearAnchor;
+        // Once the window has closed, an update measures from the stored value instead.
+        return
+            _mayMove(window, last.price, entry.value) && (isNearAnchor || _isWithin(last.price, entry.value, periods));
+    }
+
+    /// @dev Returns true if a parsed value must be stored to keep up the bound on change, which needs a stored value
+    /// and widens with its age.
+    function _renewsBound(uint32 time, uint32 storedTime) private view returns (bool) {
+        return maxChange != 0 && (storedTime == 0 || time >= uint256(storedTime) + changePeriod);
     }
 
     function _valid(bytes32 id, uint64 resumedAt) private view returns (Stored memory value) {

@@ -20,7 +20,7 @@ library KeyedProofs {
 
     /// @notice One key's value, with its Merkle path.
     /// @param id The keccak256 hash of the key. A key of `0x` and 64 lowercase hex digits is its own ID.
-    /// @param confidence The half-width of the interval that the operators' observations span.
+    /// @param confidence The stake-weighted median distance of the operators' observations from `value`.
     /// @param path The sibling hashes from the leaf upwards.
     struct Entry {
         bytes32 id;

@@ -214,6 +214,32 @@ contract KeyedFeedTest is Trusting {
         vm.assertTrue(feed.parsePriceFeedUpdates(earlier, ids, 0, NOW)[1].price.price == 111, "an hour earlier");
     }
 
+    function test_parseDoesNotDoubleTheBound() external {
+        feed.update(keyedProof(NOW, 100, 200));
+        feed.update(keyedProof(NOW + 2, 110, 200));
+        _parseRefuses(NOW + 3, 121);
+        _parseRefuses(NOW + 1, 121);
+        skip(PERIOD);
+        vm.assertTrue(_parsed(NOW + PERIOD, 121) == 121, "in the next window, as for an update");
+    }
+
+    function test_aTraderCannotVetoTheUniquePriceWithinAWindow() external {
+        feed.update(keyedProof(NOW - 20, 100, 200));
+        feed.update(keyedProof(NOW - 10, 95, 200));
+        vm.assertTrue(_parsed(NOW - 5, 106) == 106, "after an earlier price was stored");
+        feed.update(keyedProof(NOW, 94, 200));
+        vm.assertTrue(_parsed(NOW - 5, 106) == 106, "after a later price was stored");
+    }
+
+    function test_aFeedThatIsOnlyParsedHasABound() external {
+        for (uint64 time = NOW; time < NOW + 3 * PERIOD; time += PERIOD) {
+            vm.warp(time);
+            vm.assertTrue(_parsed(time, 100) == 100 && _parsed(time + 5, 105) == 105, "within the bound");
+            vm.assertTrue(feed.latestTime() == time, "one value is stored per period");
+            _parseRefuses(time + 10, 111);
+        }
+    }
+
     function test_averagesAreRefusedByName() external {
         feed.update(keyedProof(NOW, 100, 200));
         vm.expectRevert(IPythFeeds.EmaNotAvailable.selector);
@@ -297,6 +323,16 @@ contract KeyedFeedTest is Trusting {
         feed.update(proof);
         vm.expectPartialRevert(why);
         feed.parsePriceFeedUpdates(listOf(proof), ids, 0, type(uint64).max);
+    }
+
+    function _parsed(uint64 time, int64 price) private returns (int64) {
+        return feed.parsePriceFeedUpdatesUnique(listOf(keyedProof(time, price, 200)), ids, time, time)[1].price.price;
+    }
+
+    function _parseRefuses(uint64 time, int64 price) private {
+        bytes[] memory data = listOf(keyedProof(time, price, 200));
+        vm.expectRevert(IPythFeeds.PriceFeedNotFoundWithinRange.selector);
+        feed.parsePriceFeedUpdatesWithConfig(data, ids, time, time, true, false, true);
     }
 
     function _assertPrices(int64 first, int64 second) private view {
