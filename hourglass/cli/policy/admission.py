@@ -16,6 +16,7 @@ from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer, mark_last_call_rerun_safe
 from hourglass.cli.policy.finding import FoundPolicy, consumers_in, open_policies
+from hourglass.cli.policy.intervals import objection_to_intervals
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import PolicyState
 from hourglass.reasons import Reason
@@ -51,14 +52,18 @@ class Proposal:
             "admitted at": format_timestamp(self.admitted_at),
         }
 
-    async def check(self) -> bool:
-        """Return True if the definition must be proposed. Raises ConfigError if the proposal would fail."""
+    async def check(self, creator: Payer) -> bool:
+        """Return True if the definition must be proposed. Raises ConfigError if it would fail or break a feed."""
         policy, account = self.found.policy, self.found.payer.address
         state = await policy.state()
         if self.hash in (state.current, state.pending):
             return False
         if obstacle := state.obstacle_for(account):
             raise self._refusal(obstacle)
+        if objection := await objection_to_intervals(
+            creator.chain, [creator.address], policy, self.definition
+        ):
+            raise self._refusal(objection)
         try:
             await policy.chain.estimate_gas(policy.build_propose_call(self.definition), account)
         except RevertedError as error:
@@ -104,7 +109,7 @@ class Admission:
 
         All policies are checked first, because a proposal also starts the retirement of the current definition.
         """
-        for proposal in [proposal for proposal in self.proposals if await proposal.check()]:
+        for proposal in [proposal for proposal in self.proposals if await proposal.check(self.creator)]:
             call = proposal.found.policy.build_propose_call(proposal.definition)
             await proposal.found.payer.send(call, "Proposing")
             mark_last_call_rerun_safe()

@@ -16,6 +16,7 @@ from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name
 from hourglass.cli.policy.choosing import ReleaseOption, parse_release
 from hourglass.cli.policy.describing import describe_policy
 from hourglass.cli.policy.finding import project_policies
+from hourglass.cli.policy.intervals import objection_to_intervals
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
 from hourglass.project.workflow_files import load_workflow
@@ -86,6 +87,13 @@ async def propose(
     ],
     release: ReleaseOption = None,
     creator: CreatorOption = None,
+    allow_interval_change: Annotated[
+        bool,
+        typer.Option(
+            "--allow-interval-change",
+            help="Propose a keyed stream with another interval, which breaks its feeds' parsePriceFeedUpdatesUnique.",
+        ),
+    ] = False,
     on_chain: ChainOption = None,
     output: Output = Format.table,
 ) -> None:
@@ -105,6 +113,10 @@ async def propose(
     elif not state.rules.delay_s:
         raise invalid_config_error(f"Policy {policy} takes no proposal: {state.obstacle_for(payer.address)}.")
     else:
+        if not allow_interval_change:
+            creators = context.address(creator), state.proposer
+            if objection := await objection_to_intervals(await context.chain(), creators, policy, definition):
+                raise invalid_config_error(f"The definition was not proposed to {policy}: {objection}.")
         sender = state.owner if state.obstacle_for(payer.address) else payer.address
         step = await send_as_owner(payer, sender, [policy.build_propose_call(definition)])
         if not step.is_done:

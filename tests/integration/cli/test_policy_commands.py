@@ -16,6 +16,7 @@ from hourglass.errors import ConfigError
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import OperatorRegistration, deploy_local
 from hourglass.testing.second_chain import start_destination_chain
+from hourglass.workflow.identifiers import Address
 
 SOURCE = """
 from hourglass import Context, Workflow
@@ -26,6 +27,16 @@ watch = Workflow("watch")
 @watch.immediate(operator_set=1, threshold="100%", timeout={timeout})
 async def alarm(ctx: Context) -> bool:
     return True
+"""
+KEYED_SOURCE = """
+from hourglass import Context, Workflow
+
+watch = Workflow("watch")
+
+
+@watch.continuous(operator_set=1, threshold="100%", timeout={timeout}, interval={interval}, keep="latest")
+async def prices(ctx: Context) -> dict[str, int]:
+    return dict(a=1)
 """
 PROJECT = """
 policies:
@@ -103,6 +114,31 @@ async def test_an_abandoned_proposal_is_undone_as_the_manual_says(team: Team) ->
 
     await team.as_owner("policy", "allow-proposals", policy, "--proposer", str(team.creator.address))
     assert (await team.as_creator("policy", "propose", policy, team.write(62)))["state"] == "pending"
+
+
+async def test_an_upgrade_cannot_change_a_keyed_interval_by_accident(
+    team: Team, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def write(interval: int, timeout: int = 600) -> str:
+        file = team.user.folder / f"keyed_{interval}_{timeout}.py"
+        file.write_text(KEYED_SOURCE.format(interval=interval, timeout=timeout))
+        return str(file)
+
+    register = "workflow", "register", "--without-release"
+    await team.as_creator(*register, write(5))
+    policy = await team.deploy_policy()
+    monkeypatch.setattr(
+        "hourglass.cli.policy.finding.project_policies", lambda _: {"Policy": Address.parse(policy)}
+    )
+    with pytest.raises(ConfigError, match="interval of 'prices' from 5 s to 1 s"):
+        await team.as_creator(*register, write(1))
+    await team.as_creator(*register, write(1), "--skip-policies")
+    propose = "policy", "propose", policy
+    for interval in (1, 10):
+        with pytest.raises(ConfigError, match=f"from 5 s to {interval} s"):
+            await team.as_creator(*propose, write(interval))
+    assert (await team.as_creator(*propose, write(5, 601)))["state"] == "pending"
+    assert (await team.as_creator(*propose, write(1), "--allow-interval-change"))["state"] == "pending"
 
 
 async def test_a_destination_consumer_needs_a_policy_that_allows_the_reporting_quorum(team: Team) -> None:
