@@ -332,6 +332,7 @@ class Client:
         payload: bytes | Struct = b"",
         creator: str | None = None,
         keys: Sequence[str] | None = None,
+        chain: int | None = None,
     ) -> AsyncGenerator[Streamed[dict[str, int]], None]: ...
 
     @overload
@@ -342,6 +343,7 @@ class Client:
         *,
         payload: bytes | Struct = b"",
         creator: str | None = None,
+        chain: int | None = None,
     ) -> AsyncGenerator[Streamed[T], None]: ...
 
     async def stream(
@@ -352,6 +354,7 @@ class Client:
         payload: bytes | Struct = b"",
         creator: str | None = None,
         keys: Sequence[str] | None = None,
+        chain: int | None = None,
     ) -> AsyncGenerator[Streamed[Any], None]:
         """Yield the values of a stream (a phase with `keep="latest"`) as aggregators publish them.
 
@@ -366,13 +369,16 @@ class Client:
             creator: The address that registered the workflow. Defaults to the client's account.
             keys: Up to 100 keys of a keyed stream, which each proof then covers. By default, the client reads and
                 verifies all keys, but its proofs cover none.
+            chain: The ID of the chain on which you submit the proofs. Of overlapping executions, aggregators then serve
+                the one whose operator table that chain accepts. The client does not verify this choice. An aggregator
+                that does not follow the chain serves nothing, and the client logs a warning.
 
         Yields:
             Each verified value with its timestamp and proof.
 
         Raises:
             ConfigError: The client has no `aggregators`, the phase is not a stream, the payload exceeds 4,000 bytes,
-                `keys` is invalid, or the workflow does not match the latest registered version.
+                `keys` or `chain` is invalid, or the workflow does not match the latest registered version.
             ValueError: A value does not have the phase's type, for example because a later version changed the type.
 
         Example:
@@ -385,7 +391,7 @@ class Client:
         index = resolve_phase_index(workflow, phase)
         chosen = chosen_keys(registered.definition.phases[index], keys)
         proofs = verified_proofs(
-            self._connection, registered, index, payload_bytes(payload), True, keys=chosen
+            self._connection, registered, index, payload_bytes(payload), True, keys=chosen, chain=chain
         )
         async with aclosing(proofs) as proven:
             async for proof in proven:

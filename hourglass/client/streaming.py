@@ -246,6 +246,7 @@ async def verified_proofs(
     follow: bool = False,
     *,
     keys: Mapping[bytes, str] | None = None,
+    chain: int | None = None,
 ) -> AsyncGenerator[StreamProof, None]:
     """Yield the verified proof of each new value, indefinitely. A slow consumer skips to the latest value.
 
@@ -254,6 +255,7 @@ async def verified_proofs(
     no aggregator, the phase is not a stream, or the payload is too long.
 
     A keyed stream's proof covers `keys`, which come from `chosen_keys`. Without them, it has the whole tree instead.
+    With `chain`, aggregators prefer the execution whose operator table that chain accepts.
     """
     # Imported lazily: aiohttp takes about 0.1 s to import, and most programs use no streams.
     import aiohttp
@@ -265,6 +267,8 @@ async def verified_proofs(
     if len(payload) > MAX_STREAM_PAYLOAD_BYTES:
         detail = f"A stream's payload has up to {MAX_STREAM_PAYLOAD_BYTES:,} bytes, not {len(payload):,}."
         raise ConfigError(Reason.INVALID_CONFIG, detail)
+    if chain is not None and (type(chain) is not int or chain < 1):
+        raise ConfigError(Reason.INVALID_CONFIG, f"`chain` must be a chain ID, such as 8453, not {chain!r}.")
     if not urls:
         raise ConfigError(Reason.INVALID_CONFIG, "Streams need at least one URL in `aggregators`.")
     token, latest = connection.sources.token, _LatestValue(registered.version)
@@ -273,7 +277,7 @@ async def verified_proofs(
     async with aiohttp.ClientSession(
         headers=headers, timeout=timeout, read_bufsize=MAX_LINE_BYTES
     ) as session:
-        readers = _Readers(connection, session, definition.name, payload, latest, keys)
+        readers = _Readers(connection, session, definition.name, payload, latest, keys, chain)
         readers.read(registered)
         if follow:
             readers.start(readers.follow_versions(registered))
@@ -299,6 +303,7 @@ class _Readers:
     payload: bytes
     latest: _LatestValue
     keys: Mapping[bytes, str] | None = None
+    chain_id: int | None = None
     _tasks: set["asyncio.Task[None]"] = field(default_factory=set)
     _by_version: dict[int, list["asyncio.Task[None]"]] = field(default_factory=dict)
 
@@ -350,6 +355,8 @@ class _Readers:
         query = {"phase": self.phase_name, "payload": "0x" + self.payload.hex()}
         if self.keys is not None:
             query["keys"] = ",".join(self.keys.values())
+        if self.chain_id is not None:
+            query["chain"] = str(self.chain_id)
         interval_s = decode_continuous_metadata(
             registered.definition.phases[checks.phase_index].metadata
         ).interval_s

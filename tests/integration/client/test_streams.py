@@ -153,12 +153,12 @@ def forged() -> bytes:
 
 
 async def followed(
-    *urls: str, count: int = 1, phase: Any = None, payload: bytes = PAYLOAD
+    *urls: str, count: int = 1, phase: Any = None, payload: bytes = PAYLOAD, chain: Any = None
 ) -> list[StreamProof]:
     connection = Connection(OneExecution(), None, 0.1, sources=Sources(urls))  # type: ignore[arg-type]
     workflow = WORKFLOW if phase is None else replace(WORKFLOW, definition=WorkflowDefinition("t", (phase,)))
     seen = []
-    async with aclosing(verified_proofs(connection, workflow, PHASE, payload)) as proven:
+    async with aclosing(verified_proofs(connection, workflow, PHASE, payload, chain=chain)) as proven:
         async for one in proven:
             seen.append(one)
             if len(seen) == count:
@@ -187,6 +187,19 @@ async def test_client_skips_a_byzantine_aggregator(said: bytes) -> None:
         lies = await stack.enter_async_context(listening(liar(said)))
         _, tells = await stack.enter_async_context(telling(proof_at(1)))
         assert await followed(lies, tells) == [proof_at(1)]
+
+
+async def test_client_names_the_chain_that_its_proofs_are_for() -> None:
+    async def answer(request: web.Request) -> web.Response:
+        proof = {None: proof_at(1), "8453": proof_at(2)}[request.query.get("chain")]
+        return web.Response(body=b"data: " + keyed_event(proof) + b"\n\n")
+
+    async with listening(web.get("/streams/{workflow}/events", answer)) as url:
+        assert await followed(url) == [proof_at(1)]
+        assert await followed(url, chain=8453) == [proof_at(2)]
+        for invalid in ("base", 0, True):
+            with pytest.raises(ConfigError, match="must be a chain ID"):
+                await followed(url, chain=invalid)
 
 
 def checks_of(workflow: RegisteredWorkflow = WORKFLOW) -> StreamVerifier:
