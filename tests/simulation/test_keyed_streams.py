@@ -141,14 +141,18 @@ def test_keyed_ticks_withstand_the_adversary(served: dict[bytes, set[int]]) -> N
     ("name", "broken", "symptom"),
     [
         ("quorum_reached", lambda *_: True, "no quorum has observed the key"),
-        ("sorted", lambda indices, key: [max(indices, key=key)], "the range of honest observations"),
+        (
+            "_medians",
+            lambda rows, _: [*map(max, zip(*rows, strict=True))],
+            "the range of honest observations",
+        ),
     ],
     ids=["no quorum per key", "maximum"],
 )
 def test_the_oracle_catches_a_broken_reduction(
     monkeypatch: pytest.MonkeyPatch, name: str, broken: Any, symptom: str
 ) -> None:
-    monkeypatch.setattr(keyed_reduction, name, broken, raising=False)
+    monkeypatch.setattr(keyed_reduction, name, broken)
     assert any(
         symptom in violation for seed in HOSTILE_SEEDS for violation in simulate(LIES, seed).violations
     )
