@@ -1,9 +1,10 @@
 """The aggregator job that settles paid streams in periods, and corrects the periods that other aggregators settle.
 
 The latest certified tick proves the whole charge, so a restart loses no payment. While ticks arrive and no period is
-due, the job does not read the chain.
+due, the job does not read the chain for a paid stream.
 """
 
+import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -32,6 +33,10 @@ MAX_POLL_INTERVAL_S = 10.0
 """Maximum seconds between two reads while a settlement is due. It leaves time to settle in a stream's last minute."""
 FREE_STREAM_S = 600.0
 """Seconds without a tick after which a stream that pays nothing is forgotten."""
+BILL_POLL_INTERVAL_S = 60.0
+"""Seconds between two searches for the bill of a stream that seems free. An endpoint that lags may not have it yet."""
+RECORD_INTERVAL_S = 1.0
+"""Seconds between two recordings of signers while a read or a transaction is pending."""
 
 log = structlog.get_logger(__name__)
 
@@ -59,6 +64,7 @@ class StreamAccount:
     progress: RetryState
     metering: Metering | None = None
     is_free: bool = False
+    """True if the latest search found no open bill."""
     read_at: float = 0.0
     """The time of the next chain read. Failures delay it, but not the recording of signatures."""
     due_since: float | None = None
@@ -83,15 +89,13 @@ class SettlementWork(Work[StreamAccount]):
             account = StreamAccount(PaidStream(terms, self.now), RetryState(self.now, RETRY_POLICY))
             self.accounts[terms.slot] = account
             self.wakeup.set()
-        if not account.is_free:
-            account.stream.attendance.add_attestation(message)
+        account.stream.attendance.add_attestation(message)
 
     def add_decision(self, terms: AttemptContext, decision: Decision) -> None:
         """Keep a certified tick."""
         if (account := self.accounts.get(terms.slot)) is not None:
             account.stream.active_at = self.now
-            if not account.is_free:
-                account.stream.attendance.add_decision(decision, self.now)
+            account.stream.attendance.add_decision(decision, self.now)
 
     def on_block(self, head: HeadAdvanced) -> None:
         """Note the chain's time."""
@@ -107,15 +111,17 @@ class SettlementWork(Work[StreamAccount]):
 
     async def process_item(self, item: StreamAccount) -> None:
         """Record the finished ticks, then correct and settle whatever is due."""
-        stream = item.stream
-        if item.is_free:
-            if self.now - stream.active_at > FREE_STREAM_S:
-                del self.accounts[stream.terms.slot]
-            item.progress.next_try = self.now + FREE_STREAM_S
-            return
-        await self._record_signers(stream)
+        await self._record_signers(item)
         if self.now < item.read_at:
             return
+        # Only the latest attestations are kept, so recording must go on while a transaction is pending.
+        async with asyncio.TaskGroup() as group:
+            reconciling = group.create_task(self._reconcile_or_retry(item))
+            while not reconciling.done():
+                await asyncio.wait((reconciling,), timeout=RECORD_INTERVAL_S)
+                await self._record_signers(item)
+
+    async def _reconcile_or_retry(self, item: StreamAccount) -> None:
         try:
             await self._reconcile(item)
         except ChainError as error:
@@ -125,10 +131,12 @@ class SettlementWork(Work[StreamAccount]):
 
     # ── Signatures ────────────────────────────────────────────────────────────────────────────────────────
 
-    async def _record_signers(self, stream: PaidStream) -> None:
+    async def _record_signers(self, item: StreamAccount) -> None:
+        stream = item.stream
         while (decision := stream.attendance.pop_finished(self.now)) is not None:
-            late = await self._verified_late_signers(stream, decision)
-            stream.attendance.record(decision.slot.tick, (*decision.signers, *late))
+            if not item.is_free:
+                late = await self._verified_late_signers(stream, decision)
+                stream.attendance.record(decision.slot.tick, (*decision.signers, *late))
             if stream.latest is None or decision.slot.tick > stream.latest.slot.tick:
                 stream.latest = decision
 
@@ -153,8 +161,11 @@ class SettlementWork(Work[StreamAccount]):
     async def _reconcile(self, item: StreamAccount) -> None:
         stream = item.stream
         metering = item.metering = item.metering or await self._find_metering(stream)
+        item.is_free = metering is None
         if metering is None:
-            item.is_free = True
+            item.read_at = self.now + BILL_POLL_INTERVAL_S
+            if self.now - stream.active_at > FREE_STREAM_S:
+                del self.accounts[stream.terms.slot]
             return
         is_quiet = stream.is_quiet(self.now)
         if not is_quiet and not stream.has_full_period(
@@ -164,8 +175,10 @@ class SettlementWork(Work[StreamAccount]):
         item.read_at = self.now + metering.poll_interval_s
         view = await metering.meter.chain.phase(stream.id.execution, stream.id.phase)
         settled = await metering.meter.progress(stream.id)
-        if stream.id.execution not in self.refunds.bills:
-            del self.accounts[stream.terms.slot]
+        # The refund job drops a bill that is closed, but also one that a lagging endpoint did not return.
+        execution = stream.id.execution
+        if execution not in self.refunds.bills and await self.refunds.find_bill(execution) is None:
+            item.metering = None
             return
         if settled.last_tick != metering.checked_tick:
             item.due_since = None
