@@ -1050,7 +1050,7 @@ class Reason(Enum):
         "This aggregator's daily gas budget for unsponsored executions is used up.",
         (
 "Gas for fee-less executions that neither the creator nor a trusted account started has reached its daily "
-            "limit."
+            "limit, or all spending has reached three quarters of `chain.budget_ether_per_day`."
 ),
         (
 "Wait: these executions resume within 24 hours. To change the limit, see "

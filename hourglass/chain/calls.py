@@ -41,8 +41,10 @@ class BaseCall:
     """True if a contract may reimburse the call's gas.
 
     The sender keeps the fees of such a call within the reimbursed amount, and lets the call use only part of the daily
-    budget.
+    budget unless it is essential.
     """
+    is_essential: ClassVar[bool] = False
+    """True if operators lose pay unless the call is mined in time. It has the same budget as a certificate."""
 
     @property
     def is_reimbursed_in_full(self) -> bool:

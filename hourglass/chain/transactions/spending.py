@@ -12,7 +12,13 @@ from hourglass.reasons import Reason
 
 WEI_PER_GWEI = 10**9
 REFUNDED_PERCENT = 50
-"""Percentage of the daily budget that reimbursable calls may use. The rest is reserved for submitting certificates."""
+"""Percentage of the daily budget that reimbursable calls may use. The rest is reserved for certificates and other
+essential calls.
+"""
+THIRD_PARTY_PERCENT = 75
+"""Percentage of the daily budget up to which transactions for third parties are sent, whatever their own limit. The
+rest is reserved for the certificates and stream settlements of workflow creators.
+"""
 UNPAID_PERCENT = 50
 """Percentage of the third-party budget that executions without a fee may use.
 
@@ -107,9 +113,8 @@ class SpendingLimits:
         self, call: Call, cause: TransactionCause, quote: FeeQuote, wei: int, nonces: NonceTracker
     ) -> None:
         """Raise ChainError if a new transaction costing up to `wei` would exceed the fee cap or a spending limit."""
-        self.require_within_limits(
-            quote, wei, nonces.reserved_wei(), REFUNDED_PERCENT if call.is_reimbursable else 100
-        )
+        can_wait = call.is_reimbursable and not call.is_essential
+        self.require_within_limits(quote, wei, nonces.reserved_wei(), REFUNDED_PERCENT if can_wait else 100)
         percent = UNPAID_PERCENT if cause is TransactionCause.STRANGER else 100
         self.require_third_party_budget(cause, wei, nonces.reserved_wei(for_strangers=True), percent)
 
@@ -132,16 +137,21 @@ class SpendingLimits:
     def require_third_party_budget(
         self, cause: TransactionCause, more_wei: int, reserved_wei: int, percent: int = 100
     ) -> None:
-        """Raise ChainError(STRANGERS_CAPPED) if a third-party transaction would exceed the third-party budget."""
+        """Raise ChainError(STRANGERS_CAPPED) if a third-party transaction would exceed the third-party budget, or
+        use the part of the daily budget that is reserved for creators.
+        """
         if cause is TransactionCause.CREATOR or not more_wei:
             return
         if not self.third_party_budget.can_afford(more_wei, reserved_wei, loop_time(), percent):
-            self._capped_until[cause] = loop_time() + CAPPED_COOLDOWN_S
-            raise ChainError(
-                Reason.STRANGERS_CAPPED,
-                f"The transaction could cost {more_wei} wei more, which exceeds the remaining third-party "
-                "budget.",
-            )
+            limit = "the remaining third-party budget"
+        elif not self.budget.can_afford(more_wei, reserved_wei, loop_time(), THIRD_PARTY_PERCENT):
+            limit = f"the {THIRD_PARTY_PERCENT} % of `budget_ether_per_day` that third parties may use"
+        else:
+            return
+        self._capped_until[cause] = loop_time() + CAPPED_COOLDOWN_S
+        raise ChainError(
+            Reason.STRANGERS_CAPPED, f"The transaction could cost {more_wei} wei more, which exceeds {limit}."
+        )
 
     def require_third_party_cap_not_reached(self, cause: TransactionCause) -> None:
         """Raise ChainError(STRANGERS_CAPPED) if this kind of third party recently reached its spending limit."""

@@ -26,10 +26,14 @@ class MeterCall(CallContract):
 class SettlePeriod(MeterCall):
     """A `settle` call."""
 
+    is_essential = True
+
 
 @dataclass(frozen=True, slots=True)
 class CorrectPeriod(MeterCall):
     """A `correct` call."""
+
+    is_essential = True
 
 
 @dataclass(frozen=True, slots=True)
