@@ -22,7 +22,7 @@ from hourglass.chain.port import PhaseView
 from hourglass.client.connection import Connection
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
-from hourglass.errors import ConfigError, HourglassError, RefusedError
+from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.identifiers import Attempt, ChainTime, ExecutionId, PhaseIndex
@@ -43,6 +43,10 @@ READ_TIMEOUT_S = 45.0
 """The read timeout. Aggregators send keep-alive comments, so a longer silence means that the connection is dead."""
 MAX_LINE_BYTES = 512 * 1024
 """The maximum length of a line in an aggregator's event stream."""
+MIN_LINE_PAUSE_S = 0.001
+"""The pause after each line from an aggregator. A line that took longer to parse is followed by a pause as long."""
+MAX_EXPLANATION_BYTES = 200
+"""The length of an aggregator's error text that is read and logged."""
 SSE_DATA_PREFIX = b"data:"
 """The prefix of a data line in a server-sent event."""
 SSE_NO_VALUE_PREFIX = b": waiting: "
@@ -272,10 +276,15 @@ async def verified_proofs(
     if not urls:
         raise ConfigError(Reason.INVALID_CONFIG, "Streams need at least one URL in `aggregators`.")
     token, latest = connection.sources.token, _LatestValue(registered.version)
-    headers = {"Authorization": f"Bearer {token}"} if token else {}
+    # A small compressed response can take seconds to inflate.
+    headers = {"Accept-Encoding": "identity"} | ({"Authorization": f"Bearer {token}"} if token else {})
     timeout = aiohttp.ClientTimeout(total=None, connect=RECONNECT_DELAY_S * 5, sock_read=READ_TIMEOUT_S)
     async with aiohttp.ClientSession(
-        headers=headers, timeout=timeout, read_bufsize=MAX_LINE_BYTES
+        headers=headers,
+        timeout=timeout,
+        read_bufsize=MAX_LINE_BYTES,
+        auto_decompress=False,
+        cookie_jar=aiohttp.DummyCookieJar(),
     ) as session:
         readers = _Readers(connection, session, definition.name, payload, latest, keys, chain)
         readers.read(registered)
@@ -348,8 +357,6 @@ class _Readers:
 
     async def _read_aggregator(self, base_url: str, checks: StreamVerifier) -> None:
         """Read and verify one version's values from one aggregator, reconnecting indefinitely."""
-        from aiohttp import ClientError
-
         registered, latest, last_error = checks.registered, self.latest, ""
         url = f"{base_url}/streams/0x{registered.workflow_id.hex()}/events"
         query = {"phase": self.phase_name, "payload": "0x" + self.payload.hex()}
@@ -372,18 +379,25 @@ class _Readers:
             try:
                 async with self.session.get(url, params=query) as response:
                     if response.status != HTTPStatus.OK:
-                        raise ValueError((await response.text())[:200])
+                        body = await response.content.read(MAX_EXPLANATION_BYTES)
+                        raise ValueError(body.decode(errors="replace"))
+                    has_explained = False
                     async for line in response.content:
-                        if line.startswith(SSE_NO_VALUE_PREFIX):
+                        began, parsing_s = time.thread_time(), 0.0
+                        if line.startswith(SSE_NO_VALUE_PREFIX) and not has_explained:
+                            has_explained = True
                             warn(_explain_no_value(line, self.payload))
                         elif line.startswith(SSE_DATA_PREFIX):
                             proof = _parse_proof(line[len(SSE_DATA_PREFIX) :], self.keys)
+                            parsing_s = time.thread_time() - began
                             if latest.wants(registered.version, proof.signed.time):
                                 await checks.check(proof)
                                 await self._wait_for_missing_keys(proof)
                                 await latest.add(registered.version, proof, interval_s)
-            except (ClientError, HourglassError, OSError, ValueError, RecursionError) as error:
-                warn(f"{type(error).__name__}: {error}")
+                        # Buffered lines arrive without a pause, so a flood would keep other aggregators waiting.
+                        await asyncio.sleep(max(parsing_s, MIN_LINE_PAUSE_S))
+            except Exception as error:  # The response is untrusted, and its parsers raise many types.
+                warn(f"{type(error).__name__}: {error}"[: 2 * MAX_EXPLANATION_BYTES])
             await asyncio.sleep(RECONNECT_DELAY_S)
 
     async def _wait_for_missing_keys(self, proof: StreamProof) -> None:
@@ -393,7 +407,7 @@ class _Readers:
 
 
 def _explain_no_value(comment: bytes, payload: bytes) -> str:
-    cause = comment.removeprefix(SSE_NO_VALUE_PREFIX)[:200].decode(errors="replace").strip()
+    cause = comment.removeprefix(SSE_NO_VALUE_PREFIX)[:MAX_EXPLANATION_BYTES].decode(errors="replace").strip()
     chosen = f"0x{payload[:32].hex()}{'…' if len(payload) > 32 else ''}" if payload else "empty"
     return f"{cause} The payload is {chosen}. It must equal the execution's: set --input, or `payload` in Python."
 
