@@ -14,7 +14,7 @@ from aggregator.config import PublicStreamsConfig
 from aggregator.stream_readers import StreamReaders
 from aggregator.stream_routes import StreamRoutes
 from hourglass.errors import ConfigError
-from hourglass.monitoring.status_server import MAX_CONNECTIONS, Listener, serve_application
+from hourglass.monitoring.status_server import MAX_CONNECTIONS, Listener, RequestHandler, serve_application
 from hourglass.reasons import Reason
 
 NODE_FILES = 1_024
@@ -51,12 +51,21 @@ async def serve_public_streams(
         await readers.take_turn()
         return web.json_response({"error": "This port serves only GET /streams/…"}, status=404)
 
-    application = web.Application()
+    @web.middleware
+    async def refuse_bodies(request: web.Request, handler: RequestHandler) -> web.StreamResponse:
+        if not request.body_exists:
+            return await handler(request)
+        # No turn is awaited, because the body would be parsed in the meantime.
+        response = web.json_response({"error": "This port accepts no request body."}, status=413)
+        response.force_close()
+        return response
+
+    application = web.Application(middlewares=[refuse_bodies])
     for path, handler in routes.handlers():
         application.add_routes([web.get(path, handler, allow_head=False), web.options(path, preflight)])
     application.router.add_route("*", "/{other:.*}", not_found)
     application.on_response_prepare.append(_prepare_response)
-    listener = Listener("public_streams", config, max_connections, routes.subscribers)
+    listener = Listener("public_streams", config, max_connections, routes.subscribers, linger_s=0)
     async with serve_application(application, listener) as port:
         try:
             yield port

@@ -125,12 +125,22 @@ class Listener:
     max_connections: int
     protected: Container[object] = ()
     """The connections that are never closed to make room. They must be fewer than `max_connections`."""
+    linger_s: float = 10.0
+    """The time for which an unread request body is discarded after the response, before the connection is closed."""
 
 
 @asynccontextmanager
 async def serve_application(application: web.Application, listener: Listener) -> AsyncIterator[int]:
     """Serve for the duration of the context, and yield the port. Raises ConfigError if the address cannot be bound."""
-    runner = web.AppRunner(application, access_log=None, logger=log, shutdown_timeout=SHUTDOWN_TIMEOUT_S)
+    # aiohttp would inflate a compressed body on the event loop, even if no handler reads it.
+    runner = web.AppRunner(
+        application,
+        access_log=None,
+        logger=log,
+        shutdown_timeout=SHUTDOWN_TIMEOUT_S,
+        auto_decompress=False,
+        lingering_time=listener.linger_s,
+    )
     await runner.setup()
     try:
         loop, host, port = asyncio.get_running_loop(), listener.address.host, listener.address.port

@@ -1,6 +1,7 @@
 """The public port of streams, read over HTTP as browsers and CDNs read it."""
 
 import asyncio
+import gzip
 import json
 import resource
 import time
@@ -101,6 +102,25 @@ async def test_public_port_serves_only_streams_and_allows_every_origin() -> None
             assert response.headers["Access-Control-Allow-Origin"] == "*"
         preflight = await served.session.options(f"{NAMED}/events")
         assert "Last-Event-ID" in preflight.headers["Access-Control-Allow-Headers"]
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        b"Content-Encoding: gzip\r\nContent-Length: 9999999\r\n\r\n" + gzip.compress(bytes(2**20)),
+        b"Transfer-Encoding: chunked\r\n\r\n" + b"1\r\nx\r\n" * 100,
+    ],
+    ids=["compressed", "chunked"],
+)
+@pytest.mark.parametrize("path", ["/other", f"{NAMED}/events"])
+async def test_request_with_a_body_is_refused_and_disconnected(path: str, rest: bytes) -> None:
+    async with serving() as served:
+        reader, writer = await asyncio.open_connection("127.0.0.1", served.port)
+        writer.write(f"GET {path} HTTP/1.1\r\nHost: a\r\n".encode() + rest)
+        # The body is unfinished, so by default the server would go on reading it for 10 s.
+        response = await asyncio.wait_for(reader.read(), 5)
+        writer.close()
+    assert response.startswith(b"HTTP/1.1 413")
 
 
 async def test_subscriber_waits_for_the_first_value_and_follows_versions() -> None:
