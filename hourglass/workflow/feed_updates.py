@@ -2,10 +2,12 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 
+from hourglass.common.keccak import keccak
 from hourglass.errors import DefinitionError
 from hourglass.workflow.identifiers import BasisPoints
-from hourglass.workflow.keyed.keys import parse_chosen_keys
+from hourglass.workflow.keyed.keys import MAX_KEYS, MAX_PROVEN_KEYS, parse_chosen_keys
 from hourglass.workflow.phase_arguments import PERCENT, Duration, parse_seconds, parse_threshold
 from hourglass.workflow.streams import StreamValue
 
@@ -13,8 +15,8 @@ FULL_BPS = 10_000
 """100% in basis points."""
 MAX_HEARTBEAT_S = 7 * 86_400
 KEY_PREFIX_BYTES = 5
-"""A rule identifies a key by this many leading bytes of its ID, so that 100 keys fit in a phase's metadata. A collision
-only makes aggregators push one more certified value.
+"""A rule identifies a key by this many leading bytes of its ID's hash, so that 100 keys fit in a phase's metadata.
+The ID is hashed because IDs such as padded numbers share their leading bytes.
 """
 
 
@@ -46,7 +48,7 @@ class UpdateRule:
     heartbeat_s: int
     """The age in seconds at which the feed's price is updated even if it has not changed."""
     keys: frozenset[bytes] = frozenset()
-    """The ID prefixes of the keys to update in a keyed feed. Empty for a stream of single values."""
+    """The hash prefixes of the keys to update in a keyed feed. Empty for a stream of single values."""
 
     def is_update_due(self, new: TimedPrice, known: TimedPrice) -> bool:
         """Return True if the feed, which currently holds `known`, should be updated to `new`."""
@@ -57,8 +59,8 @@ class UpdateRule:
         return not known.time or has_moved or new.time - known.time >= self.heartbeat_s
 
     def select(self, ids: Iterable[bytes]) -> list[bytes]:
-        """Return the IDs that the rule applies to."""
-        return [id for id in ids if id[:KEY_PREFIX_BYTES] in self.keys]
+        """Return the IDs that the rule applies to: at most 100, even if prefixes collide."""
+        return [id for id in ids if _key_prefix(id) in self.keys][:MAX_PROVEN_KEYS]
 
     def due_keys(self, new: Mapping[bytes, TimedPrice], known: Mapping[bytes, TimedPrice]) -> list[bytes]:
         """Return the IDs that should be updated, starting with the oldest, so that busy keys cannot starve others."""
@@ -96,6 +98,11 @@ def moved_by(share: str, *, or_older_than: Duration, keys: Sequence[str] | None 
     return UpdateRule(deviation, heartbeat_s, frozenset() if keys is None else _key_prefixes(keys))
 
 
+@lru_cache(16 * MAX_KEYS)
+def _key_prefix(id: bytes) -> bytes:
+    return bytes(keccak(id))[:KEY_PREFIX_BYTES]
+
+
 def _key_prefixes(keys: object) -> frozenset[bytes]:
     if isinstance(keys, str) or not isinstance(keys, Iterable):
         raise DefinitionError(f'moved_by: `keys` must be a list such as ["BTC/USD"], not {keys!r}.')
@@ -103,6 +110,6 @@ def _key_prefixes(keys: object) -> frozenset[bytes]:
     if not all(isinstance(key, str) for key in listed):
         raise DefinitionError('moved_by: `keys` must hold strings, such as "BTC/USD".')
     try:
-        return frozenset(id[:KEY_PREFIX_BYTES] for id in parse_chosen_keys(listed))
+        return frozenset(map(_key_prefix, parse_chosen_keys(listed)))
     except ValueError as error:
         raise DefinitionError(f"moved_by: `keys` cannot be used: {error}.") from error

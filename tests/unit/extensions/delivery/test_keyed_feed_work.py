@@ -234,3 +234,10 @@ def test_the_longest_rule_fits_in_the_metadata_of_a_release() -> None:
 def test_a_rule_that_does_not_fit_its_stream_is_refused(returns: Any, keys: Any, words: str) -> None:
     with pytest.raises(DefinitionError, match=words):
         define(returns, deliver_when=moved_by("1%", or_older_than="1h", keys=keys))
+
+
+def test_rule_selects_only_its_keys_among_padded_numbers() -> None:
+    ids = [number.to_bytes(32) for number in range(2_000)]
+    rule = moved_by("1%", or_older_than="1h", keys=[f"0x{ids[7].hex()}"])
+    assert rule.select(ids) == [ids[7]]
+    assert len(rule.select([ids[7]] * 101)) == 100
