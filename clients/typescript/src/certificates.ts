@@ -74,9 +74,23 @@ export function hashText(text: string): Hex {
 /** Returns a certificate's claims, and its encoding without any padding. Throws if it is malformed. */
 export function readCertificate(curve: Curve, data: Hex) {
   const abi = curve === "bn254" ? BN254_ABI : ECDSA_ABI;
-  const decoded = decodeAbiParameters(abi, data);
+  const decoded = decodeAbiParameters(abi, withReadBudget(data));
   const [{ referenceTimestamp, messageHash }] = decoded;
   return { referenceTimestamp, messageHash, encoded: encodeAbiParameters(abi, decoded) };
+}
+
+/** Limits the bytes that viem reads. Offsets that point to the same bytes could decode to hundreds of megabytes. */
+function withReadBudget(data: Hex): Uint8Array {
+  const bytes = hexToBytes(data);
+  const subarray = bytes.subarray.bind(bytes);
+  let left = 2 * bytes.length;
+  bytes.subarray = (begin, end) => {
+    const part = subarray(begin, end);
+    left -= part.length;
+    ensure(left >= 0, "malformed", "The certificate's offsets point to the same bytes repeatedly.");
+    return part;
+  };
+  return bytes;
 }
 
 /** Verifies a certificate's signatures, and returns the signers' stake for each weight type. */

@@ -12,6 +12,8 @@ export interface ReadOptions {
   keys?: readonly string[];
   /** The phase's name. It is needed if the workflow has several streams. */
   phase?: string;
+  /** The ID of the chain on which proofs are submitted. Aggregators prefer the execution whose table it accepts. */
+  chain?: number;
   /** The greatest age of a current value, in seconds. Default: 60. Raise it for a stream with a longer interval. */
   maxAge?: number;
 }
@@ -33,6 +35,10 @@ const SILENCE_MS = 40_000;
 const FETCH_TIMEOUT_MS = 10_000;
 /** A key's absence is not proven, so a value that lacks a key waits for another aggregator's. */
 const MISSING_KEY_GRACE_MS = 250;
+/** Buffered lines arrive without a pause, so reading stops for as long as it ran once it has run for this long. */
+const SLICE_MS = 5;
+/** Work includes waiting for the chain, which must not make an honest aggregator's values late. */
+const MAX_PAUSE_MS = 100;
 const WAITING = ": waiting: ";
 
 /** Follows a stream across workflow versions and reconnects for ever. Returns a function that ends the subscription. */
@@ -54,15 +60,23 @@ export function subscribe(options: SubscribeOptions): () => void {
   }
 
   async function follow(aggregator: string): Promise<void> {
+    // A replay would start with the rejected value again, so the next request asks for the latest one.
+    let wasRejected = false;
     for (let delay = RECONNECT_MS; !stop.signal.aborted; delay = Math.min(2 * delay, MAX_RECONNECT_MS)) {
       const report = (error: unknown) => queueMicrotask(() => options.onError?.(error, aggregator));
       try {
         const url = streamUrl(aggregator, "events", options);
-        if (lastTime) url.searchParams.set("after", String(lastTime));
+        if (lastTime && !wasRejected) url.searchParams.set("after", String(lastTime));
+        let hasExplained = false;
         for await (const line of readLines(url, stop.signal)) {
-          if (line.startsWith(WAITING)) report(new StreamError("unavailable", line.slice(WAITING.length, 200)));
+          if (line.startsWith(WAITING) && !hasExplained) {
+            hasExplained = true;
+            report(new StreamError("unavailable", line.slice(WAITING.length, 200)));
+          }
           if (!line.startsWith("data:")) continue;
+          wasRejected = true;
           await receive(line.slice("data:".length));
+          wasRejected = false;
           delay = RECONNECT_MS;
         }
         throw new StreamError("unavailable", "The aggregator closed the connection.");
@@ -112,19 +126,23 @@ export async function fetchValue(options: ReadOptions & { time?: number; interva
   }
 }
 
-function checkOptions({ aggregators, keys }: ReadOptions): void {
+function checkOptions({ aggregators, keys, chain }: ReadOptions): void {
+  if (chain !== undefined && !(Number.isSafeInteger(chain) && chain > 0)) {
+    throw new RangeError(`\`chain\` must be a chain ID, such as 8453, not ${chain}.`);
+  }
   if (!aggregators.length) throw new RangeError("`aggregators` is empty: list at least one URL.");
   if (keys && (!keys.length || keys.length > MAX_CHOSEN_KEYS || keys.some((key) => !key || key.includes(",")))) {
     throw new RangeError(`\`keys\` must list 1 to ${MAX_CHOSEN_KEYS} keys without commas, or be omitted.`);
   }
 }
 
-function streamUrl(aggregator: string, route: string, { verifier: { source }, keys, phase }: ReadOptions): URL {
+function streamUrl(aggregator: string, route: string, { verifier: { source }, keys, phase, chain }: ReadOptions): URL {
   const stream = `${source.creator.toLowerCase()}/${encodeURIComponent(source.workflow)}`;
   const url = new URL(`${aggregator.replace(/\/$/, "")}/streams/${stream}/${route}`);
   // A fixed order lets readers of the same keys share the aggregator's encoding and a CDN's copy.
   if (keys) url.searchParams.set("keys", [...keys].sort().join());
   if (phase) url.searchParams.set("phase", phase);
+  if (chain) url.searchParams.set("chain", String(chain));
   if (source.payload !== "0x") url.searchParams.set("payload", source.payload);
   return url;
 }
@@ -138,16 +156,25 @@ async function* readLines(url: URL, signal: AbortSignal): AsyncGenerator<string>
     const response = await fetch(url, { signal: request.signal, credentials: "omit" });
     ensure(response.body, "unavailable", `${url.origin} answered ${response.status} without a body.`);
     const [reader, decoder] = [response.body.getReader(), new TextDecoder()];
+    const pause = throttle();
     let rest = "";
     for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
       clearTimeout(timer);
       timer = setTimeout(abort, SILENCE_MS);
+      let began = performance.now();
       rest += decoder.decode(chunk.value, { stream: true });
       if (!response.ok) break;
       const lines = rest.split("\n");
       rest = lines.pop() ?? "";
-      ensure(rest.length <= MAX_LINE_LENGTH, "malformed", `A line exceeds ${MAX_LINE_LENGTH} characters.`);
-      yield* lines;
+      const fits = (line: string) => line.length <= MAX_LINE_LENGTH;
+      ensure(fits(rest) && lines.every(fits), "malformed", `A line exceeds ${MAX_LINE_LENGTH} characters.`);
+      for (const line of lines) {
+        yield line;
+        await pause(began);
+        request.signal.throwIfAborted();
+        began = performance.now();
+      }
+      await pause(began);
     }
     ensure(response.ok, "unavailable", `${url.origin} answered ${response.status}: ${rest.slice(0, 300)}`);
     if (rest) yield rest;
@@ -156,6 +183,17 @@ async function* readLines(url: URL, signal: AbortSignal): AsyncGenerator<string>
     signal.removeEventListener("abort", abort);
     abort();
   }
+}
+
+/** Returns a function that counts the time since `began` as work, and pauses after each slice of work. */
+function throttle(): (began: number) => Promise<void> {
+  let worked = 0;
+  return async (began) => {
+    worked += performance.now() - began;
+    if (worked < SLICE_MS) return;
+    await sleep(Math.min(worked, MAX_PAUSE_MS));
+    worked = 0;
+  };
 }
 
 async function waitForMissingKeys(value: StreamValue, { keys, aggregators }: ReadOptions): Promise<void> {

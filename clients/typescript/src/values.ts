@@ -35,7 +35,8 @@ export function parseValue(
     const { time, count, version, value } = decoded.header;
     // Drop entries that nobody asked for: the reader would pay gas for them.
     const chosen = [...new Set(keys)].flatMap((key) => {
-      const entry = decoded.entries.find(({ id }) => id === keyId(key));
+      const wanted = keyId(key);
+      const entry = decoded.entries.find(({ id }) => id === wanted);
       return entry ? [{ key, entry }] : [];
     });
     const proof = { ...decoded, entries: chosen.map(({ entry }) => entry) };

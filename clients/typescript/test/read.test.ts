@@ -6,6 +6,7 @@ import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
 import {
+  concat,
   createClient,
   custom,
   decodeFunctionData,
@@ -15,6 +16,7 @@ import {
   toFunctionSelector,
   toHex,
 } from "viem";
+import { readCertificate } from "../src/certificates.js";
 import {
   createVerifier,
   decodeProof,
@@ -131,6 +133,36 @@ test("a subscription outlasts aggregators that lie, hide a key, hang or restart"
     [[good.time, ["ETH/USD", { value: 351_020_000_000n, confidence: 0n }]]],
   );
   assert.deepEqual(failed, new Set([...faulty.slice(0, -1), restarting]));
+});
+
+test("a subscription names its chain, and asks for no replay after a rejected value", async (context) => {
+  const rejected = encodeProof({ ...decoded, header: { ...decoded.header, time: decoded.header.time + 1n } });
+  const queries: string[] = [];
+  const url = await aggregator(context, (request, response) => {
+    queries.push(request.url?.split("?")[1]?.replace(/keys=[^&]*&|&payload=[^&]*/g, "") ?? "");
+    response.end(`data: ${json(queries.length === 1 ? good.proof : rejected)}\n\n`);
+  });
+  const options = { aggregators: [url], verifier: verifierWith(), keys: ["ETH/USD"], onValue() {} };
+  assert.throws(() => subscribe({ ...options, chain: 0 }), /chain ID/);
+  context.after(subscribe({ ...options, chain: 8453 }));
+  for (let wait = 0; wait < 300 && queries.length < 3; wait++) await new Promise((resolve) => setTimeout(resolve, 100));
+  assert.deepEqual(queries, ["chain=8453", `chain=8453&after=${good.time}`, "chain=8453"]);
+});
+
+test("a flood of explanations is reported once", async (context) => {
+  const url = await aggregator(context, (_, response) => response.write(": waiting: x\n".repeat(100_000)));
+  let errors = 0;
+  context.after(subscribe({ aggregators: [url], verifier: verifierWith(), onValue() {}, onError: () => errors++ }));
+  for (let wait = 0; wait < 300 && !errors; wait++) await new Promise((resolve) => setTimeout(resolve, 100));
+  assert.equal(errors, 1);
+});
+
+test("a certificate whose non-signers share one long path is refused", () => {
+  const [count, pathWords] = [50, 100];
+  const head = [32, 0, 0, 0, 0, 0, 0, 0, 0, 9 * 32, count, ...Array(count).fill(count * 32)];
+  const words = [...head, 0, 224, 96, 0, 0, 96, 0, pathWords * 32, ...Array(pathWords).fill(0)];
+  const certificate = concat(words.map((word) => toHex(word, { size: 32 })));
+  assert.throws(() => readCertificate("bn254", certificate), /same bytes/);
 });
 
 test("all keys are checked against the root, and a past value against the time asked for", async (context) => {
