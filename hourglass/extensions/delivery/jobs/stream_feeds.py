@@ -209,14 +209,15 @@ class StreamFeedWork(Work[TrackedFeed]):
         """Return True if this node is the leader, or if no other aggregator has updated the feed since `before`.
 
         Every aggregator starts with the oldest due key. Changes of other keys may come from readers, so they must not
-        keep a backup from taking over.
+        keep a backup from taking over. Neither must a key that was not read before, whose price only seems new.
         """
         if not self.turns.predecessors(ExecutionId(tracked.key[0]), tracked.key[1]):
             return True
-        oldest = next((id for id in tracked.due_keys(before) if id not in tracked.out_of_bounds), None)
-        if oldest is None or before is None or tracked.stored is None:
+        if before is None or tracked.stored is None:
             return False
-        return tracked.stored.get(oldest, NO_PRICE) == before.get(oldest, NO_PRICE)
+        due = (id for id in tracked.due_keys(before) if id in before and id not in tracked.out_of_bounds)
+        oldest = next(due, None)
+        return oldest is not None and tracked.stored.get(oldest, NO_PRICE) == before[oldest]
 
     async def _refresh_feed(self, tracked: TrackedFeed) -> str:
         """Read the feed's current state from the chain.
@@ -224,6 +225,7 @@ class StreamFeedWork(Work[TrackedFeed]):
         Returns an empty string if this node may update the feed. Otherwise, returns the reason why it will not.
         """
         workflow_id, phase_index, payload_hash = tracked.key
+        last_consumer = tracked.consumer
         tracked.consumer, known, declined = await self.consumer_of(workflow_id, phase_index), None, ""
         if tracked.consumer is not None:
             tracked.offer = await self.reimbursements.offer(tracked.value.creator, tracked.consumer.account)
@@ -233,7 +235,9 @@ class StreamFeedWork(Work[TrackedFeed]):
         if tracked.consumer is not None and not declined:
             found = await read_prices(self.chain, tracked.consumer.account, prices_in(tracked.proof))
             if found.payload_hash == payload_hash:
-                known, tracked.out_of_bounds = found.stored, found.out_of_bounds
+                # Only this tick's keys were read. The others would seem due when they return.
+                earlier = tracked.stored if tracked.consumer == last_consumer else None
+                known, tracked.out_of_bounds = {**(earlier or {}), **found.stored}, found.out_of_bounds
             else:
                 declined = "The feed accepts only values from executions with a different payload."
         tracked.stored, tracked.read_at = known, self.now

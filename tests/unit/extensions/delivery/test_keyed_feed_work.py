@@ -1,6 +1,7 @@
 """Aggregators push the chosen keys of a keyed stream: each by its own rule, and several per transaction."""
 
 import asyncio
+import random
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from types import SimpleNamespace
@@ -177,6 +178,30 @@ def test_the_backup_takes_over_although_readers_update_another_key() -> None:
 
     scene.play(story)
     assert scene.updates == [(1, "b")]
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_the_backup_takes_over_although_other_keys_come_and_go(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    names = ["b", *(f"K{number}" for number in range(99))]
+    monkeypatch.setitem(globals(), "NAMES", {key_id(name): name for name in names})
+    monkeypatch.setitem(globals(), "RULE", moved_by("1%", or_older_than="1h", keys=names))
+    monkeypatch.setitem(globals(), "KEY_GAS", 25_000)
+    scene, chance, calm = Scene(), random.Random(seed), dict.fromkeys(names, 1_000)
+
+    async def stream_most(price: int, ticks: int) -> None:
+        for _ in range(ticks):
+            await scene.stream({key: 1_000 for key in names if chance.random() >= 0.1} | {"b": price})
+
+    async def story() -> None:
+        await scene.stream(calm, 20)
+        await stream_most(1_000, 75)
+        del scene.works[0]
+        await stream_most(2_000, 30)
+
+    scene.play(story)
+    assert scene.stored["b"][0] == 2_000
 
 
 @pytest.mark.parametrize(
