@@ -315,6 +315,8 @@ class _Readers:
     chain_id: int | None = None
     _tasks: set["asyncio.Task[None]"] = field(default_factory=set)
     _by_version: dict[int, list["asyncio.Task[None]"]] = field(default_factory=dict)
+    _held: dict[object, StreamProof] = field(default_factory=dict)
+    """The verified proofs that are waiting for missing keys, at most one for each task."""
 
     def start(self, work: Coroutine[None, None, None]) -> "asyncio.Task[None]":
         """Start a background task. `close` stops the task. If the task fails, its exception is raised to the stream's
@@ -392,7 +394,7 @@ class _Readers:
                             parsing_s = time.thread_time() - began
                             if latest.wants(registered.version, proof.signed.time):
                                 await checks.check(proof)
-                                await self._wait_for_missing_keys(proof)
+                                proof = await self._wait_for_missing_keys(proof)
                                 await latest.add(registered.version, proof, interval_s)
                         # Buffered lines arrive without a pause, so a flood would keep other aggregators waiting.
                         await asyncio.sleep(max(parsing_s, MIN_LINE_PAUSE_S))
@@ -400,10 +402,21 @@ class _Readers:
                 warn(f"{type(error).__name__}: {error}"[: 2 * MAX_EXPLANATION_BYTES])
             await asyncio.sleep(RECONNECT_DELAY_S)
 
-    async def _wait_for_missing_keys(self, proof: StreamProof) -> None:
-        """Delay a proof that lacks a chosen key. Absence is not proven, so the aggregator may be hiding the key."""
-        if len(proof.keyed) < len(self.keys or ()) and len(self.connection.sources.aggregators) > 1:
+    async def _wait_for_missing_keys(self, proof: StreamProof) -> StreamProof:
+        """Delay a proof that lacks a chosen key, then return the tick's proof with the most keys.
+
+        Absence is not proven, so the aggregator may be hiding keys. If a key is really absent, honest proofs wait too.
+        """
+        if len(proof.keyed) >= len(self.keys or ()) or len(self.connection.sources.aggregators) == 1:
+            return proof
+        task, tick = asyncio.current_task(), (proof.version, proof.signed.time)
+        self._held[task] = proof
+        try:
             await asyncio.sleep(MISSING_KEY_GRACE_S)
+            rivals = (one for one in self._held.values() if (one.version, one.signed.time) == tick)
+            return max(rivals, key=lambda one: len(one.keyed))
+        finally:
+            del self._held[task]
 
 
 def _explain_no_value(comment: bytes, payload: bytes) -> str:

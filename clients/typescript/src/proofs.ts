@@ -89,7 +89,7 @@ export function encodeProof({ tag, header, definitionHash, entries }: Envelope):
 export function messageHash({ tag, header, definitionHash }: Proof, source: StreamSource): Hex {
   const machine = [source.chainId, source.stateMachine] as const;
   const payloadHash = keccak256(source.payload);
-  const workflowId = hashWords(...machine, source.creator, hashText(source.workflow), header.version);
+  const workflowId = workflowIdOf(source, header.version);
   const executionId = hashWords(...machine, workflowId, header.executionNumber, header.initiator, payloadHash);
   const inputsType = hashText("PhaseInputs(bytes32 payloadHash,uint32[] dependencies,bytes32[] resultHashes)");
   const prefix = encodePacked(["uint8", "uint64", "uint32"], [tag, header.time, header.count]);
@@ -138,4 +138,10 @@ export function verifyProof(proof: Proof, source: StreamSource, table: OperatorT
     (total, column) => (signed[column] ?? 0n) * BigInt(BASIS_POINTS) >= BigInt(source.threshold) * total,
   );
   ensure(signed[0] && isQuorum, "too_little_stake", `Only ${signed} of ${table.totalWeights} stake signed the value.`);
+}
+
+/** Returns the ID of one version of the source's workflow. */
+export function workflowIdOf(source: StreamSource, version: number): Hex {
+  const machine = [source.chainId, source.stateMachine] as const;
+  return hashWords(...machine, source.creator, hashText(source.workflow), version);
 }

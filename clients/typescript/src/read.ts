@@ -1,6 +1,7 @@
 /** Reads a stream from several aggregators at once, so that one honest aggregator is enough. */
 
 import { ensure, StreamError } from "./errors.js";
+import { workflowIdOf } from "./proofs.js";
 import { parseValue, type StreamValue } from "./values.js";
 import type { Verifier } from "./verifier.js";
 
@@ -14,6 +15,8 @@ export interface ReadOptions {
   phase?: string;
   /** The ID of the chain on which proofs are submitted. Aggregators prefer the execution whose table it accepts. */
   chain?: number;
+  /** The only workflow version to read. Default: the newest one that is running. */
+  version?: number;
   /** The greatest age of a current value, in seconds. Default: 60. Raise it for a stream with a longer interval. */
   maxAge?: number;
 }
@@ -41,47 +44,74 @@ const SLICE_MS = 5;
 const MAX_PAUSE_MS = 100;
 const WAITING = ": waiting: ";
 
-/** Follows a stream across workflow versions and reconnects for ever. Returns a function that ends the subscription. */
+/**
+ * Follows a stream across workflow versions and reconnects for ever. Returns a function that ends the subscription.
+ *
+ * While the policy rejects the newest version, it also reads the last accepted version, or else the preceding one.
+ */
 export function subscribe(options: SubscribeOptions): () => void {
   checkOptions(options);
-  const { verifier, keys, maxAge = DEFAULT_MAX_AGE_S } = options;
+  const { verifier, maxAge = DEFAULT_MAX_AGE_S } = options;
   const stop = new AbortController();
-  let lastTime = 0;
+  const waitForMissingKeys = missingKeyWait(options, (one, other) => one.time === other.time);
+  const fallbacks = new Map<string, { version: number; stop: AbortController }>();
+  let [lastTime, lastVersion] = [0, 0];
 
-  async function receive(json: string): Promise<void> {
-    const { proof, value } = parseValue(json, verifier.source, keys);
-    if (value.time <= lastTime) return;
-    await verifier.verify(proof, maxAge);
-    await waitForMissingKeys(value, options);
+  /** Replaces the second connection to an aggregator with one for `version`, or with none if that is 0. */
+  function fallBack(aggregator: string, version: number): void {
+    if (fallbacks.get(aggregator)?.version === version) return;
+    fallbacks.get(aggregator)?.stop.abort();
+    fallbacks.delete(aggregator);
+    if (version < 1 || stop.signal.aborted) return;
+    const fallback = { version, stop: new AbortController() };
+    fallbacks.set(aggregator, fallback);
+    void follow(aggregator, { ...options, version }, fallback.stop.signal);
+  }
+
+  async function receive(json: string, aggregator: string, asked: ReadOptions): Promise<void> {
+    const { proof, value: received } = parseAnswer(json, asked);
+    if (received.time <= lastTime) return;
+    const isByName = asked.version === undefined;
+    try {
+      await verifier.verify(proof, maxAge);
+    } catch (error) {
+      // By name, aggregators serve only the newest running version, even if a trusted one still runs.
+      if (isByName && error instanceof StreamError && error.code === "untrusted") {
+        fallBack(aggregator, Math.min(lastVersion || Infinity, received.version - 1));
+      }
+      throw error;
+    }
+    if (isByName) fallBack(aggregator, 0);
+    const value = await waitForMissingKeys(received);
     if (value.time <= lastTime || stop.signal.aborted) return;
-    lastTime = value.time;
+    [lastTime, lastVersion] = [value.time, value.version];
     // An exception in the callback is the application's, and must not count against the aggregator.
     queueMicrotask(() => options.onValue(value));
   }
 
-  async function follow(aggregator: string): Promise<void> {
+  async function follow(aggregator: string, asked: ReadOptions, signal: AbortSignal): Promise<void> {
     // A replay would start with the rejected value again, so the next request asks for the latest one.
     let wasRejected = false;
-    for (let delay = RECONNECT_MS; !stop.signal.aborted; delay = Math.min(2 * delay, MAX_RECONNECT_MS)) {
+    for (let delay = RECONNECT_MS; !signal.aborted; delay = Math.min(2 * delay, MAX_RECONNECT_MS)) {
       const report = (error: unknown) => queueMicrotask(() => options.onError?.(error, aggregator));
       try {
-        const url = streamUrl(aggregator, "events", options);
+        const url = streamUrl(aggregator, "events", asked);
         if (lastTime && !wasRejected) url.searchParams.set("after", String(lastTime));
         let hasExplained = false;
-        for await (const line of readLines(url, stop.signal)) {
+        for await (const line of readLines(url, signal)) {
           if (line.startsWith(WAITING) && !hasExplained) {
             hasExplained = true;
             report(new StreamError("unavailable", line.slice(WAITING.length, 200)));
           }
           if (!line.startsWith("data:")) continue;
           wasRejected = true;
-          await receive(line.slice("data:".length));
+          await receive(line.slice("data:".length), aggregator, asked);
           wasRejected = false;
           delay = RECONNECT_MS;
         }
         throw new StreamError("unavailable", "The aggregator closed the connection.");
       } catch (error) {
-        if (stop.signal.aborted) return;
+        if (signal.aborted) return;
         report(error);
       }
       // The random part keeps all readers of a restarted aggregator from returning at once.
@@ -89,8 +119,11 @@ export function subscribe(options: SubscribeOptions): () => void {
     }
   }
 
-  for (const aggregator of options.aggregators) void follow(aggregator);
-  return () => stop.abort();
+  for (const aggregator of options.aggregators) void follow(aggregator, options, stop.signal);
+  return () => {
+    stop.abort();
+    for (const fallback of fallbacks.values()) fallback.stop.abort();
+  };
 }
 
 /**
@@ -101,19 +134,19 @@ export function subscribe(options: SubscribeOptions): () => void {
  */
 export async function fetchValue(options: ReadOptions & { time?: number; interval?: number }): Promise<StreamValue> {
   checkOptions(options);
-  const { verifier, keys, time, interval = 1, maxAge = DEFAULT_MAX_AGE_S } = options;
+  const { verifier, time, interval = 1, maxAge = DEFAULT_MAX_AGE_S } = options;
   const stop = new AbortController();
   const timer = setTimeout(() => stop.abort(), FETCH_TIMEOUT_MS);
+  const waitForMissingKeys = missingKeyWait(options, () => true);
 
   async function ask(aggregator: string): Promise<StreamValue> {
     const url = streamUrl(aggregator, time === undefined ? "latest" : `at/${time}`, options);
     for await (const line of readLines(url, stop.signal)) {
-      const { proof, value } = parseValue(line, verifier.source, keys);
+      const { proof, value } = parseAnswer(line, options);
       const isAsked = time === undefined || (value.time >= time && value.time < time + interval);
       ensure(isAsked, "bad_time", `${aggregator} answered with the value of ${value.time}, not ${time}.`);
       await verifier.verify(proof, time === undefined ? maxAge : Infinity);
-      await waitForMissingKeys(value, options);
-      return value;
+      return await waitForMissingKeys(value);
     }
     throw new StreamError("unavailable", `${aggregator} sent an empty response.`);
   }
@@ -126,7 +159,17 @@ export async function fetchValue(options: ReadOptions & { time?: number; interva
   }
 }
 
-function checkOptions({ aggregators, keys, chain }: ReadOptions): void {
+function parseAnswer(json: string, { verifier, keys, version }: ReadOptions): ReturnType<typeof parseValue> {
+  const answer = parseValue(json, verifier.source, keys);
+  const found = answer.value.version;
+  ensure(found === (version ?? found), "other_stream", `The value is from version ${found}, not ${version}.`);
+  return answer;
+}
+
+function checkOptions({ aggregators, keys, chain, version }: ReadOptions): void {
+  if (version !== undefined && !(Number.isSafeInteger(version) && version > 0)) {
+    throw new RangeError(`\`version\` must be a workflow version, such as 1, not ${version}.`);
+  }
   if (chain !== undefined && !(Number.isSafeInteger(chain) && chain > 0)) {
     throw new RangeError(`\`chain\` must be a chain ID, such as 8453, not ${chain}.`);
   }
@@ -136,8 +179,10 @@ function checkOptions({ aggregators, keys, chain }: ReadOptions): void {
   }
 }
 
-function streamUrl(aggregator: string, route: string, { verifier: { source }, keys, phase, chain }: ReadOptions): URL {
-  const stream = `${source.creator.toLowerCase()}/${encodeURIComponent(source.workflow)}`;
+function streamUrl(aggregator: string, route: string, { verifier, keys, phase, chain, version }: ReadOptions): URL {
+  const { source } = verifier;
+  const name = `${source.creator.toLowerCase()}/${encodeURIComponent(source.workflow)}`;
+  const stream = version ? workflowIdOf(source, version) : name;
   const url = new URL(`${aggregator.replace(/\/$/, "")}/streams/${stream}/${route}`);
   // A fixed order lets readers of the same keys share the aggregator's encoding and a CDN's copy.
   if (keys) url.searchParams.set("keys", [...keys].sort().join());
@@ -196,8 +241,23 @@ function throttle(): (began: number) => Promise<void> {
   };
 }
 
-async function waitForMissingKeys(value: StreamValue, { keys, aggregators }: ReadOptions): Promise<void> {
-  if (aggregators.length > 1 && keys?.some((key) => !value.values.has(key))) await sleep(MISSING_KEY_GRACE_MS);
+/**
+ * Returns a function that delays a verified value that lacks a key, and then returns the waiting value with the most
+ * keys that can replace it. If a key is really absent, honest values wait too.
+ */
+function missingKeyWait(
+  { keys, aggregators }: ReadOptions,
+  canReplace: (one: StreamValue, other: StreamValue) => boolean,
+): (value: StreamValue) => Promise<StreamValue> {
+  const held = new Set<StreamValue>();
+  return async (value) => {
+    if (aggregators.length === 1 || !keys?.some((key) => !value.values.has(key))) return value;
+    held.add(value);
+    await sleep(MISSING_KEY_GRACE_MS);
+    held.delete(value);
+    const rivals = [...held].filter((one) => canReplace(one, value));
+    return rivals.reduce((best, one) => (one.values.size > best.values.size ? one : best), value);
+  };
 }
 
 function sleep(milliseconds: number): Promise<void> {

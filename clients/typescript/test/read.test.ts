@@ -22,13 +22,14 @@ import {
   decodeProof,
   feedAbi,
   fetchValue,
+  StreamError,
   type StreamValue,
   selectKeys,
   subscribe,
   type TrustedSource,
   updateCall,
 } from "../src/index.js";
-import { encodeProof } from "../src/proofs.js";
+import { encodeProof, type Proof, workflowIdOf } from "../src/proofs.js";
 import { find, sourceOf, tables, trees } from "./vectors.js";
 
 const [good, source, table] = [find("ecdsa", 4, 5), sourceOf("ecdsa"), tables.ecdsa];
@@ -187,4 +188,48 @@ test("calldata carries only the chosen keys", async (context) => {
     data: updateCall(source.avs, selectKeys(value, ["BTC/USD"])).data,
   });
   assert.deepEqual(args, [[encodeProof({ ...decoded, entries: decoded.entries.slice(0, 1) })]]);
+});
+
+test("one absent key does not let a faster aggregator hide the others", async (context) => {
+  const serving = (proof: Hex, delay: number) =>
+    aggregator(context, (request, response) => {
+      setTimeout(() => response.end(`${request.url?.includes("/events") ? "data: " : ""}${json(proof)}\n`), delay);
+    });
+  const aggregators = [await serving(encodeProof({ ...decoded, entries: [] }), 0), await serving(good.proof, 30)];
+  const verifier = { ...verifierWith(), async verify() {} };
+  const options = { aggregators, verifier, keys: ["ETH/USD", "BTC/USD", "DELISTED"] };
+  assert.equal((await fetchValue(options)).values.size, 2);
+  const first = await new Promise<StreamValue>((onValue) => context.after(subscribe({ ...options, onValue })));
+  assert.equal(first.values.size, 2);
+});
+
+test("a subscription reads the trusted version until the policy admits the newest", async (context) => {
+  let [admitted, time, pinned] = [1, decoded.header.time, 0];
+  const url = await aggregator(context, (request, response) => {
+    const version = request.url?.includes(workflowIdOf(source, 1)) ? 1 : 2;
+    const next = () => json(encodeProof({ ...decoded, header: { ...decoded.header, version, time: ++time } }));
+    if (!request.url?.includes("/events")) return void response.end(next());
+    const timer = setInterval(() => response.write(`data: ${next()}\n\n`), 20);
+    if (version === 1) pinned++;
+    response.on("close", () => {
+      clearInterval(timer);
+      if (version === 1) pinned--;
+    });
+  });
+  async function verify({ header }: Proof) {
+    if (header.version > admitted) throw new StreamError("untrusted", "The policy does not admit the definition.");
+  }
+  const options = { aggregators: [url], verifier: { ...verifierWith(), verify }, keys: ["ETH/USD"] };
+  let seen = 0;
+  context.after(subscribe({ ...options, onValue: ({ version }) => (seen = version) }));
+  for (let wait = 0; wait < 300 && !seen; wait++) await new Promise((resolve) => setTimeout(resolve, 50));
+  assert.deepEqual([seen, pinned], [1, 1]);
+  assert.equal((await fetchValue({ ...options, version: 1 })).version, 1);
+  admitted = 2;
+  for (let wait = 0; wait < 300 && (pinned || seen < 2); wait++)
+    await new Promise((resolve) => setTimeout(resolve, 50));
+  assert.deepEqual([seen, pinned], [2, 0]);
+  const isOther = (error: AggregateError) => error.errors[0].code === "other_stream";
+  await assert.rejects(fetchValue({ ...options, version: 3 }), isOther);
+  await assert.rejects(fetchValue({ ...options, version: 0 }), /workflow version/);
 });

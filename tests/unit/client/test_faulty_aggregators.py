@@ -2,16 +2,22 @@
 
 import asyncio
 import gzip
+import json
 import time
+from contextlib import aclosing
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
+import samples
 from aiohttp import web
 from web_server import listening
 
-from hourglass import Context, Workflow
+from hourglass import Context, Workflow, key_id
+from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.client import streaming
+from hourglass.workflow.keyed.tree import KeyedTree
+from hourglass.workflow.streams import StreamFormat, StreamValue
 
 RESPONSES: dict[str, dict[str, Any]] = {
     "long line": {"body": b"data: " + b"x" * 3_000_000 + b"\n\n"},
@@ -47,3 +53,35 @@ async def test_no_response_ends_or_starves_a_reader(kind: str) -> None:
         await asyncio.wait([reading])
     assert not ended
     assert used_s < 0.25
+
+
+@pytest.mark.parametrize("keys", [["K0", "K1"], ["K0", "K1", "DELISTED"]])
+async def test_a_faster_aggregator_cannot_hide_keys(keys: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    workflow, tree = Workflow("perps"), KeyedTree.from_mapping({"K0": (1, 0), "K1": (2, 0)})
+    signed = StreamValue(1, 1, tree.root, bytes(32), StreamFormat.KEYED)
+    whole = StreamProof(1, 1, samples.MACHINE, 1, 1, 0, signed, b"", tree=tree)
+
+    @workflow.continuous(operator_set=1, threshold="67%", timeout="1h", interval="1s", keep="latest")
+    async def prices(ctx: Context) -> dict[str, int]:
+        return {}
+
+    async def check(_: object, proof: StreamProof) -> None:
+        assert all(one.root == tree.root for one in proof.keyed)
+
+    def serving(served: list[str], delay_s: float) -> Any:
+        async def answer(_: web.Request) -> web.Response:
+            await asyncio.sleep(delay_s)
+            proof = whole.with_keys([key_id(key) for key in served])
+            return web.Response(text=f"data: {json.dumps({'proof': proof.encode().hex()})}\n\n")
+
+        return listening(web.get("/{path:.*}", answer))
+
+    monkeypatch.setattr(streaming.StreamVerifier, "check", check)
+    registered: Any = SimpleNamespace(definition=workflow.compile(), version=1, workflow_id=bytes(32))
+    async with serving([], 0) as hiding, serving(["K0", "K1"], 0.03) as honest:
+        connection: Any = SimpleNamespace(
+            chain=None, sources=SimpleNamespace(token=None, aggregators=[hiding, honest])
+        )
+        chosen = {key_id(key): key for key in keys}
+        async with aclosing(streaming.verified_proofs(connection, registered, 0, b"", keys=chosen)) as proofs:
+            assert len((await anext(proofs)).keyed) == 2
