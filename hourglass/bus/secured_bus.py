@@ -108,6 +108,14 @@ def write_bus_config(
     )
 
 
+def has_operators(folder: Path) -> bool:
+    """Return True if the bus in this folder admits an operator. Raises ConfigError."""
+    try:
+        return any(str(name).startswith("agent-") for name in _read_node_keys(folder))
+    except OSError as error:
+        raise ConfigError(Reason.INVALID_CONFIG, f"{error.filename or folder}: {error.strerror}.") from error
+
+
 def _read_node_keys(folder: Path) -> dict[str, str]:
     """Read the current nodes' public keys from `nodes.yaml`."""
     nodes = folder / NODES

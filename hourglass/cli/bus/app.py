@@ -8,7 +8,7 @@ import typer
 
 from hourglass.bus.buckets import MIB
 from hourglass.bus.node_keys import new_seed, public_key
-from hourglass.bus.secured_bus import BusChanges, write_bus_config
+from hourglass.bus.secured_bus import BusChanges, has_operators, write_bus_config
 from hourglass.bus.server_files import MAIN_CONFIG, has_monitoring_port, server_folder
 from hourglass.bus.topology import MONITOR_PORT, Topology
 from hourglass.cli.bus.buckets import buckets
@@ -210,7 +210,7 @@ async def init(
         options.observer_creators,
     )
     with show_progress("Reading the operator sets from the chain"):
-        members = await find_members(wanted, context.chain)
+        members = await find_members(wanted, context.chain, is_new_bus=not has_operators(folder))
     # Validate only the options given in this run: saved options may name an operator that has since left.
     leaf_nodes = {assignment.partition("=")[0] for assignment in behind or () if assignment}
     if unknown_nodes := sorted(leaf_nodes - {member.name for member in members}):

@@ -45,12 +45,13 @@ class NamedMembers:
 
 
 async def find_members(
-    named: NamedMembers, connect: Callable[[], Awaitable[EvmChain]]
+    named: NamedMembers, connect: Callable[[], Awaitable[EvmChain]], *, is_new_bus: bool = False
 ) -> tuple[BusMember, ...]:
     """Return all members of the bus. Raises ChainError or ConfigError.
 
     Members that the command line does not give are read from the chain. `connect` returns the chain connection, and is
-    called only if such a read is needed.
+    called only if such a read is needed. A set without a table is accepted only if `is_new_bus`, which means that the
+    bus has no operator that could be locked out.
     """
     default_avs = ""
     if not (named.operators and named.aggregators and all("/" in text for text in named.operator_sets)):
@@ -59,7 +60,7 @@ async def find_members(
     sets = tuple(parse_operator_set(text, default_avs) for text in named.operator_sets)
     sets_by_operator = {
         parse_address_argument(text): sets for text in named.operators
-    } or await _read_operators(await connect(), sets)
+    } or await _read_operators(await connect(), sets, is_new_bus)
     aggregators = (
         tuple(map(parse_address_argument, named.aggregators)) or await (await connect()).aggregators()
     )
@@ -92,11 +93,19 @@ async def find_members(
     return tuple(BusMember(name, plan, keys.get(name)) for name, plan in plans.items())
 
 
-async def _read_operators(chain: EvmChain, sets: OperatorSets) -> dict[Address, OperatorSets]:
+async def _read_operators(
+    chain: EvmChain, sets: OperatorSets, is_new_bus: bool
+) -> dict[Address, OperatorSets]:
     """Map each operator in the latest operator tables to the operator sets that it belongs to."""
     sets_by_operator: dict[Address, OperatorSets] = {}
     for operator_set in sets:
         state = await operator_set_state(chain, operator_set)
+        if state.reference_timestamp is None and not is_new_bus:
+            detail = (
+                f"{operator_set} has no table, so its operators would lose access to the bus: wait for its first "
+                "table, omit the set, or name each --operator."
+            )
+            raise ConfigError(Reason.TABLE_UNAVAILABLE, detail)
         if not any(state.total_weights):
             # A new AVS needs its bus, and the bus's certificate, before it invites operators.
             print_note(

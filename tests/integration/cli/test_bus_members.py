@@ -55,3 +55,8 @@ async def test_a_set_without_a_table_locks_nobody_out(connect: Connect) -> None:
     with pytest.raises(ConfigError) as caught:
         await find_members(wanted(str(MAIN_SET_ID), str(NO_SET)), connect)
     assert caught.value.reason is Reason.TABLE_UNAVAILABLE
+
+
+async def test_a_new_bus_accepts_a_set_without_a_table(connect: Connect) -> None:
+    members = await find_members(wanted(str(NO_SET)), connect, is_new_bus=True)
+    assert {one.name.partition("-")[0] for one in members} == {"aggregator"}
