@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.create2 import FACTORY, compute_create2_address
 from hourglass.chain.transactions.encoding import compute_create_address
 from hourglass.chain.view_calls import ContractCalls
 from hourglass.cli.doctor.contracts import call_view_or_none
@@ -26,6 +26,9 @@ NEXT_NONCES = 16
 A contract's address depends on the deployer's nonce. The deployment scripts create both contracts within this many
 transactions after the state machine.
 """
+NEXT_BLOCKS = 32
+"""How many blocks to search for both contracts, from the state machine's creation by the CREATE2 factory on."""
+SALT_BYTES = 32
 IDENTIFYING_CALLS = {"Deliveries": ("startsFor", ZERO_ADDRESS, ZERO_ADDRESS), "Schedules": ("timedSchedule",)}
 """For each contract, a view call that no other extension contract supports. Used to detect the contract's type."""
 
@@ -74,7 +77,31 @@ async def _candidate_contract_addresses(chain: EvmChain) -> list[Address]:
         logs = await calls.request("eth_getLogs", query)
         creation = await calls.request("eth_getTransactionByHash", logs[0]["transactionHash"])
         deployer, nonce = Address.parse(creation["from"]), int(creation["nonce"], 16)
+        if creation["to"] and Address.parse(creation["to"]) == FACTORY:
+            return await _find_factory_creations(chain, calls, deployer)
     except (ChainError, LookupError, TypeError, ValueError):
         # An agent's endpoint may have pruned old logs or transactions.
         return []
     return [compute_create_address(deployer, nonce + offset) for offset in range(1, NEXT_NONCES + 1)]
+
+
+async def _find_factory_creations(chain: EvmChain, calls: ContractCalls, deployer: Address) -> list[Address]:
+    """Return the deployer's next CREATE2 contracts whose constructor takes the state machine. Raises ChainError.
+
+    Their addresses depend on a salt and a guard, which an agent's settings may not reveal.
+    """
+    first, head = await chain.start_block(), (await chain.head()).number
+    found: list[Address] = []
+    for number in range(first, min(first + NEXT_BLOCKS, head + 1)):
+        block = await calls.request("eth_getBlockByNumber", hex(number), True)
+        for sent in block["transactions"]:
+            if sent.get("to") and (Address.parse(sent["from"]), Address.parse(sent["to"])) == (
+                deployer,
+                FACTORY,
+            ):
+                data = bytes.fromhex(sent["input"].removeprefix("0x"))
+                if bytes(chain.state_machine) in data:
+                    found.append(compute_create2_address(data[SALT_BYTES:], data[:SALT_BYTES]))
+        if len(found) >= len(IDENTIFYING_CALLS):
+            break
+    return found
