@@ -30,7 +30,7 @@ def written_commands(project: Path) -> tuple[dict[str, str], list[list[str]]]:
 
 
 def write_down(network: LocalNetwork, project: Path) -> None:
-    """What the README asks for: the network, the policy's owner, and the creator's key. The delay is shortened."""
+    """What the README asks for: the network, the policy's owner and stake, and the key. The delay is shortened."""
     settings = yaml.safe_load((project / "network.yaml").read_text("utf-8"))
     deployed = network.deployment
     settings["chain"] |= {
@@ -43,7 +43,10 @@ def write_down(network: LocalNetwork, project: Path) -> None:
     }
     settings["bus"] = {"url": network.nats.url}
     (project / "network.yaml").write_text(yaml.safe_dump(settings), "utf-8")
-    rules = (project / "hourglass.yaml").read_text("utf-8").replace("delay: 2d", "delay: 3s")
+    rules = (project / "hourglass.yaml").read_text("utf-8").replace("delay: 2d", "delay: 3s, min_stake: 1")
+    code = (project / "workflow.py").read_text("utf-8")
+    staked = code.replace("operator_set=1,", "operator_set=1, required_stake=1,")
+    (project / "workflow.py").write_text(staked, "utf-8")
     owners = f'owners: {{{CHAIN_ID}: "{network.anvil.accounts[1].address}"}}'
     (project / "hourglass.yaml").write_text(rules.replace("owners: {}", owners), "utf-8")
     key = project / "owner.key"
