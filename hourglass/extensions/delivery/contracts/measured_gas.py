@@ -2,8 +2,8 @@
 
 from hourglass.chain.transactions.measured_gas import GasCost
 
-DELIVER = GasCost(116_633, 0)
-"""The gas cost of one delivery, as measured by `hourglass bench gas`. The consumer's own gas is not included.
+DELIVER = GasCost(122_485, 0)
+"""The gas cost of one guarded delivery, as measured by `hourglass bench gas`. The consumer's own gas is not included.
 
 Once every 256 executions, a delivery costs more because it needs a new storage slot.
 """
