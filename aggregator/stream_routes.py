@@ -38,10 +38,8 @@ HEADERS = {
     "X-Accel-Buffering": "no",
 }
 CACHE_LATEST, CACHE_PAST = "public, max-age=0, s-maxage=1", "public, max-age=3600, immutable"
-STREAM_PATHS = (
-    "/streams/{workflow:0x[0-9a-fA-F]{64}}",
-    "/streams/{creator:0x[0-9a-fA-F]{40}}/{name}",
-)
+BY_ID = "/streams/{workflow:0x[0-9a-fA-F]{64}}"
+BY_NAME = "/streams/{creator:0x[0-9a-fA-F]{40}}/{name}"
 TIMESTAMP = re.compile(r"[0-9]{1,12}")
 
 
@@ -63,8 +61,14 @@ class StreamRoutes:
 
     def handlers(self) -> list[tuple[str, RequestHandler]]:
         """Return the routes as pairs of path and handler."""
-        endings = {"latest": self._latest, "at/{time}": self._at, "events": self._events}
-        return [(f"{path}/{end}", handler) for path in STREAM_PATHS for end, handler in endings.items()]
+        return [
+            (f"{BY_ID}/latest", self._latest),
+            (f"{BY_ID}/at/{{time}}", self._at),
+            (f"{BY_ID}/events", self._events),
+            (f"{BY_NAME}/latest", self._latest),
+            (f"{BY_NAME}/at/{{time}}", self._at),
+            (f"{BY_NAME}/events", self._events),
+        ]
 
     async def _latest(self, request: web.Request) -> web.StreamResponse:
         address, keys = await self._select(request)
