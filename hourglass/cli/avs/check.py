@@ -8,6 +8,7 @@ from pydantic import TypeAdapter, ValidationError
 from hourglass.avs.deployment import open_deployment
 from hourglass.avs.values import Amount
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
+from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output
 from hourglass.cli.common.usage_errors import invalid_config_error
@@ -34,7 +35,7 @@ async def check(
     ] = None,
     strict: Annotated[bool, typer.Option("--strict", help="Exit with 1 for every grade but A.")] = False,
     check_timeout: Annotated[
-        float, typer.Option(min=0, help="Seconds after which a check's result is unknown.")
+        float, duration_option(help="Seconds after which a check's result is unknown.")
     ] = 120,
     output: Output = Format.table,
 ) -> None:
