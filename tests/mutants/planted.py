@@ -412,7 +412,7 @@ MUTANTS = (
         "a chain that refuses makes consumers fail",
         "results are given up while a stake table is replaced there",
         "hourglass/extensions/delivery/contracts/remote_deliveries.py",
-        "            if isinstance(found, DeliveryRefusal) and found.reason is not Reason.CONSUMER_FAILED:",
+        "            if isinstance(found, DeliveryRefusal) and found.reason not in VERDICTS_ON_RESULT:",
         "            if isinstance(found, DeliveryRefusal) and found.reason is None:",
     ),
 )
