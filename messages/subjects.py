@@ -149,12 +149,6 @@ MAX_RESPONSES_PER_SUBJECT = 1_024
 The limit allows six responses for each of 168 ticks. Above the limit, the bus drops the operator's oldest responses.
 One flooding operator therefore cannot delay the others for long.
 """
-MAX_REQUESTS_PER_SUBJECT = 512
-"""The maximum number of aggregators' messages that the bus stores per subject, which means per type and phase.
-
-The limit allows three proposals for each of 168 ticks. Without it, a stream's ticks would displace the messages of all
-other executions.
-"""
 
 PHASES = StreamSpec(
     "PHASES",
@@ -162,8 +156,12 @@ PHASES = StreamSpec(
     MAX_AGE_S,
     MAX_STREAM_BYTES,
     MAX_MESSAGE_BYTES,
-    max_messages_per_subject=MAX_REQUESTS_PER_SUBJECT,
 )
+"""The bus stream that stores aggregators' messages.
+
+It must have no limit per subject. Every aggregator publishes a series' tick certificates once, on the same subject, and
+an agent that misses one cannot detect the omission of that tick. Replay also reads a stream's ticks from here.
+"""
 RESPONSES = StreamSpec(
     "RESPONSES",
     tuple(f"{verb}.>" for verb in RESPONSE_VERBS),

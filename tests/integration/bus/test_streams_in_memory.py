@@ -16,6 +16,7 @@ from secured_bus import (
     answer,
     hearing,
     next_of,
+    request,
     secured_bus,
 )
 from structlog.testing import capture_logs
@@ -26,12 +27,13 @@ from hourglass.bus.permissions import stream_create_subject, stream_update_subje
 from hourglass.cli.doctor.bus import check_bus_server
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.testing.nats_server import NatsServer
+from hourglass.workflow.series import MAX_TICKS
 from messages.subjects import (
-    MAX_REQUESTS_PER_SUBJECT,
     MAX_RESPONSES_PER_SUBJECT,
     PHASES,
     RESPONSES,
     STREAMS,
+    agent_consumer_name,
     aggregator_consumer_name,
 )
 
@@ -125,21 +127,17 @@ async def test_what_an_operator_repeats_takes_little_room(tmp_path: Path) -> Non
             assert await next_of(heard) == (answer(ALICE), b"first")
 
 
-async def test_a_stream_s_proposals_do_not_displace_other_executions(tmp_path: Path) -> None:
-    proposal = bytes(1_000)
-    spec = replace(PHASES, max_bytes=2 * MAX_REQUESTS_PER_SUBJECT * len(proposal))
+async def test_an_absent_agent_receives_every_tick_certificate_of_a_series(tmp_path: Path) -> None:
+    """Each aggregator publishes each certificate once, all on one subject."""
+    aggregators = 8
+    certificates = [f"{tick} {sender}".encode() for tick in range(MAX_TICKS) for sender in range(aggregators)]
     async with NatsServer.start(tmp_path) as server, NatsBus.connect(BusConfig(url=server.url)) as bus:
-        await bus.ensure_streams(
-            (replace(spec, max_messages_per_subject=None),)
-        )  # as earlier releases create it
-        await bus.ensure_streams((spec,))
-        await bus.publish("propose.set.other.0", b"kept")
-        for _ in range(4 * MAX_REQUESTS_PER_SUBJECT):
-            await bus.client.publish("propose.set.keyed.0", proposal)
-        await bus.publish("propose.set.keyed.0", proposal)
-        found = await bus.fetch_stream_info(PHASES.name)
-        assert found is not None
-        assert (found["state"]["first_seq"], found["state"]["messages"]) == (1, MAX_REQUESTS_PER_SUBJECT + 1)
+        await bus.ensure_streams(STREAMS)
+        for certificate in certificates:
+            await bus.publish(request("tick"), certificate)
+        async with hearing(bus, PHASES.name, agent_consumer_name(ALICE)) as heard:
+            for certificate in certificates:
+                assert await next_of(heard) == (request("tick"), certificate)
 
 
 async def test_a_full_stream_says_since_when_it_has_all(tmp_path: Path) -> None:
