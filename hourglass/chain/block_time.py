@@ -10,7 +10,7 @@ from collections.abc import Reversible
 from dataclasses import dataclass
 from itertools import islice, pairwise, takewhile
 from math import ceil
-from statistics import median
+from statistics import median_low
 from typing import Protocol
 
 from hourglass.chain.port import Block
@@ -72,8 +72,9 @@ def estimate_block_time_s(blocks: Reversible[Block]) -> float:
     latest = list(islice(reversed(blocks), MEDIAN_BLOCKS))
     if len(latest) < 2:
         return 0.0
-    # The median is not distorted by a temporary chain halt.
-    typical_s = median(_mean_block_time_s(older, newer) for newer, older in pairwise(latest))
+    # The median is not distorted by a temporary chain halt. A node starts with only two intervals, and the
+    # ordinary median would average them.
+    typical_s = median_low(_mean_block_time_s(older, newer) for newer, older in pairwise(latest))
     if typical_s > 1:
         return typical_s
     newest = latest[0]

@@ -137,7 +137,9 @@ class FollowedBlocks:
     def extend(self, block: Block) -> None:
         """Record that the events of this block and of all earlier blocks have been processed."""
         self._blocks.append(block)
-        self.unchecked, self.block_s = None, estimate_block_time_s(self._blocks) or self.block_s
+        # Several blocks give no estimate only if they are less than a second apart, which disproves a longer one.
+        previous_s = self.block_s if len(self._blocks) < 2 else min(self.block_s, 1.0)
+        self.unchecked, self.block_s = None, estimate_block_time_s(self._blocks) or previous_s
         # Keep only as many blocks as event consumers can rewind.
         while len(self._blocks) > MAX_REWIND_SPAN.to_blocks(self.block_s):
             self._blocks.popleft()

@@ -16,6 +16,8 @@ from hourglass.chain.block_time import (
     first_block_since,
     measure_block_time_s,
 )
+from hourglass.chain.followed_blocks import FollowedBlocks
+from hourglass.chain.past_events import FIRST_BLOCKS
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.events import MINING_MARGIN_S
@@ -49,6 +51,19 @@ def test_block_time_is_measured_below_a_second_too(block_s: float, every: int) -
     assert run_simulated(lambda: measure_block_time_s(chain, headers[-1]), 0) == pytest.approx(
         block_s, rel=0.01
     )
+
+
+@pytest.mark.parametrize("block_s", [0, 1, 2, 12])
+@pytest.mark.parametrize("halt_before", range(1, FIRST_BLOCKS + 1))
+def test_a_node_that_starts_after_a_halt_does_not_take_it_for_the_block_time(
+    block_s: int, halt_before: int
+) -> None:
+    chain = Timestamps(list(accumulate(600 if number == halt_before else block_s for number in range(10))))
+    followed = FollowedBlocks(BlockNumber(0))
+    for number in range(len(chain.times)):
+        followed.extend(chain.header(number))
+        if number >= FIRST_BLOCKS:
+            assert block_s <= followed.block_s <= max(block_s, 1)
 
 
 @pytest.mark.parametrize(
