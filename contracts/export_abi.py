@@ -162,8 +162,6 @@ def for_projects() -> dict[str, str]:
 def _artifact(name: str) -> dict[str, Any]:
     folder = CONTRACTS / "out" / ("dense" if name in DENSE else "")
     path = folder / f"{name}.sol" / f"{name}.json"
-    if not path.exists():  # forge adds the profile to the name if tests import the contract too
-        path = path.with_suffix(".default.json")
     artifact: dict[str, Any] = json.loads(path.read_text("utf-8"))
     return artifact
 

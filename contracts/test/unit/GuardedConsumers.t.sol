@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-import {TimelockController} from "@openzeppelin/contracts/governance/TimelockController.sol";
-
 import {ConsumerCalls} from "../../src/ConsumerCalls.sol";
 import {Deliveries} from "../../src/Deliveries.sol";
 import {RemoteDeliveries} from "../../src/RemoteDeliveries.sol";
@@ -21,6 +19,15 @@ import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflo
 import {Quorum} from "../../src/libraries/Quorum.sol";
 import {ReportDigests} from "../../src/libraries/ReportDigests.sol";
 import {Trusting} from "../support/Trusting.sol";
+
+/// @dev Importing OpenZeppelin's contract would compile it under the test profile too, which renames its artifact.
+interface ITimelock {
+    error TimelockUnexpectedOperationState(bytes32 operationId, bytes32 expectedStates);
+
+    function schedule(address to, uint256 value, bytes calldata data, bytes32 predecessor, bytes32 salt, uint256 delay)
+        external;
+    function execute(address to, uint256 value, bytes calldata data, bytes32 predecessor, bytes32 salt) external;
+}
 
 /// @notice A consumer that accepts every result.
 contract IdleConsumer {
@@ -144,6 +151,11 @@ contract GuardedConsumersTest is Trusting {
     }
 
     function test_stolenKey_abandonedProposalIsUndoneWithoutAGap() external {
+        // Like the commands' default, this overlap is longer than the delay.
+        ITrustPolicy.Rules memory rules = rulesWith(DELAY);
+        rules.overlap = DELAY + RETIREMENT;
+        policy = policyWith(rules, new address[](0));
+        _deploy();
         propose(2);
         skip(DELAY);
         bytes32 abandoned = policy.current();
@@ -171,8 +183,7 @@ contract GuardedConsumersTest is Trusting {
     function test_theGuardianStopsAFeed_andTheTimelockRestoresIt() external {
         address[] memory safe = new address[](1);
         safe[0] = address(this);
-        TimelockController timelock =
-            TimelockController(payable(deployed("TimelockController", abi.encode(DELAY, safe, safe, address(0)))));
+        ITimelock timelock = ITimelock(deployed("TimelockController", abi.encode(DELAY, safe, safe, address(0))));
         guard = IGuard(deployed("Guard", abi.encode(timelock, GUARDIAN)));
         policy = policyWith(rulesWith(DELAY), new address[](0));
         _deploy();
@@ -182,7 +193,7 @@ contract GuardedConsumersTest is Trusting {
         _bothRevertOnRead(IGuard.GuardStopped.selector);
         bytes memory call = abi.encodeCall(IGuard.resume, ());
         timelock.schedule(address(guard), 0, call, 0, 0, DELAY);
-        vm.expectPartialRevert(TimelockController.TimelockUnexpectedOperationState.selector);
+        vm.expectPartialRevert(ITimelock.TimelockUnexpectedOperationState.selector);
         timelock.execute(address(guard), 0, call, 0, 0);
         skip(DELAY);
         timelock.execute(address(guard), 0, call, 0, 0);

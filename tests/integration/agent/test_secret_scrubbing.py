@@ -88,6 +88,9 @@ class EchoingHost:
     async def assert_scrubs(self, value: str, echoes: tuple[Callable[[str], bytes], ...]) -> None:
         self.file.write_text(value)
         for placement in PLACEMENTS:
+            if ":" in value and placement[1] == basic(f"{KEY}:"):
+                assert (await self.get(*placement))["reason"] == "secret_not_allowed"
+                continue
             for self.echo in echoes:
                 before, placeholder, after = (await self.get(*placement))["body"].partition(KEY.encode())
                 # Only the scheme or path, and base64's padding, remain.
