@@ -21,9 +21,9 @@ import {TickCertificates} from "./libraries/TickCertificates.sol";
 /// @dev The meter calls only the state machine, its verifiers, its vault and the key registrar, none of which calls
 /// third parties on its behalf.
 contract StreamMeter is StreamBills {
-    /// @notice Ticks that are due up to this many seconds after an execution's end are still charged if they were
+    /// @dev Ticks that are due up to this many seconds after an execution's end are still charged if they were
     /// certified, because nodes learn of a cancellation only after its block.
-    uint256 public constant NOTICE = 30;
+    uint256 private constant NOTICE = 30;
 
     /// @dev Operators stop ticking at most this many seconds before a stream's deadline.
     uint256 private constant FINAL_MARGIN = 60;
@@ -41,8 +41,8 @@ contract StreamMeter is StreamBills {
         uint32[MAX_OPERATORS] claimed;
     }
 
-    /// @notice The key registrar, which maps signing keys to operators.
-    address public immutable keyRegistrar;
+    /// @dev The key registrar, which maps signing keys to operators.
+    address private immutable keyRegistrar;
 
     mapping(bytes32 executionId => mapping(uint32 phaseIndex => mapping(uint32 attempt => Stream))) private _streams;
 
