@@ -7,6 +7,7 @@ from contextlib import aclosing
 from itertools import pairwise
 from pathlib import Path
 
+import pytest
 from commands import run
 from e2e.long_stream import running
 from local_network_driver import LocalNetworkDriver, Start, Witnessing
@@ -31,6 +32,7 @@ def client_of(play: LocalNetworkDriver) -> Client:
     return Client(chain.rpc_url, chain.state_machine, aggregators=play.config.aggregators)
 
 
+@pytest.mark.soak
 async def test_values_go_on_through_crashes_and_a_contract_takes_them(
     start: Start, witness: Witnessing, workflows: Path
 ) -> None:

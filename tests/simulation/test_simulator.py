@@ -140,6 +140,7 @@ def test_the_same_seed_gives_the_same_trace_and_another_one_another() -> None:
     assert len(first.trace) > 100
 
 
+@pytest.mark.soak
 def test_also_in_other_processes_with_other_hash_seeds() -> None:
     digests = {
         subprocess.run(
@@ -185,6 +186,7 @@ def test_shrinking_finds_exactly_the_faults_that_matter(numbers: set[int], data:
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.soak
 def test_a_broken_promise_is_shortened_and_told_with_the_command_that_repeats_it(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
