@@ -1,4 +1,4 @@
-"""What the agent knows about one creator's releases. The creator's loops and calls share it."""
+"""The state of one creator's releases, which the creator's loops and calls share."""
 
 import asyncio
 from collections.abc import AsyncIterator, Collection
