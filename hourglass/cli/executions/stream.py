@@ -130,7 +130,8 @@ async def stream(
                 if updates is None:
                     _print_value(proof, keys, output)
                 elif (sent := await updates.update_if_due(proof)) is not None:
-                    _print_value(sent, keys and {one.id: keys[one.id] for one in sent.keyed}, output)
+                    submitted_keys = {value.id: keys[value.id] for value in sent.keyed} if keys else keys
+                    _print_value(sent, submitted_keys, output)
                 if once:
                     return
 
