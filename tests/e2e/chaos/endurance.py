@@ -1,7 +1,9 @@
 """python -m e2e.chaos.endurance: one keyed stream on real processes, with network delays and many readers.
 
-Five operators sign a value for each key every second. The smallest one reports false values, and invents and omits
-keys. One of two aggregators is killed and restarted. Then the operator table changes, and a new execution takes over.
+Five operators sign a value for each key every second. The smallest one is Byzantine: its handler reports false values
+and keys, and its messages pass through the simulator's adversary. One of two aggregators is killed and restarted.
+Then the operator table changes, and a new execution takes over.
+
 The run reports the largest gap in ticks and each node's memory over time, and exits with 1 if it finds a problem.
 """
 
@@ -10,22 +12,27 @@ import asyncio
 import sys
 import time
 from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 
 import aiohttp
 import yaml
+from e2e.chaos.byzantine_proxy import ByzantineProxy, open_byzantine_proxy
 from e2e.chaos.link import open_link
-from e2e.chaos.stage import LIAR, WEIGHTS, Kept, port_of
+from e2e.chaos.stage import LIAR, WEIGHTS, port_of, resident_mb
 from e2e.chaos.stream_readers import Auditor, Reader
 from local_network_driver import LocalNetworkDriver
 
+from agent.config import AgentConfig
+from agent.signer.keys import open_keys
+from hourglass.bls.signatures import default_backend
 from hourglass.chain.calls import CancelExecution, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.signals import run_until_signal
+from hourglass.cli.config.loading import load_settings
 from hourglass.testing.local_network import (
     LocalNetwork,
     NetworkPlan,
@@ -71,7 +78,10 @@ class Endurance:
     execution: ExecutionId
     auditor: Auditor
     readers: list[Reader]
+    byzantine: ByzantineProxy
     memory_mb: dict[str, list[float | None]] = field(default_factory=dict)
+    bus_memory_mb: list[float | None] = field(default_factory=list)
+    bus_disk_mb: list[float] = field(default_factory=list)
 
     async def change_table(self) -> None:
         """Give the first operator more stake, and move the stream to an execution that uses the new table."""
@@ -95,11 +105,14 @@ class Endurance:
         await sender.send(CancelExecution(self.execution))
 
     def sample_memory(self) -> None:
-        for node in (*self.play.network.agents, *self.play.network.aggregators):
-            process = Kept(node.process)
-            process.look()
-            sample = next((values[0] for values in process.memory_mb.values()), None)
+        network = self.play.network
+        for node in (*network.agents, *network.aggregators):
+            sample = resident_mb(node.process.pid) if node.process.is_running else None
             self.memory_mb.setdefault(node.name, []).append(sample)
+        self.bus_memory_mb.append(resident_mb(network.nats.process.pid))
+        files = (file for file in (network.nats.folder / "jetstream").rglob("*") if file.is_file())
+        with suppress(FileNotFoundError):
+            self.bus_disk_mb.append(sum(file.stat().st_size for file in files) / 2**20)
 
     def largest_gaps(self) -> tuple[int, int]:
         """Return the most consecutive ticks that no reader received, and that any one reader missed."""
@@ -122,6 +135,8 @@ class Endurance:
         found = self.auditor.false_values[:10]
         if (gap := max(self.largest_gaps())) > MAX_GAP:
             found.append(f"A reader missed {gap} ticks in a row; the limit is {MAX_GAP}.")
+        if not self.byzantine.tactics:
+            found.append("The Byzantine operator sent no response.")
         if len(self.auditor.tables) < 2:
             found.append("No value was signed with the new operator table.")
         for name, samples in self.memory_mb.items():
@@ -150,14 +165,21 @@ async def running(keys: int, readers: int, say: Callable[[str], None]) -> AsyncI
         file.write_text(WORKFLOW.format(keys=keys), "utf-8")
         spec = f"{file}:endurance"
 
+        proxies: list[ByzantineProxy] = []
+
         async def delay_links(network: LocalNetwork) -> None:
             for node, round_trip_s in zip(
                 (*network.agents, *network.aggregators), ROUND_TRIPS_S, strict=True
             ):
-                bus = await stack.enter_async_context(open_link(network.nats.port))
+                path, bus_port = node.process.log.with_name("config.yaml"), network.nats.port
+                if node is network.agents[LIAR]:
+                    opening = open_keys(load_settings(path, AgentConfig), default_backend())
+                    proxy = open_byzantine_proxy(bus_port, await stack.enter_async_context(opening))
+                    proxies.append(await stack.enter_async_context(proxy))
+                    bus_port = proxies[0].port
+                bus = await stack.enter_async_context(open_link(bus_port))
                 endpoint = await stack.enter_async_context(open_link(port_of(network.anvil.rpc_url)))
                 bus.delay_s, endpoint.delay_s = round_trip_s / 2, ENDPOINT_ROUND_TRIP_S / 2
-                path = node.process.log.with_name("config.yaml")
                 settings = yaml.safe_load(path.read_text("utf-8"))
                 settings["bus"]["url"] = f"nats://127.0.0.1:{bus.port}"
                 settings["chain"] |= {"rpc_url": f"http://127.0.0.1:{endpoint.port}", "poll_interval_s": 1}
@@ -188,7 +210,7 @@ async def running(keys: int, readers: int, say: Callable[[str], None]) -> AsyncI
 
             await play.until("every reader to have a current value", is_flowing)
             auditor.restart_count()
-            yield Endurance(play, view.workflow_id, execution, auditor, crowd)
+            yield Endurance(play, view.workflow_id, execution, auditor, crowd, proxies[0])
             for task in tasks:
                 task.cancel()
 
@@ -220,8 +242,11 @@ async def endure(seconds: int, keys: int, readers: int, say: Callable[[str], Non
                 sampled_at.append(time.monotonic() - began)
                 say(f"{sampled_at[-1]:5.0f} s  {run.progress()}")
         say(f"\n{'MiB at second':14}" + "".join(f"{at:6.0f}" for at in sampled_at))
-        for name, samples in run.memory_mb.items():
+        bus = {"bus": run.bus_memory_mb, "bus on disk": run.bus_disk_mb}
+        for name, samples in (run.memory_mb | bus).items():
             say(f"{name:14}" + "".join(f"{'down':>6}" if one is None else f"{one:6.0f}" for one in samples))
+        tactics = ", ".join(f"{name.lower()} {count}" for name, count in run.byzantine.tactics.most_common())
+        say(f"The Byzantine operator's responses: {tactics}")
         if seconds < MEMORY_JUDGED_FROM_S:
             say(f"Memory growth is judged only in runs of at least {MEMORY_JUDGED_FROM_S} s.")
         return run.problems(seconds)

@@ -69,17 +69,20 @@ class Kept:
         self.held = False
 
     def look(self) -> None:
-        """How much memory it takes now."""
+        """Record the process's current memory use."""
         pid = self.process.pid
-        if pid is None or not self.process.is_running:
-            return
-        try:
-            status = Path(f"/proc/{pid}/status").read_text("utf-8")
-        except OSError:
-            return  # It has just ended.
-        resident = next((line for line in status.splitlines() if line.startswith("VmRSS")), None)
-        if resident is not None:
-            self.memory_mb.setdefault(pid, []).append(int(resident.split()[1]) / 1024)
+        if pid is not None and self.process.is_running and (resident := resident_mb(pid)) is not None:
+            self.memory_mb.setdefault(pid, []).append(resident)
+
+
+def resident_mb(pid: int) -> float | None:
+    """Return a process's resident memory in MiB, or None if it has ended."""
+    try:
+        status = Path(f"/proc/{pid}/status").read_text("utf-8")
+    except OSError:
+        return None
+    resident = next((line for line in status.splitlines() if line.startswith("VmRSS")), None)
+    return None if resident is None else int(resident.split()[1]) / 1024
 
 
 @dataclass(slots=True)
