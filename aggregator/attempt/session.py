@@ -25,7 +25,7 @@ retries. Deadlines follow chain time and ticks follow the node's clock, both of 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
-from aggregator.attempt.collection import MAX_NAMED_RECIPIENTS, AgreementMode, ResponseCollector
+from aggregator.attempt.collection import MAX_NAMED_RECIPIENTS, ResponseCollector
 from aggregator.attempt.events import (
     AttestationReceived,
     BadSigners,
@@ -52,6 +52,7 @@ from aggregator.attempt.events import (
     WakeAfter,
 )
 from aggregator.attempt.presence import Presence, StreamPresence
+from aggregator.attempt.responses import AgreementMode
 from aggregator.attempt.rounds import RoundSchedule
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.ticks import TickResponses, TickTracker, summarize_responses

@@ -14,8 +14,9 @@ SIGNER, STEPS, DUTY, CHECKS = (
     "agent/checks.py",
 )
 SERIES = "agent/series_checks.py"
-COLLECTION, SESSION, DRIVER = (
-    "aggregator/attempt/collection.py",
+RESPONSES, CERTIFIER, SESSION, DRIVER = (
+    "aggregator/attempt/responses.py",
+    "aggregator/attempt/certifier.py",
     "aggregator/attempt/session.py",
     "aggregator/session_driver.py",
 )
@@ -288,16 +289,16 @@ MUTANTS = (
     Mutant(
         "an aggregator accepts signatures for other slots",
         "such as those of an earlier attempt",
-        COLLECTION,
+        RESPONSES,
         "        if slot != self.slot:\n            return Reason.WRONG_ATTEMPT\n",
         "",
     ),
     Mutant(
         "another result is submitted",
         "not the one that was signed",
-        COLLECTION,
-        "        self.decision = Decision(event.slot, event.digest, candidate.result, event.certificate, event.signers)",
-        '        self.decision = Decision(event.slot, event.digest, candidate.result + b"!", event.certificate, event.signers)',
+        CERTIFIER,
+        "event.digest, candidate.result, event.certificate",
+        'event.digest, candidate.result + b"!", event.certificate',
     ),
     Mutant(
         "evidence is not checked",

@@ -11,7 +11,6 @@ import pytest
 import samples
 from evidence_cases import equivocation
 
-from aggregator.attempt.collection import MAX_ACCUSATIONS
 from aggregator.attempt.events import (
     AttestationReceived,
     CertificateVerified,
@@ -19,6 +18,7 @@ from aggregator.attempt.events import (
     ReportEquivocation,
     SessionOpened,
 )
+from aggregator.attempt.responses import MAX_ACCUSATIONS
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes

@@ -8,7 +8,8 @@ import pytest
 import samples
 from ecdsa_cases import ecdsa_table_of
 
-from aggregator.attempt.collection import AgreementMode, ResponseCollector
+from aggregator.attempt.certifier import _is_grace_period_over
+from aggregator.attempt.collection import ResponseCollector
 from aggregator.attempt.events import (
     AttestationReceived,
     BadSigners,
@@ -23,6 +24,7 @@ from aggregator.attempt.events import (
     TimerFired,
     WakeAfter,
 )
+from aggregator.attempt.responses import AgreementMode
 from aggregator.attempt.rounds import RoundSchedule
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
@@ -124,7 +126,7 @@ def test_an_ecdsa_set_pays_for_each_signer_so_it_waits_for_none() -> None:
         RoundSchedule(samples.STARTED_AT, 600),
         0.0,
     )
-    assert made._is_grace_period_over(Digest(bytes(32)), LATER, samples.STARTED_AT)
+    assert _is_grace_period_over(made, Digest(bytes(32)), LATER, samples.STARTED_AT)
 
 
 def test_a_certificate_that_stays_off_the_chain_waits_for_nobody() -> None:
@@ -133,7 +135,7 @@ def test_a_certificate_that_stays_off_the_chain_waits_for_nobody() -> None:
     made = ResponseCollector(
         ticking, PACE, slot, AgreementMode.OBSERVATIONS, RoundSchedule(samples.STARTED_AT, 600), 0.0
     )
-    assert made._is_grace_period_over(Digest(bytes(32)), LATER, samples.STARTED_AT)
+    assert _is_grace_period_over(made, Digest(bytes(32)), LATER, samples.STARTED_AT)
 
 
 def test_where_any_stake_suffices_there_was_a_moment_already() -> None:

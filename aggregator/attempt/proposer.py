@@ -1,0 +1,146 @@
+"""Decides when this aggregator proposes a value for a slot, and which observations it proposes. Performs no I/O."""
+
+from functools import partial
+
+from aggregator.attempt.events import Effects, ProposedSeries, PublishRequest, SignProposal, SignSeries
+from aggregator.attempt.key_quorums import should_wait_for_keys
+from aggregator.attempt.pacing import GracePeriod
+from aggregator.attempt.responses import AgreementMode, SlotResponses
+from aggregator.attempt.rounds import LeaderRounds
+from aggregator.attempt.terms import AttemptContext
+from aggregator.attempt.tree_recovery import TreeRecovery
+from hourglass.certificate.slots import ObservationSlot
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
+from hourglass.reasons import Reason
+from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD
+from hourglass.workflow.identifiers import Round
+from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
+from messages.types import Proposal, SeriesProposal
+
+USED_ROUND_STAKE_DIVISOR = 3
+"""Divisor of the total stake that decides when a round counts as having had a proposal.
+
+More than 1/3 of the stake must have signed in the round. A smaller share could come from dishonest operators, which can
+sign without a proposal.
+"""
+
+
+class Proposer:
+    """This aggregator's proposals for one slot. `recovery` is given if the slot is a tick of a keyed stream."""
+
+    __slots__ = ("_leader_rounds", "_may_wait_for_keys", "_recovery", "proposal")
+
+    def __init__(self, terms: AttemptContext, slot: ObservationSlot, recovery: TreeRecovery | None) -> None:
+        self.proposal: Proposal | SeriesProposal | None = None
+        """This node's latest proposal. Older proposals are dropped to save memory."""
+        self._leader_rounds = LeaderRounds(
+            terms, slot, FIRST_SPECULATIVE_ROUND if terms.is_speculative else None
+        )
+        self._recovery = recovery
+        self._may_wait_for_keys = recovery is not None
+        """True in a tick of a keyed stream, until its wait for the keys' quorums has ended or proved unnecessary."""
+
+    def on_proposal_signed(self, proposal: Proposal | SeriesProposal) -> Effects:
+        """Record this node's newly signed proposal and return the effect that publishes it."""
+        if self.proposal is None or proposal.slot.round > self.proposal.slot.round:
+            self.proposal = proposal
+        return (PublishRequest(proposal),)
+
+    def propose(
+        self, responses: SlotResponses, now: float, clock: float, series: ProposedSeries | None
+    ) -> Effects:
+        """Propose a value if this node leads a round that has had no proposal yet.
+
+        A proposal requires enough observations, or a complete tick series.
+        """
+        match responses.agreement:
+            case AgreementMode.HANDLER:
+                return ()
+            case AgreementMode.OBSERVATIONS:
+                if not self._is_observation_collection_done(responses, now):
+                    return ()
+                if self._recovery is not None and not self._recovery.expected:
+                    self._recovery.expected = tuple(responses.observations.values())
+            case AgreementMode.SERIES:
+                if series is None:
+                    return ()
+        current = responses.current_round(now, clock)
+        is_used = partial(_is_round_used, responses)
+        round = self._leader_rounds.claim_leader_round(current, is_used)
+        if round is None and self._should_fail_over_early(responses, current, now):
+            round = self._leader_rounds.claim_leader_round(Round(current + ROUND_LOOK_AHEAD), is_used)
+        if round is None:
+            return ()
+        if series is not None:
+            return (SignSeries(responses.slot.in_round(round), series.ticks, series.certified),)
+        previous_proposal = self.proposal
+        if (
+            responses.slot.tick
+            and isinstance(previous_proposal, Proposal)
+            and responses.tally.counted_signers
+        ):
+            # Reuse the earlier observations: operators that signed that value will not sign another for this tick.
+            return (SignProposal(responses.slot.in_round(round), previous_proposal.observations),)
+        chosen = tuple(responses.observations[operator] for operator in sorted(responses.observations))
+        return (SignProposal(responses.slot.in_round(round), chosen),)
+
+    def _should_fail_over_early(self, responses: SlotResponses, current: Round, now: float) -> bool:
+        """Return True if round 1 should begin before round 0 has timed out.
+
+        This happens in two cases:
+
+        - Round 0 cannot reach quorum, because operators have already signed a different value speculatively.
+        - The slot is a tick of a stream, and the leader of round 0 is late with its proposal.
+        """
+        if not current and Reason.RESULT_SIGNED in responses.rejections.values():
+            return responses.is_quorum_unreachable
+        if (
+            current
+            or not responses.slot.tick
+            or self.proposal is not None
+            or not responses.terms.phase.is_stream
+        ):
+            return False
+        return (
+            len(responses.terms.aggregators) > 1
+            and not _is_round_used(responses, current)
+            and responses.timers.is_proposer_late(now)
+        )
+
+    def _is_observation_collection_done(self, responses: SlotResponses, now: float) -> bool:
+        """Return True if the node may stop waiting for observations.
+
+        A quorum must have sent observations, and the grace period for the other operators must be over. A keyed
+        stream may then wait longer for keys that lack a quorum, but never for an absent operator.
+        """
+        if not responses.is_quorum(responses.observed_weight):
+            return False
+        missing = responses.terms.table.members - responses.observations.keys()
+        if missing and responses.presence is not None:
+            missing -= responses.presence.observers.absent_at(responses.slot.tick)
+        if missing and not responses.timers.has_grace_period_expired(GracePeriod.LAST_OBSERVATIONS, now):
+            return False
+        if missing and self._may_wait_for_keys:
+            self._may_wait_for_keys = should_wait_for_keys(
+                responses.terms, responses.slot.tick, responses.observations.values(), missing
+            ) and not responses.timers.has_key_grace_expired(now)
+        return not missing or not self._may_wait_for_keys
+
+
+def _is_round_used(responses: SlotResponses, round: Round) -> bool:
+    """Return True if operators' signatures show that a proposal was already sent in this round.
+
+    The sender may have been this node, before a restart.
+    """
+    total, threshold = responses.terms.table.total_weights[0], responses.terms.phase.consensus_threshold
+    # Byzantine stake is assumed to be below both the threshold and its complement.
+    byzantine_bps = min(threshold, FULL_BASIS_POINTS - threshold)
+    stakes = (
+        responses.tally.stake_of(digest)[0]
+        for digest, candidate in responses.candidates.items()
+        if candidate.slot.round == round
+    )
+    return any(
+        stake * USED_ROUND_STAKE_DIVISOR > total and stake * FULL_BASIS_POINTS >= byzantine_bps * total
+        for stake in stakes
+    )
