@@ -1,7 +1,7 @@
 """Patterns for the ways in which URLs, JSON, HTML and string literals escape a character."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from functools import cache
 from html.entities import html5
 
@@ -54,7 +54,8 @@ def escapes_in(text: str) -> Iterator[tuple[int, int, int]]:
                     yield first, end, int(unit + wide, 16)
 
 
-def spellings(symbol: str) -> set[tuple[int, ...]]:
+@cache
+def spellings(symbol: str) -> Set[tuple[int, ...]]:
     """Return the sequences of character codes that can stand for a symbol, each code plain or escaped."""
     if symbol == " ":
         return {(ord(" "),), (ord("+"),)}

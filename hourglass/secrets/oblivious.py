@@ -12,14 +12,20 @@ import re
 from collections import defaultdict
 from collections.abc import Generator, Iterator
 from functools import cached_property, reduce
-from operator import and_, or_
+from operator import and_
 
 from hourglass.secrets.escapes import MAX_BACKSLASH_RUN, escapes_in, spellings
 
-ALPHABETS = (re.compile(rb"[0-9A-Fa-f]+"), re.compile(rb'[^ ",]+'), re.compile(rb".*", re.DOTALL))
-"""Fixed sets of characters, narrowest first. A needle needs a run of its alphabet, which most texts do not have."""
+ALPHABETS = tuple(
+    re.compile(characters + b"*", re.DOTALL)
+    for characters in (rb"[0-9A-Fa-f]", rb'[^\0- ",\x7f-\xff]', rb"[ -~]", rb'[^ ",]', rb".")
+)
+"""Fixed sets of characters, narrowest first. A needle needs a run of its alphabet, which most texts do not have.
+
+JSON has few long runs without spaces, quotes and commas, and binary data has few of printable characters. An alphabet
+with punctuation includes every character of an escape.
+"""
 MEMBERSHIP = [bytes(bool(alphabet.fullmatch(bytes([byte]))) for byte in range(256)) for alphabet in ALPHABETS]
-BINARY_DIGITS = [bytes(b"01"[byte >> bit & 1] for byte in range(256)) for bit in range(8)]
 PIECE = re.compile(r"([0-9A-Za-z]{1,256})|(.)", re.DOTALL)
 LITERAL_PIECE = re.compile(r"(.{1,256})()", re.DOTALL)
 ESCAPES_PER_STEP = 256
@@ -44,13 +50,38 @@ class _Mismatches(dict[int, int]):
     """Maps a byte to an integer whose bit `i` is set unless `data[i]` is that byte."""
 
     def __init__(self, data: bytes, everywhere: int) -> None:
-        backwards, padding = data[::-1], everywhere >> len(data) << len(data)
-        planes = (int(backwards.translate(digits) or b"0", 2) for digits in BINARY_DIGITS)
-        self._planes = [(plane | padding, plane ^ everywhere) for plane in planes]
+        padding = everywhere >> len(data) << len(data)
+        planes = [(plane | padding, plane ^ everywhere) for plane in _bit_planes(data)]
+        self._low, self._high = _combine_planes(planes[:4]), _combine_planes(planes[4:])
 
     def __missing__(self, byte: int) -> int:
-        self[byte] = mask = reduce(or_, [plane[byte >> bit & 1] for bit, plane in enumerate(self._planes)])
+        self[byte] = mask = self._low[byte & 0xF] | self._high[byte >> 4]
         return mask
+
+
+def _bit_planes(data: bytes) -> list[int]:
+    """Return eight integers. Bit `i` of the integer at index `b` is bit `b` of `data[i]`.
+
+    Each group of eight bytes is a matrix of 8 by 8 bits. All groups are transposed at once, by swapping the corner
+    blocks of each size.
+    """
+    rows = [int.from_bytes(data[row::8], "little") for row in range(8)]
+    for size, columns in ((4, b"\x0f"), (2, b"\x33"), (1, b"\x55")):
+        mask = int.from_bytes(columns * (len(data) // 8 + 1), "little")
+        for row in range(8):
+            if not row & size:
+                difference = (rows[row] >> size ^ rows[row + size]) & mask
+                rows[row] ^= difference << size
+                rows[row + size] ^= difference
+    return rows
+
+
+def _combine_planes(planes: list[tuple[int, int]]) -> list[int]:
+    """Return the mismatches of each value of several bits, given each bit's mismatches of 0 and of 1."""
+    masks = [*planes[0]]
+    for plane in planes[1:]:
+        masks = [mask | mismatches for mismatches in plane for mask in masks]
+    return masks
 
 
 class Haystack:

@@ -85,6 +85,18 @@ def test_search_finds_whatever_the_exact_pattern_matches() -> None:
     assert found > 100
 
 
+def test_secret_is_found_at_any_position_of_binary_data() -> None:
+    chance = random.Random(2)
+    every_byte = bytes(chance.sample(range(256), 256))
+    keys = [every_byte[start : start + 32] for start in range(0, 256, 32)]
+    for key in (*keys, PASSPHRASE.encode(), b"correct horse, battery"):
+        known = KnownSecrets()
+        known.register("key", [Secret(key)])
+        for start in range(17):
+            text = (chance.randbytes(start) + key + chance.randbytes(start % 3)).decode("latin-1")
+            assert known.find_secret_spans(text) == [(start, start + len(key))]
+
+
 def test_key_in_the_user_name_of_an_endpoint_is_redacted() -> None:
     message = "bad key a1b2c3d4e5 in Basic YTFiMmMzZDRlNTo="
     assert redact_secrets("https://a1b2c3d4e5@rpc.example", message) == "bad key … in Basic …="
