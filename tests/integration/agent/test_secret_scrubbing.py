@@ -126,9 +126,10 @@ async def test_rotation_through_all_sizes_is_scrubbed(host: EchoingHost) -> None
 
 @pytest.mark.soak
 @pytest.mark.parametrize("alphabet", ALPHABETS, ids=("digits", "hex", "base64", "printable"))
-async def test_secrets_of_any_length_and_alphabet_are_scrubbed(host: EchoingHost, alphabet: str) -> None:
-    for length in (*range(8, 70), 70, 573, MAX_LENGTH):
-        await host.assert_scrubs(random_secret(length, alphabet), ECHOES)
+async def test_secrets_of_any_length_and_alphabet_are_scrubbed(tmp_path: Path, alphabet: str) -> None:
+    for length in (*range(8, 71), 573, MAX_LENGTH):
+        # A gateway that had rotated its secret would also search each response for the three previous values.
+        await EchoingHost(tmp_path / "key").assert_scrubs(random_secret(length, alphabet), ECHOES)
 
 
 def test_wrapped_secret_is_found_across_blocks() -> None:

@@ -68,16 +68,17 @@ def is_blocked(result: bytes, *inputs: bytes) -> bool:
     return False
 
 
-@pytest.mark.parametrize("encoding", ENCODINGS)
 @given(password=passwords, prefix=st.sampled_from(["", ":", "u:", "me:"]))
-def test_a_secret_is_found_in_each_encoding_at_any_offset(encoding: str, password: str, prefix: str) -> None:
+def test_a_secret_is_found_in_each_encoding_at_any_offset(password: str, prefix: str) -> None:
     KNOWN.register("password", [Secret(password)])
-    encode = ENCODINGS[encoding]
-    encoded = encode(f"{prefix}{password}\n")
-    # Base64 leaves a character at each end that has bits of the neighbours.
-    assert letters(redact(encoded)) <= letters(encode(f"{prefix}\n")) + 3
-    assert "…" in redact(encoded)
-    assert is_blocked(encoded.encode())
+    # Compiling a password's patterns takes most of the time, so all encodings share each password.
+    for encoding, encode in ENCODINGS.items():
+        encoded = encode(f"{prefix}{password}\n")
+        redacted = redact(encoded)
+        # Base64 leaves a character at each end that has bits of the neighbours.
+        assert letters(redacted) <= letters(encode(f"{prefix}\n")) + 3, encoding
+        assert "…" in redacted, encoding
+        assert is_blocked(encoded.encode()), encoding
 
 
 def test_a_private_key_is_found_as_bytes_and_as_a_number() -> None:
