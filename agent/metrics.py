@@ -1,13 +1,14 @@
 """The agent's Prometheus metrics."""
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sized
+from collections.abc import Iterator, Mapping, Sequence, Sized
 from typing import Protocol
 
 from prometheus_client.metrics_core import Metric as Family
 
 from agent.releases.port import Releases
 from agent.self_check.membership import SetMembership
+from agent.self_check.missed_ticks import MAX_WORKFLOW_LABELS, AgentStream, count_by_workflow
 from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, count_by_reason
 from hourglass.reasons import Reason
 from messages.types import (
@@ -63,6 +64,16 @@ RELEASES = Metric(
 RELEASE_PROCESSES = Metric(
     "hourglass_agent_release_processes", MetricType.GAUGE, "Running processes of releases.", ("creator",)
 )
+STREAMS = Metric(
+    "hourglass_agent_streams", MetricType.GAUGE, "Running streams that this operator or a quorum serves."
+)
+MISSING_TICKS = Metric(
+    "hourglass_agent_streams_missing_ticks",
+    MetricType.GAUGE,
+    "A workflow's streams in which the operator missed at least half of the recent ticks. Only workflows with such a "
+    f"stream appear. After {MAX_WORKFLOW_LABELS}, the label is `other`.",
+    ("workflow",),
+)
 METRICS = (
     *COMMON.all_metrics,
     MESSAGES,
@@ -74,6 +85,8 @@ METRICS = (
     SET_MEMBERSHIP,
     RELEASES,
     RELEASE_PROCESSES,
+    STREAMS,
+    MISSING_TICKS,
 )
 
 KINDS: Mapping[type[Message], str] = {
@@ -120,6 +133,11 @@ class MetricSources(Protocol):
         """The releases of the accepted creators."""
         ...
 
+    @property
+    def streams(self) -> Sequence[AgentStream]:
+        """The operator's part in each running stream."""
+        ...
+
 
 class AgentMetrics:
     """One agent's message counters and step durations."""
@@ -161,3 +179,6 @@ class AgentMetrics:
         )
         processes = node.releases.process_counts().items()
         yield RELEASE_PROCESSES.with_samples({(str(creator),): count for creator, count in processes})
+        streams = node.streams
+        yield STREAMS.with_value(len(streams))
+        yield MISSING_TICKS.with_samples(count_by_workflow(streams))

@@ -32,13 +32,14 @@ from agent.releases.port import Releases
 from agent.releases.reporting import ReleaseRow, release_rows
 from agent.reports import ReportSigner
 from agent.self_check.membership import SetMembership
+from agent.self_check.missed_ticks import AgentStream
 from agent.self_check.other_agents import DuplicateAgentDetector
 from hourglass.bus.connect_retries import wait_for_streams
 from hourglass.bus.port import Delivery, MetadataProvider
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.chain.endpoints.agreement import MAX_HEAD_AGE_S
-from hourglass.errors import DecodeError, SignerError
+from hourglass.errors import DecodeError, HourglassError, SignerError
 from hourglass.monitoring.alerts.watch import send_alerts
 from hourglass.monitoring.metrics import MetricsExporter
 from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck
@@ -105,6 +106,7 @@ async def run(
         readiness = Readiness(
             node.not_ready_reason,
             (*dependencies.checks, journal, duplicate_check, membership_check, missed_phases_check),
+            node.io.missed_ticks.warnings,
         )
         exposition = MetricsExporter(
             COMMON, config, dependencies, readiness, partial(node.io.metrics.metric_families, node)
@@ -112,7 +114,7 @@ async def run(
         alert_labels = {"job": "hourglass-agents", "instance": str(identity.operator)}
         async with (
             serve_status_api(node, exposition, config.api) as port,
-            send_alerts(config.alerts, exposition, alert_labels, node.membership.alert_cause),
+            send_alerts(config.alerts, exposition, alert_labels, node.alert_cause),
         ):
             await wait_for_streams(bus, STREAMS)
             found_duplicate = await node.other_agents.wait_until_sole_subscriber(
@@ -151,6 +153,8 @@ class AgentStatus(TypedDict):
     """
     releases: list[ReleaseRow]
     """The releases announced by the creators that the operator accepts. Each creator's latest release comes first."""
+    streams: list[AgentStream]
+    """The running streams that this operator or a quorum serves. Those in which it misses ticks come first."""
 
 
 @dataclass(slots=True)
@@ -381,7 +385,17 @@ class AgentNode:
             "changed_files": list(self.connections.handlers.files.changed),
             "operator_sets": self.membership.status(),
             "releases": release_rows(self.releases),
+            "streams": self.streams,
         }
+
+    @property
+    def streams(self) -> list[AgentStream]:
+        """The operator's part in each running stream."""
+        return self.io.missed_ticks.streams()
+
+    def alert_cause(self, label: str, value: str) -> HourglassError | None:
+        """Return the error behind an alert with this label, if it is known."""
+        return self.membership.alert_cause(label, value) or self.io.missed_ticks.alert_cause(label, value)
 
     @property
     def releases(self) -> Releases:

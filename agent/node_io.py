@@ -20,6 +20,7 @@ from agent.releases.port import ReleaseId
 from agent.remote_deliveries import DestinationChains, WatchedChains
 from agent.report_reader import ReportReader
 from agent.self_check.missed_phases import MissedPhases
+from agent.self_check.missed_ticks import MissedTicks
 from agent.signer.port import OperatorSigner, SigningHistory
 from agent.signer.queue import SigningQueue
 from agent.slot_reader import SlotReader
@@ -35,6 +36,7 @@ from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.chain.authorization import Accounts, Authorization
 from hourglass.chain.client import EvmChain
 from hourglass.chain.initiators import EvmInitiators
+from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.common.bounded_cache import BoundedCache
@@ -44,7 +46,7 @@ from hourglass.reasons import Reason
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
 from messages.subjects import subject_of
-from messages.types import Attestation, PhaseRequest, Proposal, ReportRequest, TickCertificate
+from messages.types import Attestation, Observation, PhaseRequest, Proposal, ReportRequest, TickCertificate
 from messages.wire import encode
 
 ScheduleRequest = Callable[[PhaseRequest, float], None]
@@ -92,6 +94,7 @@ class NodeIO:
     metrics: AgentMetrics = field(default_factory=AgentMetrics)
     refusals: RefusalLog = field(default_factory=RefusalLog)
     missed_phases: MissedPhases = field(init=False)
+    missed_ticks: MissedTicks = field(init=False)
     spans: AgentSpans = field(init=False)
     signing: NodeSigning = field(init=False)
     _publishing: set[bytes] = field(default_factory=set)
@@ -121,6 +124,7 @@ class NodeIO:
             confirmations=self.identity.confirmations,
         )
         self.missed_phases = MissedPhases(self.connections.chain)
+        self.missed_ticks = MissedTicks(lambda slot: self.reader.streams.get(slot) is not None, loop_time)
         self.spans = AgentSpans(self.identity.operator, self.tracer)
         self._search_cache = SearchCache(self.connections.destination_chains)
         self.signing = NodeSigning(self.connections.signer, self._queue, self.metrics, self.spans)
@@ -235,6 +239,8 @@ class NodeIO:
         identity = self.identity
         if request.slot.tick and (following := next_tick(request, snapshot)) is not None:
             self.schedule(*following)
+        if snapshot.phase.is_stream:
+            self.missed_ticks.record_start(request.slot, snapshot)
         try:
             with self._queue.expect_signing_call():
                 point = None
@@ -289,6 +295,7 @@ class NodeIO:
         agent receives the next tick certificate.
         """
         self._stream_counts.put_most_recent(series, count)
+        self.missed_ticks.record_certificate(series, count.latest_tick)
 
     def _count_values_before(self, slot: ObservationSlot) -> int:
         count = self._stream_counts.get(slot.at_tick(Tick(0)))
@@ -308,8 +315,11 @@ class NodeIO:
             try:
                 with self.spans.publish_span(response) as traceparent:
                     await self.connections.bus.publish(subject, data, traceparent)
+                self.missed_ticks.record_response(response)
             except BusError as error:
                 self.refusals.record(error.reason, error.detail, subject=subject)
+                if isinstance(response, Observation):
+                    self.missed_ticks.record_failure(response.slot, error.reason)
             finally:
                 self._publishing.discard(data)
         self.metrics.record_response(response)
@@ -319,4 +329,5 @@ class NodeIO:
         """Count and log a rejection."""
         if rejection.reason is Reason.WRONG_PROPOSER:
             self.reader.streams.refresh_soon(slot)  # The list of aggregators may have changed.
+        self.missed_ticks.record_failure(slot, rejection.reason)
         self.refusals.record(rejection.reason, rejection.detail, slot=slot, advice=rejection.advice)

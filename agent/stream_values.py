@@ -34,6 +34,11 @@ class StreamCount:
     _settled_count: int = 0
     """The number of values up to and including `_settled_tick`."""
 
+    @property
+    def latest_tick(self) -> int:
+        """The highest certified tick, or 0."""
+        return max(self._recent, default=0)
+
     def is_new(self, tick: Tick) -> bool:
         """Return True if a certificate for this tick would add to the count."""
         return tick > self._settled_tick and tick not in self._recent

@@ -326,6 +326,12 @@ class Reason(Enum):
         "The operator's agent is down or disconnected, or its data source hangs or fails.",
         "Ask the operator to run `hourglass doctor agent` and to check the handler's data sources.",
     )
+    MISSING_TICKS = (
+        "missing_ticks", Fault.OPERATOR,
+        "This operator is missing a stream's ticks.",
+        "The handler or its data source fails or is slow, or the agent cannot reach its signer, the bus or the chain.",
+        "Check the handler's data sources, the agent's log and the machine's load. The stream needs no restart.",
+    )
     TICK_SIGNED = (
         "tick_signed", Fault.WORLD,
         "The signer refused to sign a second value for one tick.",

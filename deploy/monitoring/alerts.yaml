@@ -111,6 +111,15 @@ groups:
           summary: "Operator {{ $labels.operator }} is absent from {{ $value }} of its streams."
           description: "Ask the operator to check its agent and data sources. `hourglass health URL` shows the reason."
 
+      - alert: HourglassAgentMissesTicks
+        expr: >-
+          hourglass_agent_streams_missing_ticks > 0
+        for: 5s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is missing the ticks of a stream of workflow {{ $labels.workflow }}."
+          description: "`hourglass health URL` shows the execution and the reason, and the agent's log the handler's error."
+
       - alert: HourglassOperatorFloods
         expr: >-
           increase(hourglass_aggregator_operator_ignored_total[5m]) > 0

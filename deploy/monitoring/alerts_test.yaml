@@ -407,7 +407,17 @@ tests:
         values: "0x1 3x4"
       - series: hourglass_aggregator_operator_absent_streams{instance="aggregator-1", operator="0x04"}
         values: "0x1 2x4"
+      - series: hourglass_agent_streams_missing_ticks{instance="agent-1", workflow="0x01"}
+        values: "0x1 1x4"
     alert_rule_test:
+      - {eval_time: 30s, alertname: HourglassAgentMissesTicks, exp_alerts: []}
+      - eval_time: 90s
+        alertname: HourglassAgentMissesTicks
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: agent-1, workflow: "0x01"}
+            exp_annotations:
+              summary: "agent-1 is missing the ticks of a stream of workflow 0x01."
+              description: "`hourglass health URL` shows the execution and the reason, and the agent's log the handler's error."
       - {eval_time: 30s, alertname: HourglassStreamStalled, exp_alerts: []}
       - eval_time: 90s
         alertname: HourglassStreamStalled

@@ -4,11 +4,16 @@ import asyncio
 import json
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import count
 from typing import Any
 
 import pytest
 
+from agent import node as agent_node
+from agent.checks import Rejection
+from agent.node import AgentNode
+from agent.verification.signing import NodeSigning
 from aggregator.console.formats import OperatorNames
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.pages import Pages
@@ -16,18 +21,21 @@ from aggregator.metrics import MAX_OPERATOR_LABELS, MAX_WORKFLOW_LABELS
 from aggregator.node import AggregatorNode
 from aggregator.stream_report import MAX_WARNINGS, stream_metrics, stream_warnings
 from hourglass import Context, Workflow
+from hourglass.chain.calls import CancelExecution
 from hourglass.cli.doctor.results import Grade, compute_grade
-from hourglass.cli.doctor.running_node import check_streams
+from hourglass.cli.doctor.running_node import check_own_ticks, check_streams
 from hourglass.devtools.bench.distant_network import Distances, DistantNetwork, run_distant_network
 from hourglass.monitoring.alerts.alert_group import AlertGroup
 from hourglass.monitoring.alerts.expressions import MetricHistory
 from hourglass.monitoring.alerts.rules import RULES
 from hourglass.monitoring.alerts.watch import EVALUATION_INTERVAL_S
+from hourglass.reasons import Reason
 from hourglass.records.stream_health import StreamHealth, describe_problems
 from hourglass.testing.virtual_time import run_simulated
 
 HOSTILE = "<img src=x>\u202e[red]"
 STALLED, ABSENT = "HourglassStreamStalled", "HourglassStreamOperatorAbsent"
+MISSES = "HourglassAgentMissesTicks"
 
 
 @dataclass
@@ -39,10 +47,13 @@ class Scene:
     interval_s: int = 1
     network: DistantNetwork = field(init=False)
     node: AggregatorNode = field(init=False)
+    agents: list[AgentNode] = field(default_factory=list)
+    fails: Callable[[int], bool] = lambda _operator: False
+    serves: bool = True
     groups: list[AlertGroup] = field(default_factory=lambda: [AlertGroup(rule, {}) for rule in RULES])
 
     def workflow(self, operator: int) -> Workflow:
-        perps = Workflow("perps")
+        perps = Workflow("perps" if self.serves or operator < 0 else "other")
 
         @perps.continuous(
             operator_set=1, threshold="66.67%", timeout="7d", interval=self.interval_s, keep="latest"
@@ -50,6 +61,8 @@ class Scene:
         async def prices(ctx: Context) -> dict[str, int]:
             while (values := self.values[operator]) is None:
                 await asyncio.sleep(1)
+            if self.fails(operator):
+                raise ConnectionError(HOSTILE)
             return values
 
         return perps
@@ -75,6 +88,17 @@ class Scene:
             group.rule.name for group in self.groups if any(one.is_firing for one in group.alerts.values())
         }
 
+    async def agents_alerting_after(self, seconds: int) -> list[AgentNode]:
+        """Evaluate the rule on each agent's own metrics, and return the agents on which it is firing at the end."""
+        (rule,) = (rule for rule in RULES if rule.name == MISSES)
+        watched = [(agent, AlertGroup(rule, {}), MetricHistory()) for agent in self.agents]
+        for _ in range(int(seconds / EVALUATION_INTERVAL_S)):
+            await asyncio.sleep(EVALUATION_INTERVAL_S)
+            for agent, group, metrics in watched:
+                metrics.update(list(agent.io.metrics.metric_families(agent)), self.network.now)
+                group.evaluate(metrics, agent.alert_cause)
+        return [agent for agent, group, _ in watched if any(one.is_firing for one in group.alerts.values())]
+
     async def page(self) -> str:
         data = ConsoleData(self.node.report, self.node.source, self.node.edges.changes, None)
         return (await Pages(data, OperatorNames({})).render_stream_list()).read().decode()
@@ -97,10 +121,11 @@ def run(monkeypatch: pytest.MonkeyPatch) -> Run:
             follow(network, node)
 
         async def main() -> None:
-            async with run_distant_network(Distances(), 5, served=scene.workflow(0)) as scene.network:
+            async with run_distant_network(Distances(), 5, served=scene.workflow(-1)) as scene.network:
                 await script(scene)
 
         monkeypatch.setattr(DistantNetwork, "start_agent", start_own)
+        monkeypatch.setattr(agent_node, "run", partial(agent_node.run, ready=scene.agents.append))
         monkeypatch.setattr(DistantNetwork, "_follow", keep)
         run_simulated(main, 0)
 
@@ -116,6 +141,7 @@ def test_a_healthy_stream_raises_nothing_even_if_a_minority_invents_keys(
         for _ in range(seconds * 3):
             await asyncio.sleep(1 / 3)
             assert scene.node.report.warnings() == []
+            assert not any(agent.io.missed_ticks.warnings() for agent in scene.agents)
         assert scene.health["state"] == "running"
         assert compute_grade(list(check_streams(scene.node.report.streams(), {}))) is Grade.A
         assert "Healthy" in await scene.page()
@@ -139,6 +165,64 @@ def test_hanging_sources_raise_alerts_within_30_s_and_leave_the_node_ready(run: 
         assert await scene.alerts_after(20) == set()
 
     run(script)
+
+
+@pytest.mark.parametrize(
+    ("fault", "interval_s", "expected"),
+    [
+        pytest.param("hangs", 1, "observations (handler_timed_out)", marks=pytest.mark.soak),
+        pytest.param("fails often", 1, "observations (handler_failed)", marks=pytest.mark.soak),
+        ("fails", 5, "observations (handler_failed)"),
+        ("cannot sign", 5, "signatures (journal_unavailable)"),
+    ],
+)
+def test_an_agent_reports_its_own_missed_ticks(
+    run: Run, monkeypatch: pytest.MonkeyPatch, fault: str, interval_s: int, expected: str
+) -> None:
+    async def script(scene: Scene) -> None:
+        agent, working, calls = scene.agents[0], scene.values[0], count()
+        with monkeypatch.context() as patch:
+            if fault == "hangs":
+                scene.values[0] = None
+            elif fault == "cannot sign":
+                attest = NodeSigning.attest
+
+                async def refuse(signing: NodeSigning, *arguments: Any) -> Any:
+                    is_broken = signing is agent.io.signing
+                    return (
+                        Rejection(Reason.JOURNAL_UNAVAILABLE)
+                        if is_broken
+                        else await attest(signing, *arguments)
+                    )
+
+                patch.setattr(NodeSigning, "attest", refuse)
+            else:
+                scene.fails = lambda operator: not operator and (fault == "fails" or next(calls) % 12 > 0)
+            assert await scene.agents_alerting_after(25) == [agent]
+        status = await agent.status()
+        (result,) = check_own_ticks(status["streams"])
+        assert (result.reason, expected in result.seen) == (Reason.MISSING_TICKS, True), result.seen
+        assert "img" not in json.dumps(status) + str(agent.io.missed_ticks.warnings())
+        scene.values[0], scene.fails = working, lambda _: False
+        await asyncio.sleep(22)
+        assert agent.io.missed_ticks.warnings() == []
+
+    run(script, interval_s=interval_s)
+
+
+@pytest.mark.parametrize("serves", [True, False])
+def test_an_agent_ignores_a_stream_that_ended_or_that_nobody_serves(run: Run, serves: bool) -> None:
+    async def script(scene: Scene) -> None:
+        assert [len(agent.streams) for agent in scene.agents] == [serves] * 5
+        if serves:
+            (execution,) = scene.network.ledger.latest_block.state.executions
+            scene.network.ledger.send(CancelExecution(execution), scene.network.admin)
+        for _ in range(45):
+            await asyncio.sleep(1)
+            assert not any(agent.io.missed_ticks.warnings() for agent in scene.agents)
+        assert not any(agent.streams for agent in scene.agents)
+
+    run(script, interval_s=2, serves=serves)
 
 
 def test_a_stale_key_is_explained_and_its_name_stays_text(run: Run) -> None:

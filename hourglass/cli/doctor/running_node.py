@@ -6,6 +6,7 @@ from contextlib import suppress
 from itertools import islice
 
 from agent.config import SignerConfig
+from agent.self_check.missed_ticks import AgentStream, describe_missed_ticks
 from aggregator.config import AggregatorConfig
 from aggregator.console.access import ConsoleAccess
 from aggregator.status_types import StreamStatus
@@ -43,6 +44,18 @@ async def check_running_node(resources: NodeResources) -> AsyncIterator[CheckRes
         names = {} if settings.console is None else settings.console.names
         for result in islice(check_streams(status.get("streams", ()), names), MAX_WARNINGS):
             yield result
+    else:
+        for result in check_own_ticks(status.get("streams", ())):
+            yield result
+
+
+def check_own_ticks(streams: Sequence[AgentStream]) -> Iterator[CheckResult]:
+    """Yield a warning for each stream in which an agent misses ticks."""
+    problems = describe_missed_ticks(streams)
+    for problem in problems:
+        yield warns(f"{problem.reason.summary} {problem.detail}", problem.reason, problem.advice)
+    if streams and not problems:
+        yield passes("The agent keeps up with the ticks of its streams.")
 
 
 def check_streams(streams: Sequence[StreamStatus], names: Mapping[str, str]) -> Iterator[CheckResult]:

@@ -17,8 +17,8 @@ def health(
 ) -> None:
     """Check whether a node is ready. If not, print the failing checks and exit with 1.
 
-    An aggregator's stalled streams, stale keys and absent operators are printed as warnings. They do not change the
-    exit code, because restarting the aggregator would not fix them.
+    An aggregator's stalled streams, stale keys and absent operators are printed as warnings, and so are the streams in
+    which an agent misses ticks. Warnings do not change the exit code, because a restart would not fix them.
 
     For a container health check, run hourglass/monitoring/probe.py instead, which starts faster.
     """

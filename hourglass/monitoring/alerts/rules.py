@@ -38,7 +38,7 @@ MINUTE_S = 60
 HOUR_S = 3_600
 DAY_S = 24 * HOUR_S
 STREAM_ALERT_S = 5
-"""The delay of the stream alerts. It is short, because the aggregator waits before it reports a problem."""
+"""The delay of the stream alerts. It is short, because a node waits before it reports a problem."""
 NODES = ("agent", "aggregator")
 
 STAKE = MetricSeries("hourglass_aggregator_participating_stake_ratio")
@@ -174,6 +174,14 @@ RULES = (
         AlertSeverity.WARNING,
         "Operator {{ $labels.operator }} is absent from {{ $value }} of its streams.",
         "Ask the operator to check its agent and data sources. `hourglass health URL` shows the reason.",
+    ),
+    Rule(
+        "HourglassAgentMissesTicks",
+        MetricSeries("hourglass_agent_streams_missing_ticks") > 0,
+        STREAM_ALERT_S,
+        AlertSeverity.WARNING,
+        "{{ $labels.instance }} is missing the ticks of a stream of workflow {{ $labels.workflow }}.",
+        "`hourglass health URL` shows the execution and the reason, and the agent's log the handler's error.",
     ),
     Rule(
         "HourglassOperatorFloods",
