@@ -44,6 +44,7 @@ PAGES = {
     "reference/python.md": python_api.page,
     "reference/messages.md": messages.page,
     "reference/asyncapi.yaml": asyncapi.description,
+    "../hourglass/chain/error_notices.json": errors.notices_by_selector,
     "../deploy/monitoring/alerts.yaml": alerts.page,
     "../deploy/helm/hourglass/values.schema.json": chart.schema,
     "../deploy/helm/hourglass/Chart.yaml": version.helm_chart,

@@ -1,6 +1,7 @@
 """Generates the reference page of the contracts' custom errors and their reason codes."""
 
 import ast
+import json
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
@@ -50,7 +51,7 @@ class Section:
                     f"{error.name} has no @notice in {', '.join(self.sources)}: add a @notice that describes the "
                     "error."
                 )
-            yield replace(error, notice=notice)
+            yield replace(error, notice=_with_remedy(error.name, notice))
 
 
 SECTIONS = (
@@ -234,9 +235,25 @@ def open_zeppelin() -> Iterator[CustomError]:
     for declaration, notice in sorted(notices.OPEN_ZEPPELIN.items()):
         name, _, inside = declaration.removesuffix(")").partition("(")
         parts = (parameter.partition(" ") for parameter in filter(None, inside.split(", ")))
-        yield CustomError(
-            name, tuple(Parameter(kind, parameter_name) for kind, _, parameter_name in parts), "", notice
-        )
+        parameters = tuple(Parameter(kind, parameter_name) for kind, _, parameter_name in parts)
+        yield CustomError(name, parameters, "", _with_remedy(name, notice))
+
+
+def notices_by_selector() -> str:
+    """Return the JSON file from which commands explain an error. Contracts can share a selector, but not its notice."""
+    found: dict[str, dict[str, None]] = defaultdict(dict)
+    for error in documented():
+        found[error.selector][error.notice] = None
+    joined = {
+        selector: ("Depending on the contract: " if len(texts) > 1 else "") + " Or: ".join(texts)
+        for selector, texts in sorted(found.items())
+    }
+    return json.dumps(joined, indent=1, ensure_ascii=False) + "\n"
+
+
+def _with_remedy(name: str, notice: str) -> str:
+    """Append the error's entry in `REMEDIES` to a notice that has only one sentence."""
+    return notice if ". " in notice or name not in notices.REMEDIES else f"{notice} {notices.REMEDIES[name]}"
 
 
 def _table(errors: Iterable[CustomError], files_by_rule: dict[str, list[str]]) -> list[str]:

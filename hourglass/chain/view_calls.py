@@ -15,6 +15,7 @@ from hourglass.chain.endpoints.provider_errors import (
 )
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError, isolated
 from hourglass.chain.endpoints.urls import mask_url
+from hourglass.chain.error_notices import with_notice
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.other_errors import decode_external_error
 from hourglass.chain.port import Block
@@ -46,6 +47,20 @@ COMPANION_CONTRACTS = (
     "LocalAllocationManager",
     "LocalPermissionController",
     "WorkflowAVSRegistrar",
+    "GuardedDeliveries",
+    "GuardedPriceFeed",
+    "GuardedFixedCall",
+    "GuardedStreamFeed",
+    "KeyedFeed",
+    "KeyedFeedAdapter",
+    "GuardedFreezer",
+    "GuardedGovernor",
+    "GuardedTreasury",
+    "StreamFeeVault",
+    "StreamFeedWithLimits",
+    "RemoteDeliveriesWithLimits",
+    "LocalKeyRegistrar",
+    "LocalCrossChainRegistry",
 )
 """Other bundled contracts whose ABIs are used to decode custom errors."""
 UNKNOWN_ID_ERRORS = frozenset({"UnknownWorkflow", "UnknownExecution", "UnknownPhase"})
@@ -214,9 +229,8 @@ class ContractCalls:
             if not error.is_revert and mempool_rejection_reason(str(error)) is Reason.INSUFFICIENT_FUNDS:
                 # The contract was never called: the sender's balance is less than the value to send.
                 reason = Reason.INSUFFICIENT_FUNDS
-            return RevertedError(
-                reason, name or UNNAMED_ERROR, decoding.format_contract_error(name or str(error), fields)
-            )
+            detail = decoding.format_contract_error(name or str(error), fields)
+            return with_notice(RevertedError(reason, name or UNNAMED_ERROR, detail), error.data)
         reason = (
             mempool_rejection_reason(str(error)) if method.startswith("eth_send") else Reason.ENDPOINT_REFUSED
         )

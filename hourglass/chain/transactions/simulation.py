@@ -9,6 +9,7 @@ from hourglass.chain.calls import Call
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.decoding import DECODING_ERRORS, format_contract_error
+from hourglass.chain.error_notices import with_notice
 from hourglass.chain.gas_limits import ran_out_of_gas
 from hourglass.chain.simulated_block import simulate_block
 from hourglass.errors import RevertedError
@@ -54,10 +55,10 @@ def _decode_outcome(chain: EvmChain, outcome: dict[str, Any]) -> SimulatedCall:
     if int(outcome["status"], 16):
         return SimulatedCall(gas_used, None)
     error = outcome.get("error") or {}
-    data = error.get("data") or outcome.get("returnData") or "0x"
-    name, fields = chain.machine.decode_error(bytes.fromhex(data[2:]))
+    data = bytes.fromhex((error.get("data") or outcome.get("returnData") or "0x")[2:])
+    name, fields = chain.machine.decode_error(data)
     detail = format_contract_error(name, fields) if name else str(error.get("message", "no reason given"))
     reason = reason_for_contract_error(name, fields)
     if not name and ran_out_of_gas(gas_used):
         reason = Reason.TOO_MUCH_GAS
-    return SimulatedCall(gas_used, RevertedError(reason, name or "unknown", detail))
+    return SimulatedCall(gas_used, with_notice(RevertedError(reason, name or "unknown", detail), data))

@@ -91,7 +91,8 @@ async def on_every_chain(
             row = await step(await Site.connect(context, chain_id))
         except HourglassError as error:
             print_error(str(error), f"Chain {chain_id}:")
-            return {"chain": chain_id, "state": "failed", "error": redact(error.detail)}
+            cause = redact(error.detail or error.reason.summary)
+            return {"chain": chain_id, "state": "failed", "error": cause, "remedy": redact(error.advice)}
         print_note(f"Chain {chain_id}: {row['state']}.")
         return {"chain": chain_id, **row}
 
