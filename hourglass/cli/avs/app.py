@@ -62,6 +62,8 @@ async def apply(
     The account deploys the contracts, which belong to a timelock from the start. Calls that only the owner may make are
     written to a file for the Safe's Transaction Builder. Run the command again after the owner has signed, after the
     timelock's delay, or after an interruption: it sends only what is missing.
+
+    Exits with 2 if --key can send nothing because the next transactions need another account's key.
     """
     from hourglass.chain.transactions.account import load_account
     from hourglass.chain.transactions.account_config import KeyConfig
@@ -90,6 +92,8 @@ async def apply(
             outputs.write_network_file(network_file, deployment)
             outputs.write_invitation(invitation, deployment)
             written = {"network file": str(network_file), "invitation": str(invitation)}
+    if key is not None:
+        applier.require_useful_key()
     result = {"avs": str(deployment.avs), "complete": not remaining.changes, **written}
     _show_result(
         output, result, remaining, applier.waiting, {"sent": applier.sent, "batches": applier.batches}

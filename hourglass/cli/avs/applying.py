@@ -22,11 +22,12 @@ from hourglass.cli.common.output import format_timestamp
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import describe_call
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.common.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.cli.safe.running import write_batch
 from hourglass.cli.safe.simulation import Batch, is_safe, verify_calls
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address
 
 
 @dataclass(slots=True)
@@ -40,6 +41,8 @@ class Applier:
     waiting: list[dict[str, Any]] = field(default_factory=list)
     batches: list[dict[str, Any]] = field(default_factory=list)
     """The files written for other accounts to sign."""
+    _key_holders: dict[int, Address] = field(default_factory=dict)
+    """The ordinary account whose signature each chain waits for."""
     _senders: dict[int, TransactionSender] = field(default_factory=dict)
 
     async def finish_previous_run(self) -> None:
@@ -74,6 +77,19 @@ class Applier:
                 await write_record(record_path(self.avs_file), self.deployment)
                 plan = await make_plan(self.deployment)
         return plan
+
+    def require_useful_key(self) -> None:
+        """Raise ConfigError if the account sent nothing, and another account's key is needed."""
+        if self.account is None or self.sent or not self._key_holders:
+            return
+        needed = " and ".join(f"{holder} on chain {chain}" for chain, holder in self._key_holders.items())
+        files = ", ".join(batch["file"] for batch in self.batches if batch["chain"] in self._key_holders)
+        error = unusable_key_error(
+            f"--key belongs to {self.account.address}, but the next transactions must come from {needed}. "
+            "Nothing was sent."
+        )
+        error.advice = f"Pass that account's key with --key, or send the calls in {files} from it."
+        raise error
 
     def _may_send(self, turn: Turn) -> bool:
         if self.account is None and turn.sender is None:
@@ -128,6 +144,7 @@ class Applier:
             how = "Import {} into the Safe's Transaction Builder, and execute the calls in order."
         else:
             batches = [Batch(site.chain_id, calls, gas=0, block=0, part=1, parts=1)]
+            self._key_holders[site.chain_id] = sender
             how = "Pass that account's key with --key, or send the calls in {} from it."
         files = [self._batch_file(batch) for batch in batches]
         for batch, file in zip(batches, files, strict=True):

@@ -119,6 +119,17 @@ async def test_a_safe_launches_on_two_chains_and_changes_wait_for_the_timelock(l
     assert str(await launch.view("Guard", network.chains[0].guard, "guardian", chain=1)) == OTHER
 
 
+async def test_a_key_that_is_not_the_owners_is_refused_once_it_has_nothing_to_send(launch: Launch) -> None:
+    launch.edit(chains=[], fees=None)
+    assert waits(await launch.apply("deployer")) == [(SOURCE, "signature")]
+    wrong, owner = launch.address("operator-1"), launch.address("owner")
+    with pytest.raises(ConfigError, match=f"--key belongs to {wrong}, but .* from {owner} on chain {SOURCE}"):
+        await launch.apply("operator-1")
+    without_key = await launch.command("avs", "apply", str(launch.file), "-y")
+    assert waits(without_key) == [(SOURCE, "signature")]
+    assert (await launch.apply("owner"))["complete"]
+
+
 async def test_a_changed_file_changes_only_what_differs(launch: Launch) -> None:
     avs = Address.parse((await launch.apply("owner"))["avs"])
     await join(launch, "operator-1", avs)
