@@ -20,6 +20,7 @@ from hourglass.cli.common.screen import err, out, parse_markup, print_note
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.local.code_changes import ReloadWatcher
+from hourglass.cli.local.payload_use import reads_payload
 from hourglass.cli.local.project import LocalProject
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.forked_nodes import preload
@@ -27,6 +28,7 @@ from hourglass.testing.forked_nodes import preload
 if TYPE_CHECKING:
     from hourglass.testing.deployment import OperatorSetRef
     from hourglass.testing.local_network import LocalNetwork, NetworkPlan
+    from hourglass.workflow.authoring import Workflow
 
 WEIGHTS = (400, 250, 150, 120, 80)
 """The operators' stake weights. The first three hold 80 %. The last operator, which is faulty in the demo, holds 8 %.
@@ -40,6 +42,7 @@ FEED_SEED = 7
 SCHEDULE_DEPOSIT_ETHER = "10"
 """The deposit of each schedule on a local network, in ether. Lasts for more than a day."""
 EXAMPLES = Path(__file__).parents[2] / "examples"
+DEFAULT_WORKFLOW = f"{EXAMPLES}/price_agreement/workflow.py:oracle"
 
 
 def dev(
@@ -182,7 +185,7 @@ def dev(
     project = None if folder is None else LocalProject(folder, _print_with_time)
     if project is not None:
         served = served or project.specs
-    served = served or (f"{EXAMPLES}/price_agreement/workflow.py:oracle",)
+    served = served or (DEFAULT_WORKFLOW,)
     given, stakes = parse_assignments(environment or ()), parse_stakes(stake or (), operators)
     settings = DevConfig() if folder is None else load_project(folder).dev
     secrets, mocks = parse_secrets(secret or ()), parse_assignments(mock or ())
@@ -330,11 +333,19 @@ def _print_network_summary(network: "LocalNetwork", served: tuple[str, ...], is_
         out.print("  hourglass status\n  hourglass schedule list")
     for spec in manual_workflows:
         out.print(f"  hourglass workflow register {quote(spec)}", soft_wrap=True)
-    for name in sorted(set(manual_workflows.values())):
-        out.print(f"  hourglass workflow execute {quote(name)} --input ETH/USD")
+    for command in sorted({execute_command(spec, workflows[spec]) for spec in manual_workflows}):
+        out.print(f"  {command}", soft_wrap=True)
     settings = network.folder / network.agents[0].name / "config.yaml"
     out.print(f"  hourglass doctor --config {settings}", soft_wrap=True)
     out.print("\nWhen you save a change to a workflow's file, the operators run it at once.")
+
+
+def execute_command(spec: str, workflow: "Workflow") -> str:
+    """Return the command that executes a workflow. It has `--input` only if the workflow reads its payload."""
+    command = f"hourglass workflow execute {quote(workflow.name)}"
+    if not reads_payload(workflow):
+        return command
+    return f"{command} --input {'ETH/USD' if spec == DEFAULT_WORKFLOW else 'PAYLOAD'}"
 
 
 def network_plan(
