@@ -20,6 +20,9 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 RETRY_POLICY = RetryPolicy(initial_backoff_s=3.0, max_backoff_s=300.0)
 MAX_POLL_INTERVAL_S = 600.0
 """Maximum seconds between two checks of whether an execution has ended."""
+MISSING_POLL_INTERVAL_S = 30.0
+FORGET_MISSING_S = 3_600.0
+"""Seconds after which a bill that every read lacks counts as removed by a reorg. Until then, the endpoint may lag."""
 REREAD_BLOCKS = 64
 """The number of blocks whose events are read again, in case a reorg has moved one."""
 
@@ -33,6 +36,8 @@ class OpenBill:
     progress: RetryState
     has_waited: bool = False
     """True once the aggregators before this one have been given their turns."""
+    missing_since: float | None = None
+    """The time of the first of the consecutive reads that did not return the bill."""
 
 
 @dataclass(eq=False, kw_only=True)
@@ -70,7 +75,11 @@ class RefundWork(Work[OpenBill]):
     async def process_item(self, item: OpenBill) -> None:
         """Close the bill if it is due and this node's turn has come. Otherwise, schedule the next check."""
         bill = await item.meter.bill(item.execution)
-        if bill is None or bill.is_closed:
+        if bill is None:
+            self._wait_for_missing(item)
+            return
+        item.missing_since = None
+        if bill.is_closed:
             del self.bills[item.execution]
             return
         ended_at = (await item.meter.deposit(item.execution, bill)).ended_at
@@ -88,6 +97,13 @@ class RefundWork(Work[OpenBill]):
     def log_fields(self, item: OpenBill) -> dict[str, object]:
         """Return the fields that identify the bill in logs."""
         return {"execution": item.execution.hex()}
+
+    def _wait_for_missing(self, item: OpenBill) -> None:
+        if item.missing_since is None:
+            item.missing_since = self.now
+        item.progress.next_try = self.now + MISSING_POLL_INTERVAL_S
+        if self.now - item.missing_since >= FORGET_MISSING_S:
+            del self.bills[item.execution]
 
     async def _find_in_known_meters(self, execution: ExecutionId) -> tuple[StreamMeter, Bill] | None:
         for meter in tuple(self._meters.values()):

@@ -175,7 +175,7 @@ class SettlementWork(Work[StreamAccount]):
         item.read_at = self.now + metering.poll_interval_s
         view = await metering.meter.chain.phase(stream.id.execution, stream.id.phase)
         settled = await metering.meter.progress(stream.id)
-        # The refund job drops a bill that is closed, but also one that a lagging endpoint did not return.
+        # The refund job drops a bill that is closed, but also one that the endpoint has lacked for an hour.
         execution = stream.id.execution
         if execution not in self.refunds.bills and await self.refunds.find_bill(execution) is None:
             item.metering = None
