@@ -8,6 +8,7 @@ import {OperatorSet} from "./interfaces/ICertificateVerifier.sol";
 import {IGuard} from "./interfaces/IGuard.sol";
 import {ITrustPolicy} from "./interfaces/ITrustPolicy.sol";
 import {IWorkflowStateMachineTypes as Types} from "./interfaces/IWorkflowStateMachine.sol";
+import {StreamPlans} from "./libraries/StreamPlans.sol";
 
 /// @title A consumer's choice of the definitions of one workflow that it trusts
 /// @notice The first definition is trusted from deployment. A later one must meet the same rules and outlast the delay
@@ -31,6 +32,8 @@ contract TrustPolicy is ITrustPolicy, Owned {
     bool public listsStarters;
     /// @inheritdoc ITrustPolicy
     mapping(address account => bool) public isStarter;
+    /// @inheritdoc ITrustPolicy
+    mapping(bytes32 definitionHash => mapping(uint32 phaseIndex => uint32)) public streamInterval;
 
     Rules private _rules;
 
@@ -74,6 +77,7 @@ contract TrustPolicy is ITrustPolicy, Owned {
             _allowStarter(starters[i], true);
         }
         firstDefinition = _checkedHash(first);
+        _recordIntervals(firstDefinition, first.phases);
         _schedule(firstDefinition, uint64(block.timestamp));
     }
 
@@ -96,6 +100,7 @@ contract TrustPolicy is ITrustPolicy, Owned {
             revert PolicyPinned(firstDefinition, definitionHash);
         }
         if (definitionHash == _latest || definitionHash == current()) revert AlreadyProposed(definitionHash);
+        _recordIntervals(definitionHash, phases);
         _dropPending();
         _schedule(definitionHash, uint64(block.timestamp) + _rules.delay);
     }
@@ -131,8 +136,14 @@ contract TrustPolicy is ITrustPolicy, Owned {
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc ITrustPolicy
-    function requireTrusted(bytes32 definitionHash) external view {
+    function requireTrusted(bytes32 definitionHash) public view {
         if (!isTrusted(definitionHash)) revert DefinitionNotTrusted(definitionHash);
+    }
+
+    /// @inheritdoc ITrustPolicy
+    function requireTrustedExecution(bytes32 definitionHash, address initiator) external view {
+        requireTrusted(definitionHash);
+        if (listsStarters && !isStarter[initiator]) revert InitiatorNotTrusted(initiator);
     }
 
     /// @inheritdoc ITrustPolicy
@@ -223,6 +234,14 @@ contract TrustPolicy is ITrustPolicy, Owned {
         requireQuorum(operatorSet, phase.consensusThreshold, phase.requiredStake);
         if (options.triggerMode == Types.TriggerMode.SOURCE && !_rules.allowTriggerSources) {
             revert TriggerSourcesNotAllowed(index);
+        }
+    }
+
+    /// @dev The hash commits to the phases, so a recorded interval never changes.
+    function _recordIntervals(bytes32 definitionHash, Types.PhaseDefinition[] memory phases) private {
+        for (uint32 i = 0; i < phases.length; ++i) {
+            uint32 interval = StreamPlans.intervalOf(phases[i]);
+            if (interval != 0) streamInterval[definitionHash][i] = interval;
         }
     }
 

@@ -101,15 +101,18 @@ abstract contract BoundedPrices {
     /// @dev Returns the price nearest to `to` that differs from `from` by at most `maxChange`, compounded `periods`
     /// times. Both are positive. A limit above a factor of 10^9 counts as no limit.
     function _nearestWithin(int192 from, int192 to, uint256 periods) private view returns (int192) {
-        uint256 factor = ONE;
-        uint256 square = ONE + maxChange * ONE / BASIS_POINTS;
-        for (; periods != 0; periods >>= 1) {
-            if (periods & 1 == 1) factor = factor * square / ONE;
-            if (factor > ONE * ONE || square > ONE * ONE) return to;
-            square = square * square / ONE;
+        // Nothing overflows: `factor` is at most ONE^2 and `square` at most ONE^3 wherever they are multiplied.
+        unchecked {
+            uint256 factor = ONE;
+            uint256 square = ONE + maxChange * ONE / BASIS_POINTS;
+            for (; periods != 0; periods >>= 1) {
+                if (periods & 1 == 1) factor = factor * square / ONE;
+                if (factor > ONE * ONE || square > ONE * ONE) return to;
+                square = square * square / ONE;
+            }
+            uint256 limit = to > from ? uint192(from) * factor / ONE : (uint192(from) * ONE + factor - 1) / factor;
+            return (to > from ? uint192(to) > limit : uint192(to) < limit) ? int192(uint192(limit)) : to;
         }
-        uint256 limit = to > from ? uint192(from) * factor / ONE : (uint192(from) * ONE + factor - 1) / factor;
-        return (to > from ? uint192(to) > limit : uint192(to) < limit) ? int192(uint192(limit)) : to;
     }
 
     function _isTooOld(uint256 time) internal view returns (bool) {

@@ -17,8 +17,6 @@ abstract contract GuardedStream is BoundedPrices, IPythPrices {
     error TooEarly(uint256 time);
     /// @notice The value precedes the guard's last resume. Submit a newer value.
     error BeforeResume(uint64 resumedAt, uint256 time);
-    /// @notice The policy does not list the account that started this execution. Submit a value from another execution.
-    error InitiatorNotTrusted(address initiator);
     /// @notice Without a maximum age, anyone could submit an old value of their choice. Set `maxAge`.
     error NoMaxAge();
     /// @notice The policy belongs to a workflow with another name. Use the stream's own policy.
@@ -128,11 +126,14 @@ abstract contract GuardedStream is BoundedPrices, IPythPrices {
     function _storedTime(bytes32 id) internal view virtual returns (uint256);
 
     /// @dev Checks everything about a proof except its certificate and its age.
-    function _requireTrusted(StreamProofs.Proof memory proof, bytes32 definitionHash, uint64 resumedAt) internal view {
-        if (proof.time > block.timestamp + MAX_CLOCK_LEAD) revert TooEarly(proof.time);
-        if (proof.time <= resumedAt) revert BeforeResume(resumedAt, proof.time);
-        policy.requireTrusted(definitionHash);
-        if (policy.listsStarters() && !policy.isStarter(proof.initiator)) revert InitiatorNotTrusted(proof.initiator);
+    function _requireTrusted(StreamProofs.Proof calldata proof, bytes32 definitionHash, uint64 resumedAt)
+        internal
+        view
+    {
+        uint64 time = proof.time;
+        if (time > block.timestamp + MAX_CLOCK_LEAD) revert TooEarly(time);
+        if (time <= resumedAt) revert BeforeResume(resumedAt, time);
+        policy.requireTrustedExecution(definitionHash, proof.initiator);
     }
 
     /// @dev Caps a stored timestamp at the block's, so that readers' age calculations cannot underflow.

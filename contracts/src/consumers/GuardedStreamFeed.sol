@@ -77,7 +77,8 @@ contract GuardedStreamFeed is GuardedStream, LatestRound {
     }
 
     function _update(bytes calldata encoded, uint64 resumedAt) internal override {
-        (StreamProofs.Proof memory proof, bytes32 definitionHash) = abi.decode(encoded, (StreamProofs.Proof, bytes32));
+        DefinitionProofs.Single calldata single = DefinitionProofs.decode(encoded);
+        (StreamProofs.Proof calldata proof, bytes32 definitionHash) = (single.proof, single.definitionHash);
         if (proof.time <= _time) return;
         _requireTrusted(proof, definitionHash, resumedAt);
         if (_isTooOld(proof.time)) revert TooOld(proof.time);

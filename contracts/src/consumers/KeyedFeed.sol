@@ -15,6 +15,9 @@ import {GuardedStream} from "./GuardedStream.sol";
 contract KeyedFeed is GuardedStream, IPythFeeds {
     /// @notice The tick interval is zero. Pass the stream's interval in seconds.
     error NoInterval();
+    /// @notice The proof's definition has another tick interval than the feed, so its tick may not be the first one.
+    /// Deploy a feed with the new interval, or call `parsePriceFeedUpdates`.
+    error OtherInterval(uint32 expected, uint32 actual);
 
     /// @notice Emitted when an update skips a value because of its sign or the size of its change.
     event PriceRejected(bytes32 indexed id, uint64 publishTime, int64 price);
@@ -39,13 +42,12 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
 
     uint8 public immutable decimals;
     /// @notice The stream's tick interval in seconds, which tells `parsePriceFeedUpdatesUnique` which tick is first.
-    /// Operators do not sign it, so the policy must admit no definition with another interval.
+    /// That function refuses the proofs of a definition with another interval.
     uint32 public immutable interval;
-    /// @notice The number of values stored so far. GasDeposits pays only for updates that advance it. A time would not
-    /// do, because an update of one key is still useful after a newer update of another.
-    uint224 public latestRound;
-    /// @notice The time of the newest value stored for any key.
-    uint32 public latestTime;
+    /// @notice The number of values stored in the current transaction. GasDeposits pays only for updates that advance
+    /// it. A time would not do, because an update of one key is still useful after a newer update of another.
+    /// @dev A counter in storage would add 5,000 gas to every update.
+    uint256 public transient latestRound;
 
     mapping(bytes32 id => Stored) private _stored;
     mapping(bytes32 id => Window) private _windows;
@@ -184,43 +186,47 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
     function _update(bytes calldata encoded, uint64 resumedAt) internal override {
-        KeyedProofs.Update memory tick = KeyedProofs.decode(encoded);
-        if (!_hasNewer(tick)) return;
+        KeyedProofs.Update calldata tick = KeyedProofs.decode(encoded);
+        KeyedProofs.Entry[] calldata entries = tick.entries;
         uint64 time = tick.proof.time;
+        if (!_hasNewer(entries, time)) return;
         if (_isTooOld(time)) revert TooOld(time);
         _verify(tick, resumedAt);
-        for (uint256 i = 0; i < tick.entries.length; ++i) {
-            _store(tick.entries[i], uint32(time), resumedAt);
+        for (uint256 i = 0; i < entries.length; ++i) {
+            _store(entries[i], uint32(time), resumedAt);
         }
     }
 
-    function _hasNewer(KeyedProofs.Update memory tick) private view returns (bool) {
-        for (uint256 i = 0; i < tick.entries.length; ++i) {
-            if (tick.proof.time > _stored[tick.entries[i].id].time) return true;
+    function _hasNewer(KeyedProofs.Entry[] calldata entries, uint64 time) private view returns (bool) {
+        for (uint256 i = 0; i < entries.length; ++i) {
+            if (time > _stored[entries[i].id].time) return true;
         }
         return false;
     }
 
-    function _verify(KeyedProofs.Update memory tick, uint64 resumedAt) private {
+    function _verify(KeyedProofs.Update calldata tick, uint64 resumedAt) private {
         _requireTrusted(tick.proof, tick.definitionHash, resumedAt);
         KeyedProofs.verify(_source(), tick, _limits());
     }
 
     /// @dev Stores a verified value if it is newer than the key's latest and within bounds.
-    function _store(KeyedProofs.Entry memory entry, uint32 time, uint64 resumedAt) private {
-        Stored storage slot = _stored[entry.id];
+    function _store(KeyedProofs.Entry calldata entry, uint32 time, uint64 resumedAt) private {
+        (bytes32 id, int64 price, uint64 confidence) = (entry.id, entry.value, entry.confidence);
+        Stored storage slot = _stored[id];
         (int64 lastPrice, uint32 lastTime) = (slot.price, slot.time);
         if (time <= lastTime) return;
-        if (!_tryMove(_windows[entry.id], lastTime > resumedAt ? lastPrice : int64(0), entry.value)) {
-            emit PriceRejected(entry.id, time, entry.value);
+        if (!_tryMove(_windows[id], lastTime > resumedAt ? lastPrice : int64(0), price)) {
+            emit PriceRejected(id, time, price);
             return;
         }
-        _stored[entry.id] = Stored(entry.value, entry.confidence, time, lastPrice, lastTime);
-        unchecked {
-            ++latestRound;
+        // The fields of Stored, from the lowest bits up. Assigning the struct costs 1,500 gas more.
+        uint256 word = uint256(uint64(price)) | uint256(confidence) << 64 | uint256(time) << 128
+            | uint256(uint64(lastPrice)) << 160 | uint256(lastTime) << 224;
+        assembly ("memory-safe") {
+            sstore(slot.slot, word)
         }
-        if (time > latestTime) latestTime = time;
-        emit PriceFeedUpdate(entry.id, time, entry.value, entry.confidence);
+        ++latestRound;
+        emit PriceFeedUpdate(id, time, price, confidence);
     }
 
     function _parse(bytes[] calldata updateData, bytes32[] memory ids, Query memory query)
@@ -232,10 +238,11 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
         (feeds, ticks) = (new PriceFeed[](ids.length), new uint64[](ids.length));
         uint256 entries = 0;
         for (uint256 i = 0; i < updateData.length; ++i) {
-            KeyedProofs.Update memory tick = KeyedProofs.decode(updateData[i]);
+            KeyedProofs.Update calldata tick = KeyedProofs.decode(updateData[i]);
             entries += tick.entries.length;
             if (!_matches(query, tick.proof.time)) continue;
             _verify(tick, resumedAt);
+            if (query.isUnique) _requireInterval(tick.definitionHash);
             for (uint256 j = 0; j < ids.length; ++j) {
                 if (ticks[j] != 0 || !_take(feeds[j], ids[j], tick, query.stores, resumedAt)) continue;
                 ticks[j] = tick.proof.tick;
@@ -253,14 +260,22 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
         return time >= query.minTime && time <= query.maxTime && (!query.isUnique || time - query.minTime < interval);
     }
 
+    /// @dev Operators sign the definition hash, and the policy has read the interval from the hash's preimage. Using
+    /// that interval instead of the feed's would let a new release widen the range of times that pass for the first.
+    function _requireInterval(bytes32 definitionHash) private view {
+        uint32 actual = policy.streamInterval(definitionHash, phaseIndex);
+        if (actual != interval) revert OtherInterval(interval, actual);
+    }
+
     /// @dev Fills in `feed` and returns true if the verified tick has a value for `id` within bounds.
-    function _take(PriceFeed memory feed, bytes32 id, KeyedProofs.Update memory tick, bool stores, uint64 resumedAt)
+    function _take(PriceFeed memory feed, bytes32 id, KeyedProofs.Update calldata tick, bool stores, uint64 resumedAt)
         private
         returns (bool)
     {
         uint32 time = uint32(tick.proof.time);
-        for (uint256 i = 0; i < tick.entries.length; ++i) {
-            KeyedProofs.Entry memory entry = tick.entries[i];
+        KeyedProofs.Entry[] calldata entries = tick.entries;
+        for (uint256 i = 0; i < entries.length; ++i) {
+            KeyedProofs.Entry calldata entry = entries[i];
             if (entry.id != id) continue;
             Stored memory last = _valid(id, resumedAt);
             if (!_isPlausible(entry, time, last)) return false;
@@ -274,7 +289,11 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
     /// @dev Applies the bounds to a value of any age, so that parsing is no way around them. The reference is the
     /// window's anchor, because anyone can move the stored value within the window. The limit compounds for each
     /// period, whole or begun, between the value and the stored one.
-    function _isPlausible(KeyedProofs.Entry memory entry, uint32 time, Stored memory last) private view returns (bool) {
+    function _isPlausible(KeyedProofs.Entry calldata entry, uint32 time, Stored memory last)
+        private
+        view
+        returns (bool)
+    {
         if (!_hasValidSign(entry.value)) return false;
         if (maxChange == 0 || last.time == 0 || entry.value == last.price) return true;
         Window storage window = _windows[entry.id];

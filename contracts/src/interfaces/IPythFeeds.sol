@@ -39,6 +39,7 @@ interface IPythFeeds is IPythPrices {
     ) external payable returns (PriceFeed[] memory);
 
     /// @notice Like `parsePriceFeedUpdates`, but accepts only the first tick that is due from `minPublishTime` on.
+    /// Requirements: the signed definition has the feed's interval (OtherInterval).
     function parsePriceFeedUpdatesUnique(
         bytes[] calldata updateData,
         bytes32[] calldata priceIds,

@@ -39,6 +39,8 @@ interface ITrustPolicy {
 
     /// @notice The policy does not trust this definition. Propose it and wait for the policy's delay.
     error DefinitionNotTrusted(bytes32 definitionHash);
+    /// @notice The policy does not list the account that started this execution. Submit a value from another execution.
+    error InitiatorNotTrusted(address initiator);
     /// @notice The policy is pinned to one definition. Deploy a new policy and new consumers for another release.
     error PolicyPinned(bytes32 pinned, bytes32 actual);
     /// @notice The definition is already the current or the pending one. Wait for its admission, or propose another.
@@ -104,6 +106,14 @@ interface ITrustPolicy {
 
     /// @notice Reverts with DefinitionNotTrusted unless the definition is trusted now.
     function requireTrusted(bytes32 definitionHash) external view;
+
+    /// @notice Like `requireTrusted`, and also reverts with InitiatorNotTrusted if the policy lists starters and the
+    /// execution's initiator is not among them.
+    function requireTrustedExecution(bytes32 definitionHash, address initiator) external view;
+
+    /// @notice Returns the seconds between the ticks of a stream in a definition that was ever proposed. Returns 0 for
+    /// any other phase or definition.
+    function streamInterval(bytes32 definitionHash, uint32 phaseIndex) external view returns (uint32);
 
     /// @notice Returns true if the definition is trusted now.
     function isTrusted(bytes32 definitionHash) external view returns (bool);

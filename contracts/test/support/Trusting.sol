@@ -8,6 +8,7 @@ import {ITrustPolicy} from "../../src/interfaces/ITrustPolicy.sol";
 import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflowStateMachine.sol";
 import {DefinitionProofs} from "../../src/libraries/DefinitionProofs.sol";
 import {KeyedProofs} from "../../src/libraries/KeyedProofs.sol";
+import {PhaseDigests} from "../../src/libraries/PhaseDigests.sol";
 import {Quorum} from "../../src/libraries/Quorum.sol";
 import {StreamProofs} from "../../src/libraries/StreamProofs.sol";
 import {Streamed} from "./Streamed.sol";
@@ -56,6 +57,20 @@ abstract contract Trusting is Streamed {
         }
     }
 
+    /// @dev Trusts a definition whose first phase is a stream, in a new policy with these starters.
+    function trustStream(uint32 interval, address[] memory starters) internal {
+        ITrustPolicy.Definition memory first = ITrustPolicy.Definition(NAME, streamRelease(interval), noOptions, 0);
+        ITrustPolicy.Rules memory rules = rulesWith(DELAY);
+        policy = ITrustPolicy(deployed("TrustPolicy", abi.encode(guard, OWNER, address(this), rules, starters, first)));
+        definition = policy.current();
+    }
+
+    function streamRelease(uint32 interval) internal pure returns (Types.PhaseDefinition[] memory phases) {
+        phases = release(1);
+        phases[0].phaseType = Types.PhaseType.CONTINUOUS;
+        phases[0].metadata = abi.encode(interval, 1, "keep=latest values=keyed median");
+    }
+
     function hashOf(uint256 digest) internal pure returns (bytes32) {
         return keccak256(abi.encode(NAME, release(digest)));
     }
@@ -98,13 +113,25 @@ abstract contract Trusting is Streamed {
         policy = policyWith(rules, new address[](0));
     }
 
+    /// @dev The signed message, computed apart from DefinitionProofs' assembly.
+    function messageOf(StreamProofs.Proof memory proof, uint8 tag) internal view returns (bytes32) {
+        bytes memory home = abi.encode(source.homeChain, source.stateMachine);
+        bytes32 id = keccak256(bytes.concat(home, abi.encode(source.creator, source.workflowNameHash, proof.version)));
+        id = keccak256(bytes.concat(home, abi.encode(id, proof.executionNumber, proof.initiator, source.payloadHash)));
+        bytes memory slot = abi.encode(id, source.phaseIndex, proof.attempt, proof.tick, proof.round);
+        bytes32 inputs = PhaseDigests.inputsHash(source.payloadHash, new uint32[](0), new bytes32[](0));
+        bytes32 value = keccak256(abi.encodePacked(tag, proof.time, proof.count, definition, proof.value));
+        bytes32 set = PhaseDigests.operatorSetKey(source.operatorSet);
+        return keccak256(bytes.concat(PhaseDigests.PHASE_RESULT_TYPEHASH, home, set, slot, inputs, value));
+    }
+
     /// @dev Adds the certificate of the operators in `mask`, for the test's `source` and `definition`.
     function certified(StreamProofs.Proof memory proof, uint8 tag, uint256 mask)
         internal
         view
         returns (StreamProofs.Proof memory)
     {
-        bytes32 message = DefinitionProofs.messageHash(source, proof, tag, definition);
+        bytes32 message = messageOf(proof, tag);
         uint32 latest = source.verifier.latestReferenceTimestamp(source.operatorSet);
         proof.certificate = source.isEcdsa
             ? abi.encode(ecdsaCertificate(latest, message, inOrder(mask & 7)))

@@ -60,7 +60,7 @@ contract GuardedStreamFeedTest is Trusting {
 
         vm.prank(OWNER);
         policy.allowStarter(named("schedule"), true);
-        _refuses(singleProof(START, 1), GuardedStream.InitiatorNotTrusted.selector);
+        _refuses(singleProof(START, 1), ITrustPolicy.InitiatorNotTrusted.selector);
     }
 
     function test_otherFormatsDoNotPass() external {

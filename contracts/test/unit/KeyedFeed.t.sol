@@ -6,11 +6,12 @@ import {GuardedStream} from "../../src/consumers/GuardedStream.sol";
 import {KeyedFeed} from "../../src/consumers/KeyedFeed.sol";
 import {KeyedFeedAdapter} from "../../src/consumers/KeyedFeedAdapter.sol";
 import {LatestRound} from "../../src/consumers/LatestRound.sol";
-import {StreamFeed} from "../../src/consumers/StreamFeed.sol";
+import {IBN254CertificateVerifierTypes as Verifier} from "../../src/interfaces/IBN254CertificateVerifier.sol";
 import {IGuard} from "../../src/interfaces/IGuard.sol";
 import {IPythFeeds} from "../../src/interfaces/IPythFeeds.sol";
 import {IPythPrices} from "../../src/interfaces/IPythPrices.sol";
 import {ITrustPolicy} from "../../src/interfaces/ITrustPolicy.sol";
+import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflowStateMachine.sol";
 import {DefinitionProofs} from "../../src/libraries/DefinitionProofs.sol";
 import {KeyedProofs} from "../../src/libraries/KeyedProofs.sol";
 import {Quorum} from "../../src/libraries/Quorum.sol";
@@ -21,6 +22,10 @@ import {Trusting} from "../support/Trusting.sol";
 contract KeyedFeedTest is Trusting {
     uint64 private constant NOW = uint64(START);
     uint32 private constant INTERVAL = 5;
+    int64 private constant PRICE = 9_512_345_678_901;
+    /// @dev A call of `verifyCertificate` on EigenLayer's contracts (commit f84a5151) behind transparent proxies, when
+    /// all operators sign and hashing to the curve takes the average two attempts.
+    uint256 private constant EIGENLAYER_VERIFIER_GAS = 184_400;
 
     KeyedFeed private feed;
     KeyedFeedAdapter private adapter;
@@ -33,6 +38,7 @@ contract KeyedFeedTest is Trusting {
 
     function setUp() public {
         setUpTrust();
+        trustStream(INTERVAL, new address[](0));
         feed = _feed(limits(), tenPercent());
         adapter = KeyedFeedAdapter(deployed("KeyedFeedAdapter", abi.encode(feed, idOf(1), "ETH/USD")));
         ids = [idOf(1), idOf(0)];
@@ -42,7 +48,10 @@ contract KeyedFeedTest is Trusting {
 
     /// forge-config: default.fuzz.runs = 16
     function testFuzz_anyKeyOfAnyTreeVerifies(uint8 size, bool isEcdsa) external {
-        if (isEcdsa) useEcdsa();
+        if (isEcdsa) {
+            useEcdsa();
+            definition = hashOf(1);
+        }
         feed = _feed(isEcdsa ? Quorum.Limits(1, 1 days) : limits(), tenPercent());
         int64[] memory values = _values(1 + size % 12, 100);
         feed.update(encoded(keyedUpdate(NOW, values, values.length)));
@@ -50,8 +59,7 @@ contract KeyedFeedTest is Trusting {
             IPythPrices.Price memory price = feed.getPrice(idOf(i));
             vm.assertTrue(price.price == values[i] && price.conf == i && price.expo == -8, "price");
         }
-        vm.assertTrue(!feed.priceFeedExists(idOf(values.length)) && feed.latestTime() == NOW, "nothing else");
-        vm.assertTrue(feed.latestRound() == values.length, "one round per value");
+        vm.assertTrue(!feed.priceFeedExists(idOf(values.length)), "nothing else");
     }
 
     /// forge-config: default.fuzz.runs = 32
@@ -70,10 +78,47 @@ contract KeyedFeedTest is Trusting {
         _bothRefuse(encoded(update), why);
     }
 
+    /// @dev The feed reads the proof in place. This covers every word of it: offsets, lengths and padding too.
+    function test_noChangedWordStoresAnotherValue() external {
+        bytes memory proof = encoded(keyedUpdate(NOW, valuesOf(100, 200), 1));
+        for (uint256 i = 0; i < proof.length / 16; ++i) {
+            uint256 index = i % 2 == 0 ? i * 16 : i * 16 + 15;
+            proof[index] ^= 0x20;
+            (, bytes memory rounds) = address(this).call{gas: 500_000}(abi.encodeCall(this.roundsOf, (proof)));
+            proof[index] ^= 0x20;
+            if (rounds.length != 32 || bytes32(rounds) == 0) continue;
+            IPythPrices.Price memory price = feed.getPriceUnsafe(idOf(0));
+            vm.assertTrue(price.price == 100 && price.conf == 0 && price.publishTime == NOW, "the signed value");
+            feed = _feed(limits(), tenPercent());
+        }
+    }
+
+    function test_aTableIsRefusedOnceItsSuccessorIsBeyondTheOverlap() external {
+        bytes memory accepted = keyedProof(NOW + OVERLAP, 100, 200);
+        bytes memory proof = keyedProof(NOW + OVERLAP + 1, 100, 200);
+        skip(OVERLAP);
+        table.publishTable(five);
+        feed.update(accepted);
+        skip(1);
+        feed.parsePriceFeedUpdates(listOf(proof), ids, 0, type(uint64).max);
+        table.publishTable(five);
+        _bothRefuse(proof, StreamProofs.OldTable.selector);
+    }
+
     function test_anOlderValueOfAnotherKeyAdvancesTheRound() external {
         feed.update(encoded(keyedUpdate(NOW + 1, valuesOf(100, 200), 1)));
-        feed.update(encoded(keyedUpdate(NOW, valuesOf(100, 200), 2)));
-        vm.assertTrue(feed.latestRound() == 2 && feed.latestTime() == NOW + 1, "only the second key is stored");
+        vm.assertEq(this.roundsOf(keyedProof(NOW, 100, 200)), 1, "only the second key is stored");
+        vm.assertEq(this.roundsOf(keyedProof(NOW, 100, 200)), 0, "a repetition");
+        vm.assertEq(this.roundsOf(keyedProof(NOW + 2, 100, 200)), 2, "both keys");
+    }
+
+    /// forge-config: default.fuzz.runs = 16
+    function testFuzz_theStoredFieldsDoNotOverlap(int64 first, int64 second) external {
+        feed = _feed(limits(), BoundedPrices.Bounds(MAX_AGE, 0, 0, 0, true));
+        feed.update(keyedProof(NOW, 0, first));
+        feed.update(keyedProof(NOW + 1, 0, second));
+        KeyedFeed.Stored memory expected = KeyedFeed.Stored(second, 1, uint32(NOW + 1), first, uint32(NOW));
+        vm.assertEq(abi.encode(feed.stored(ids)[0]), abi.encode(expected), "stored");
     }
 
     /// forge-config: default.fuzz.runs = 32
@@ -85,9 +130,8 @@ contract KeyedFeedTest is Trusting {
             time += 1 + uint64(waits[i] % 4) * feed.changePeriod() / 2;
             vm.warp(time);
             int64[] memory values = _values(1, prices[i] % 8 == 0 ? int64(0) : 100 + int64(uint64(prices[i] % 32)));
-            (bool predicted, uint256 round) = (feed.withinBounds(one, values)[0], feed.latestRound());
-            feed.update(encoded(keyedUpdate(time, values, 1)));
-            vm.assertTrue(predicted == feed.latestRound() > round, "prediction");
+            bool predicted = feed.withinBounds(one, values)[0];
+            vm.assertTrue(predicted == this.roundsOf(encoded(keyedUpdate(time, values, 1))) > 0, "prediction");
         }
     }
 
@@ -194,6 +238,34 @@ contract KeyedFeedTest is Trusting {
         feed.parsePriceFeedUpdatesUnique(data, ids, NOW - INTERVAL, NOW + 60);
     }
 
+    /// forge-config: default.fuzz.runs = 8
+    function testFuzz_uniqueRefusesAnAdmittedReleaseWithAnotherInterval(uint8 interval) external {
+        vm.assume(interval != INTERVAL);
+        bytes32 first = definition;
+        definition = policy.propose(NAME, streamRelease(interval), noOptions, 0);
+        skip(DELAY);
+        uint64 time = uint64(block.timestamp);
+        bytes[] memory data = listOf(keyedProof(time, 100, 200));
+        bytes memory why = abi.encodeWithSelector(KeyedFeed.OtherInterval.selector, INTERVAL, interval);
+        vm.expectRevert(why);
+        feed.parsePriceFeedUpdatesUnique(data, ids, time, time);
+        vm.expectRevert(why);
+        feed.parsePriceFeedUpdatesWithConfig(data, ids, time, time, true, false, false);
+        feed.updatePriceFeeds(data);
+        vm.assertTrue(feed.parsePriceFeedUpdates(data, ids, time, time)[1].price.price == 100, "other calls work");
+        definition = first;
+        vm.assertTrue(_parsed(time, 101) == 101, "the retiring release");
+    }
+
+    function test_uniqueFollowsAReleaseThatKeepsTheInterval() external {
+        Types.PhaseDefinition[] memory phases = streamRelease(INTERVAL);
+        phases[0].timeout += 1;
+        phases[1] = streamRelease(1)[0];
+        definition = policy.propose(NAME, phases, noOptions, 0);
+        skip(DELAY);
+        vm.assertTrue(_parsed(uint64(block.timestamp), 100) == 100, "only the feed's phase counts");
+    }
+
     function test_parseWithConfig() external {
         bytes[] memory data = listOf(encoded(keyedUpdate(NOW, valuesOf(100, 200), 3)));
         vm.expectRevert(IPythPrices.InvalidArgument.selector);
@@ -235,7 +307,7 @@ contract KeyedFeedTest is Trusting {
         for (uint64 time = NOW; time < NOW + 3 * PERIOD; time += PERIOD) {
             vm.warp(time);
             vm.assertTrue(_parsed(time, 100) == 100 && _parsed(time + 5, 105) == 105, "within the bound");
-            vm.assertTrue(feed.latestTime() == time, "one value is stored per period");
+            vm.assertTrue(feed.getPriceUnsafe(idOf(0)).publishTime == time, "one value is stored per period");
             _parseRefuses(time + 10, 111);
         }
     }
@@ -291,20 +363,41 @@ contract KeyedFeedTest is Trusting {
 
     // ── Gas ──────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev Whole transactions with cold storage, in a tree of 1,000 keys, beside StreamFeed on the same verifier.
+    /// @dev Whole transactions with cold storage, in a tree of 1,000 keys. EigenLayer's verifier costs more than the
+    /// local one, so the limit of 270,000 gas applies after the local verifier's share is replaced by EigenLayer's.
     /// forge-config: default.isolate = true
     function test_gas() external {
-        StreamFeed plain = StreamFeed(deployed("StreamFeed", abi.encode(source, 1, MAX_AGE, 8, idOf(0), "")));
-        plain.update(signedBy(EVERYBODY, valueAt(NOW, 100)));
-        plain.update(signedBy(EVERYBODY, valueAt(NOW + 1, 101)));
-        uint256 baseline = vm.snapshotGasLastCall("keyed", "StreamFeed");
-        feed.update(encoded(keyedUpdate(NOW, _values(11, 1_000), 11)));
-        feed.update(encoded(keyedUpdate(NOW + 1, _values(1_000, 1_001), 1)));
-        uint256 first = vm.snapshotGasLastCall("keyed", "1 key");
-        feed.update(encoded(keyedUpdate(NOW + 2, _values(1_000, 1_002), 11)));
-        uint256 eleven = vm.snapshotGasLastCall("keyed", "11 keys");
-        vm.assertTrue(first - baseline <= 45_000, "the first key, over StreamFeed");
-        vm.assertTrue((eleven - first) / 10 <= 25_000, "each further key");
+        feed.update(encoded(keyedUpdate(NOW, _values(11, PRICE), 11)));
+        (uint256 first, uint256 firstOwn) = _gasOf("1 key", NOW + 1, 1);
+        (, uint256 elevenOwn) = _gasOf("11 keys", NOW + 2, 11);
+        vm.assertTrue(first < 270_000, "the first key, on the local verifier");
+        vm.assertTrue(firstOwn + EIGENLAYER_VERIFIER_GAS <= 263_000, "the first key, on EigenLayer's verifier");
+        vm.assertTrue((elevenOwn - firstOwn) / 10 <= 23_000, "each further key");
+    }
+
+    /// @dev Updates the feed as GasDeposits does, and returns by how much that advanced the round.
+    function roundsOf(bytes calldata proof) external returns (uint256) {
+        uint256 round = feed.latestRound();
+        feed.update(proof);
+        return feed.latestRound() - round;
+    }
+
+    /// @dev Returns the gas of a repeat update, with and without its call of `verifyCertificate`.
+    function _gasOf(string memory name, uint64 time, uint256 keys) private returns (uint256 whole, uint256 own) {
+        KeyedProofs.Update memory update = keyedUpdate(time, _values(1_000, PRICE + int64(time)), keys);
+        uint256 verifying = this.gasOfVerifier(abi.decode(update.proof.certificate, (Verifier.BN254Certificate)));
+        feed.update(encoded(update));
+        whole = vm.snapshotGasLastCall("keyed", name);
+        return (whole, whole - verifying);
+    }
+
+    function gasOfVerifier(Verifier.BN254Certificate calldata certificate) external returns (uint256) {
+        (address verifier, bytes memory data) =
+            (address(table), abi.encodeCall(table.verifyCertificate, (five, certificate)));
+        uint256 before = gasleft();
+        (bool succeeded,) = verifier.call(data);
+        require(succeeded);
+        return before - gasleft();
     }
 
     function _feed(Quorum.Limits memory limits_, BoundedPrices.Bounds memory bounds) private returns (KeyedFeed) {

@@ -25,7 +25,7 @@ contract StreamVectorsTest is Test {
             bytes32 root = vm.parseJsonBytes32(json, _at(".trees", i, ".root"));
             string memory values = _at(".trees", i, ".values");
             for (uint256 j = 0; vm.keyExistsJson(json, _at(values, j, "")); ++j) {
-                vm.assertEq(KeyedProofs.rootOf(_entry(json, _at(values, j, ""))), root, "root");
+                vm.assertEq(this.rootOf(_entry(json, _at(values, j, ""))), root, "root");
                 ++checked;
             }
         }
@@ -40,7 +40,7 @@ contract StreamVectorsTest is Test {
             bytes memory encoded = vm.parseJsonBytes(json, _at(".proofs", i, ".proof"));
             uint8 tag = uint8(vm.parseJsonUint(json, _at(".proofs", i, ".format")));
             bytes32 expected = vm.parseJsonBytes32(json, _at(".proofs", i, ".message_hash"));
-            vm.assertEq(_messageHash(source, encoded, tag), expected, "message hash");
+            vm.assertEq(this.messageHash(source, encoded, tag), expected, "message hash");
             if (tag != DefinitionProofs.KEYED) continue;
             KeyedProofs.Entry[] memory entries = this.decode(encoded).entries;
             vm.assertTrue(entries.length > 1, "entries");
@@ -56,14 +56,18 @@ contract StreamVectorsTest is Test {
         return KeyedProofs.decode(encoded);
     }
 
-    function _messageHash(StreamProofs.Source memory source, bytes memory encoded, uint8 tag)
-        private
+    function rootOf(KeyedProofs.Entry calldata entry) external pure returns (bytes32) {
+        return KeyedProofs.rootOf(entry);
+    }
+
+    function messageHash(StreamProofs.Source memory source, bytes calldata encoded, uint8 tag)
+        external
         pure
         returns (bytes32)
     {
         if (tag == 2) return StreamProofs.messageHash(source, abi.decode(encoded, (StreamProofs.Proof)));
-        (StreamProofs.Proof memory proof, bytes32 definition) = abi.decode(encoded, (StreamProofs.Proof, bytes32));
-        return DefinitionProofs.messageHash(source, proof, tag, definition);
+        DefinitionProofs.Single calldata single = DefinitionProofs.decode(encoded);
+        return DefinitionProofs.messageHash(source, single.proof, tag, single.definitionHash);
     }
 
     function _source(string memory json) private pure returns (StreamProofs.Source memory source) {

@@ -148,13 +148,10 @@ async def _read_stream_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
 
 
 async def _read_keyed_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
-    decimals, interval_s, updated = [
-        await _try_view_single(chain, KEYED, feed, name) for name in ("decimals", "interval", "latestTime")
+    decimals, interval_s = [
+        await _try_view_single(chain, KEYED, feed, name) for name in ("decimals", "interval")
     ]
-    fields = {"decimals": decimals, "interval": format_duration(interval_s)}
-    return (
-        fields | {"updated": format_timestamp(updated) if updated else ""} | await _read_quorum(chain, feed)
-    )
+    return {"decimals": decimals, "interval": format_duration(interval_s)} | await _read_quorum(chain, feed)
 
 
 async def _read_adapter(chain: EvmChain, adapter: Address, feed: Address) -> dict[str, Any]:

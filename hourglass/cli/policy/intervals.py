@@ -1,7 +1,7 @@
 """Detects a definition that changes the interval of a keyed stream that a policy trusts.
 
-Operators do not sign the interval, and a KeyedFeed keeps the one that it was deployed with. With a shorter interval,
-several ticks pass for the first one in `parsePriceFeedUpdatesUnique`. With a longer one, often none does.
+A KeyedFeed keeps the interval that it was deployed with, and its `parsePriceFeedUpdatesUnique` reverts for the proofs
+of a definition with another one. This check tells the creator before consumers notice.
 """
 
 from collections.abc import Iterable
