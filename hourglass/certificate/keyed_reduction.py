@@ -98,30 +98,50 @@ def _reduce_ids(ids: Sequence[bytes], reporters: Sequence[Report]) -> tuple[list
     """Return the values and the confidences of the IDs, which all reporters have observed."""
     stakes = [report.stake for report in reporters]
     rows = [_values_of(report.observed, ids) for report in reporters]
-    values = _medians(rows, stakes)
-    return values, _medians([map(abs, map(sub, row, values)) for row in rows], stakes)
-
-
-def _medians(rows: Sequence[Iterable[int]], stakes: Sequence[StakeWeight]) -> list[int]:
-    """Apply the rule of `stake_weighted_median` to each column, without an object per observation."""
-    half, columns = (sum(stakes) + 1) // 2, zip(*rows, strict=True)
+    half = (sum(stakes) + 1) // 2
     first, last = (
         bisect_left([*accumulate(sorted(stakes, reverse=is_down))], half) for is_down in (True, False)
     )
-    if first == last:
-        # The stakes are so even that the median has the same rank in any order.
-        return [*map(itemgetter(first), map(sorted, columns))]
-    # Sorting one list in place, by the items of a list, is a third faster than calling `sorted` for each column.
-    medians, order = [], [*range(len(stakes))]
-    for numbers in map(list, columns):
+    if first != last:
+        return _reduce_by_stake(rows, stakes, half)
+    # The stakes are so even that the median has the same rank in any order.
+    values = _select_rank(rows, first)
+    return values, _select_rank([map(abs, map(sub, row, values)) for row in rows], first)
+
+
+def _select_rank(rows: Sequence[Iterable[int]], rank: int) -> list[int]:
+    return [*map(itemgetter(rank), map(sorted, zip(*rows, strict=True)))]
+
+
+def _reduce_by_stake(
+    rows: Sequence[Sequence[int]], stakes: Sequence[StakeWeight], half: int
+) -> tuple[list[int], list[int]]:
+    """Apply the rule of `stake_weighted_median` to each column, and then to its distances from that median.
+
+    This loop runs for every key of every tick, so it sorts each column once, in place, and calls no helper.
+    """
+    values, confidences, order, last = [], [], [*range(len(stakes))], len(stakes) - 1
+    for numbers in map(list, zip(*rows, strict=True)):
         order.sort(key=numbers.__getitem__)
-        missing = half
+        missing, low = half, -1
         for index in order:
             missing -= stakes[index]
+            low += 1
             if missing <= 0:
                 break
-        medians.append(numbers[index])
-    return medians
+        # Widen the ranks `low` to `high` by the nearer neighbour, until they hold half of the stake.
+        value, high, missing = numbers[index], low, half - stakes[index]
+        while missing > 0:
+            if high == last or (low and value - numbers[order[low - 1]] < numbers[order[high + 1]] - value):
+                low -= 1
+                index = order[low]
+            else:
+                high += 1
+                index = order[high]
+            missing -= stakes[index]
+        values.append(value)
+        confidences.append(abs(numbers[index] - value))
+    return values, confidences
 
 
 def _values_of(observed: KeyedObservation, ids: Sequence[bytes]) -> Sequence[int]:

@@ -136,14 +136,21 @@ def test_keyed_ticks_withstand_the_adversary(served: dict[bytes, set[int]]) -> N
         assert served
 
 
+def _reduce_to_maximum(
+    ids: list[bytes], reporters: list[keyed_reduction.Report]
+) -> tuple[list[int], list[int]]:
+    rows = [keyed_reduction._values_of(report.observed, ids) for report in reporters]
+    return [*map(max, zip(*rows, strict=True))], [0] * len(ids)
+
+
 @pytest.mark.usefixtures("served")
 @pytest.mark.parametrize(
     ("name", "broken", "symptom"),
     [
         ("quorum_reached", lambda *_: True, "no quorum has observed the key"),
         (
-            "_medians",
-            lambda rows, _: [*map(max, zip(*rows, strict=True))],
+            "_reduce_ids",
+            _reduce_to_maximum,
             "the range of honest observations",
         ),
     ],
