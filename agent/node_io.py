@@ -312,9 +312,10 @@ class NodeIO:
         if data not in self._publishing:
             self._publishing.add(data)
             subject = str(subject_of(response))
+            ttl_s = self.reader.streams.ttl_s(response, len(data))
             try:
                 with self.spans.publish_span(response) as traceparent:
-                    await self.connections.bus.publish(subject, data, traceparent)
+                    await self.connections.bus.publish(subject, data, traceparent, ttl_s)
                 self.missed_ticks.record_response(response)
             except BusError as error:
                 self.refusals.record(error.reason, error.detail, subject=subject)

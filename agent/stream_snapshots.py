@@ -3,10 +3,12 @@
 from dataclasses import dataclass, field, replace
 
 from agent.checks import ChainSnapshot
-from hourglass.certificate.slots import ObservationSlot
+from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.workflow.identifiers import Tick
 from hourglass.workflow.tick_clock import LEAD_S
+from messages.retention import TickRetention
+from messages.types import Attestation, Observation, Refusal
 
 MAX_STREAMS = 4_096
 REFRESH_S = 15.0
@@ -32,6 +34,7 @@ class KnownStream:
     is_refreshing: bool = False
     reads_chain: bool = False
     """True once the handler has read the chain. Each later tick then needs the latest block."""
+    retention: TickRetention = field(default_factory=TickRetention)
 
     def keep_cause(self, newer: ChainSnapshot) -> ChainSnapshot:
         """Return the newer snapshot, marked as covered by the last check of its cause if that check is recent."""
@@ -72,6 +75,15 @@ class StreamSnapshots:
         """Bring the next refresh forward, because a message suggests that the state has changed."""
         if (known := self.get(slot)) is not None:
             known.refresh_at = min(known.refresh_at, known.read_at + RETRY_S)
+
+    def ttl_s(self, response: Observation | Attestation | Refusal, size: int) -> int | None:
+        """Return the time for which the bus should keep a response, or None for the usual time."""
+        slot = response.slot
+        known = self.get(slot.observation_slot if isinstance(slot, Slot) else slot)
+        if known is None:
+            return None
+        interval_s, operators = known.snapshot.schedule.interval_s, len(known.snapshot.table.operators)
+        return known.retention.ttl_s(response, size, interval_s, operators)
 
     def record_chain_read(self, slot: ObservationSlot) -> None:
         """Record that the stream's handler reads the chain."""

@@ -75,6 +75,7 @@ from hourglass.records.stream_health import StreamHealth
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import Address, ChainTime
 from hourglass.workflow.tick_clock import TickClock
+from messages.retention import TickRetention
 from messages.subjects import subject_of
 from messages.types import Proposal, SeriesProposal, proposal_signing_digest
 from messages.wire import encode
@@ -164,6 +165,7 @@ class SessionDriver:
     _queued_bytes: dict[Address | None, int] = field(default_factory=dict)
     """The bytes in the inbox, by the operator that each message names. All non-members share the key None."""
     _timer: asyncio.TimerHandle | None = None
+    _retention: TickRetention = field(default_factory=TickRetention)
     _publishing: set[Published] = field(default_factory=set)
     """Messages whose publication the bus has not acknowledged yet."""
 
@@ -350,12 +352,21 @@ class SessionDriver:
             return
         self._publishing.add(message)
         try:
-            publish = partial(self.edges.bus.publish, str(subject_of(message)), encode(message))
+            data = encode(message)
+            publish = partial(self.edges.bus.publish, str(subject_of(message)), data)
+            if (ttl_s := self._ttl_s(message, len(data))) is not None:
+                publish = partial(publish, ttl_s=ttl_s)
             await self.spans.publish_with_span(message, publish)
         except (BusError, DecodeError) as error:
             self._log_problem(operator=None, reason=error.reason, detail=error.detail)
         finally:
             self._publishing.discard(message)
+
+    def _ttl_s(self, message: Published, size: int) -> int | None:
+        terms, ticks = self.session.terms, self.session.tick_tracker
+        if ticks is None or not ticks.schedule.keeps_latest:
+            return None
+        return self._retention.ttl_s(message, size, ticks.schedule.interval_s, len(terms.aggregators))
 
     async def _propose(self, effect: SignProposal | SignSeries) -> None:
         """Sign a proposal and queue it for publication. If signing fails, this node does not propose in this round."""

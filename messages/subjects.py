@@ -160,7 +160,7 @@ PHASES = StreamSpec(
 """The bus stream that stores aggregators' messages.
 
 It must have no limit per subject. Every aggregator publishes a series' tick certificates once, on the same subject, and
-an agent that misses one cannot detect the omission of that tick. Replay also reads a stream's ticks from here.
+an agent that misses one cannot detect the omission of that tick. A stream's ticks are limited by `messages.retention`.
 """
 RESPONSES = StreamSpec(
     "RESPONSES",

@@ -1,5 +1,6 @@
 """The work source for workflow phases, which builds execution state from `WorkflowStateMachine` events."""
 
+import asyncio
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
@@ -8,8 +9,9 @@ from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.sources.chain_cache import ChainCache
 from aggregator.sources.port import OpenWork
-from aggregator.sources.stream_hints import StreamHints
+from aggregator.sources.stream_hints import LIST_INTERVAL_S, Hint, StreamHints, list_stored_hints
 from aggregator.sponsorship import Initiators, SponsorshipResolver
+from hourglass.bus.port import Bus
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.slots import ObservationSlot, phase_slot
 from hourglass.chain.block_time import MAX_REWIND_SPAN
@@ -23,6 +25,7 @@ from hourglass.workflow.events import LoggedEvent, PhaseStarted
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import (
+    ZERO_ADDRESS,
     Address,
     BlockNumber,
     ChainTime,
@@ -61,6 +64,7 @@ class PhaseSource:
     causes: SponsorshipResolver = field(init=False)
     """Determines who sponsors each execution."""
     _hints: StreamHints = field(default_factory=StreamHints)
+    _was_reset: asyncio.Event = field(default_factory=asyncio.Event)
     _unread_before: BlockNumber = BlockNumber(0)
     """The first block whose events are known, or 0 once no earlier block can have started an open attempt."""
     _workflows: dict[WorkflowId, RegisteredWorkflow] = field(default_factory=dict)
@@ -92,6 +96,7 @@ class PhaseSource:
         self.history.is_backfilled = False
         self._unread_before = first
         self._hints.clear()
+        self._was_reset.set()
         self.times = ChainCache(self._read_block_time)
         for started in before:
             try:
@@ -123,21 +128,35 @@ class PhaseSource:
     def add_hint(self, operator: Address, slot: ObservationSlot) -> None:
         """Note that an operator has responded to a tick of an attempt that has no session."""
         is_ours = (slot.chain_id, slot.state_machine) == (self.chain.chain_id, self.chain.state_machine)
-        if self._unread_before and is_ours and slot.execution_id not in self.history.executions:
-            self._hints.add(operator, slot)
+        if is_ours:
+            self._add_hint(operator, (slot.execution_id, slot.phase_index))
+
+    def _add_hint(self, sender: Address, hint: Hint) -> None:
+        if self._unread_before and hint[0] not in self.history.executions:
+            self._hints.add(sender, hint)
+
+    async def collect_stored_hints(self, bus: Bus) -> None:
+        """Queue the phases that the bus names, whenever older events are unread. Runs until cancelled."""
+        while True:
+            while self._unread_before:
+                for hint in await list_stored_hints(bus):
+                    self._add_hint(ZERO_ADDRESS, hint)
+                await asyncio.sleep(LIST_INTERVAL_S)
+            self._was_reset.clear()
+            await self._was_reset.wait()
 
     async def follow_hints(self, on_found: Callable[[], None]) -> None:
         """Add the hinted attempts that are open on-chain and older than the known events. Runs until cancelled."""
 
-        async def check(slot: ObservationSlot) -> None:
+        async def check(hint: Hint) -> None:
             first = self._unread_before
-            view = await self.chain.phase(slot.execution_id, slot.phase_index) if first else None
+            view = await self.chain.phase(*hint) if first else None
             if view is None:
                 return
             if view.block < first or self._unread_before > first:
                 # The attempt may have ended between the block of the view and the first known event.
                 raise ChainError(Reason.ENDPOINT_LAGS)
-            started = read_open_attempt(slot.execution_id, slot.phase_index, view)
+            started = read_open_attempt(*hint, view)
             if started is not None and view.started_block < self._unread_before:
                 self.history.add_open_attempt(view.started_block, started)
                 on_found()

@@ -1,39 +1,67 @@
 """Finds the running streams that began before the events that this node has read.
 
-Agents observe every tick without a request, so their responses name each running stream. A response is only a hint: the
-attempt is read from the contract.
+Agents observe every tick without a request, so their responses name each running stream. If the agents have restarted
+too, the subjects of the stored tick certificates name it. Both are only hints: the attempt is read from the contract.
 """
 
 import asyncio
+import heapq
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from hourglass.certificate.slots import ObservationSlot
+from hourglass.bus.port import Bus
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.errors import ChainError
-from hourglass.workflow.identifiers import Address
+from hourglass.errors import BusError, ChainError, DecodeError
+from hourglass.workflow.definition import MAX_PHASES
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
+from messages.subjects import PHASES, VERB_OF, Subject
+from messages.types import TickCertificate
 
 READ_INTERVAL_S = 0.1
 """Pause after each read. It limits what false hints cost, together with the end of the backfill."""
 MAX_OPERATORS, MAX_HINTS_PER_OPERATOR, MAX_CHECKED = 1_024, 64, 4_096
+LIST_INTERVAL_S = 5.0
+"""Pause between two listings of the bus's subjects. Checking the hints of one listing takes about as long."""
+MAX_LISTED = 1_024
+
+Hint = tuple[ExecutionId, PhaseIndex]
+"""A phase that may be a running stream."""
+
+
+async def list_stored_hints(bus: Bus) -> list[Hint]:
+    """Return the phases whose tick certificates the bus stores, or nothing if the bus fails.
+
+    Phases with many certificates come first, because those of an ended stream expire and a series has few.
+    """
+    try:
+        counts = await bus.count_by_subject(PHASES.name, f"{VERB_OF[TickCertificate]}.>")
+    except BusError:
+        return []
+    hints = []
+    for text in heapq.nlargest(MAX_LISTED, counts, key=counts.__getitem__):
+        with suppress(DecodeError):
+            subject = Subject.parse(text)
+            if len(subject.execution_id) == 32 and 0 <= subject.phase_index < MAX_PHASES:
+                hints.append((subject.execution_id, subject.phase_index))
+    return hints
 
 
 @dataclass(slots=True)
 class StreamHints:
-    """The attempts that operators have named. Operators take turns, so that one cannot delay the hints of others."""
+    """The phases that operators or the bus have named. They take turns, so that none can delay the others."""
 
-    _waiting: BoundedCache[Address, dict[ObservationSlot, None]] = field(
+    _waiting: BoundedCache[Address, dict[Hint, None]] = field(
         default_factory=lambda: BoundedCache(MAX_OPERATORS)
     )
-    _checked: BoundedCache[ObservationSlot, bool] = field(default_factory=lambda: BoundedCache(MAX_CHECKED))
+    _checked: BoundedCache[Hint, bool] = field(default_factory=lambda: BoundedCache(MAX_CHECKED))
     _has_hints: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def add(self, operator: Address, slot: ObservationSlot) -> None:
-        """Queue an attempt for which the operator has sent a tick's response."""
-        slots = self._waiting.get(operator, {})
-        if slot not in self._checked and len(slots) < MAX_HINTS_PER_OPERATOR:
-            self._waiting[operator] = slots | {slot: None}
+    def add(self, operator: Address, hint: Hint) -> None:
+        """Queue a phase that an operator has named. The bus's hints use the zero address."""
+        hints = self._waiting.get(operator, {})
+        if hint not in self._checked and len(hints) < MAX_HINTS_PER_OPERATOR:
+            self._waiting[operator] = hints | {hint: None}
             self._has_hints.set()
 
     def clear(self) -> None:
@@ -41,19 +69,19 @@ class StreamHints:
         self._waiting.clear()
         self._checked.clear()
 
-    async def check_all(self, check: Callable[[ObservationSlot], Awaitable[None]]) -> None:
-        """Call `check` for each hint until cancelled. After a ChainError, the next tick brings the hint again."""
+    async def check_all(self, check: Callable[[Hint], Awaitable[None]]) -> None:
+        """Call `check` for each hint until cancelled. After a ChainError, the next tick or listing repeats it."""
         while True:
             if not self._waiting:
                 self._has_hints.clear()
                 await self._has_hints.wait()
                 continue
             operator = next(iter(self._waiting))
-            slot, *others = self._waiting.pop(operator)
+            hint, *others = self._waiting.pop(operator)
             if others:
                 self._waiting[operator] = dict.fromkeys(others)
-            if slot not in self._checked:
+            if hint not in self._checked:
                 with suppress(ChainError):
-                    await check(slot)
-                    self._checked[slot] = True
+                    await check(hint)
+                    self._checked[hint] = True
                 await asyncio.sleep(READ_INTERVAL_S)

@@ -138,9 +138,11 @@ class PhaseWork(Work[OpenAttempt]):
             self._on_attempts_found()
 
     def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
-        """Return the task that finds running streams before the backfill reaches their start."""
+        """Return the tasks that find running streams before the backfill reaches their start."""
         source = self.source
-        return (source.follow_hints(self._on_attempts_found),) if isinstance(source, PhaseSource) else ()
+        if not isinstance(source, PhaseSource):
+            return ()
+        return source.follow_hints(self._on_attempts_found), source.collect_stored_hints(self.edges.bus)
 
     def _on_attempts_found(self) -> None:
         if self.chain_time is not None:

@@ -45,6 +45,7 @@ from hourglass.bus.nats_connection import (
     NatsConnection,
 )
 from hourglass.bus.nats_consumer import DurableConsumer, PullSubscription
+from hourglass.bus.nats_publishing import TTL_HEADER
 from hourglass.bus.nats_streams import NatsStreams
 from hourglass.bus.node_health import NodeHealth
 from hourglass.bus.permissions import (
@@ -57,6 +58,7 @@ from hourglass.bus.permissions import (
     is_consumer_name_for,
     reader_create_subject,
     reader_delete_subject,
+    stream_info_subject,
 )
 from hourglass.bus.port import ConsumerState, MetadataProvider, StoredMessage, StreamSpec, SubjectFilter
 from hourglass.bus.server_errors import RejectionTracker
@@ -64,8 +66,8 @@ from hourglass.bus.stream_repair import run_stream_repair
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
-TRACEPARENT_BYTES = 128
-"""Space reserved in a message for the `traceparent` header, including a margin."""
+HEADER_BYTES = 128
+"""Space reserved in a message for the `traceparent` and TTL headers, including a margin."""
 READ_TIMEOUT_S = 5.0
 """Seconds that a stream reader waits for the next message. The wait is limited because the remaining messages may have
 expired.
@@ -119,18 +121,16 @@ class NatsBus(NatsConnection):
         """Raise BusError unless the streams exist, the server stores messages, and this node receives them."""
         await self.health.check(streams, access)
 
-    async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
+    async def publish(
+        self, subject: str, data: bytes, traceparent: str | None = None, ttl_s: int | None = None
+    ) -> None:
         """Publish a message and wait until the stream has stored it."""
         if len(data) > self.client.max_payload:
             raise BusError(
                 Reason.OVERSIZED,
                 f"The message on {subject} has {len(data)} bytes, which exceeds the server's payload limit.",
             )
-        headers = (
-            {TRACEPARENT: traceparent}
-            if traceparent is not None and self._fits_with_trace_header(data)
-            else None
-        )
+        headers = self._build_headers(data, traceparent, ttl_s)
         started_at = asyncio.get_running_loop().time()
         if self.publisher is not None and self.client.can_publish_immediately(data):
             # Fast path: the first attempt nearly always succeeds, so skip the retry timers.
@@ -140,10 +140,17 @@ class NatsBus(NatsConnection):
                 return
         await self._publish_with_retries(subject, data, headers, started_at)
 
-    def _fits_with_trace_header(self, data: bytes) -> bool:
-        """Return True if the message still fits the size limit with a `traceparent` header, which counts towards it."""
+    def _build_headers(
+        self, data: bytes, traceparent: str | None, ttl_s: int | None
+    ) -> dict[str, str] | None:
+        """Return the message's headers, or None if it has none or they would exceed the size limit."""
+        headers = {} if traceparent is None else {TRACEPARENT: traceparent}
+        if ttl_s is not None:
+            headers[TTL_HEADER] = str(ttl_s)
+        if not headers:
+            return None
         limits = (spec.max_message_bytes for spec in self.streams.wanted.values())
-        return len(data) + TRACEPARENT_BYTES <= min([self.client.max_payload, *limits])
+        return headers if len(data) + HEADER_BYTES <= min([self.client.max_payload, *limits]) else None
 
     async def _publish_with_retries(
         self, subject: str, data: bytes, headers: Mapping[str, str] | None, started_at: float
@@ -232,6 +239,12 @@ class NatsBus(NatsConnection):
             DurableConsumer(self, stream, durable, subjects, name, notes).create_consumer
         )
         return found.num_waiting or 0
+
+    async def count_by_subject(self, stream: str, pattern: str) -> Mapping[str, int]:
+        """Return the number of stored messages on each subject that matches the pattern."""
+        query = json.dumps({"subjects_filter": pattern}).encode()
+        reply = await self.retry(partial(self.api_request, stream_info_subject(stream), query))
+        return reply["state"].get("subjects") or {}
 
     async def certificate_expiry(self) -> float | None:
         """Return the earliest expiry time of the bus servers' TLS certificates, or None without TLS."""

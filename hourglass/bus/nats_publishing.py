@@ -27,6 +27,12 @@ NO_RESOURCES = 10023
 """JetStream's error code for "insufficient resources". For a publish, it means that a storage limit was reached. For
 other requests, it can also mean that servers are down.
 """
+TTL_HEADER = "Nats-TTL"
+"""The header with a message's time to live in seconds (NATS ADR-43). Servers before NATS 2.11 ignore it."""
+TTL_DISABLED = 10166
+"""JetStream's error code for a message with a TTL in a stream that does not allow TTLs."""
+TTL_RETRY_S = 60.0
+"""How long messages are sent without a TTL after a stream has rejected one."""
 
 
 @dataclass(slots=True)
@@ -41,6 +47,7 @@ class Publisher:
     _count: int = 0
     stored: int = 0
     """Number of messages that the server has acknowledged as stored."""
+    _omit_ttl_until: float = 0.0
 
     @classmethod
     async def open(cls, client: NodeClient, refusals: RejectionTracker) -> "Publisher":
@@ -52,7 +59,25 @@ class Publisher:
     async def publish(
         self, subject: str, data: bytes, headers: Mapping[str, str] | None, limit_s: float
     ) -> None:
-        """Publish a message and wait until it is stored. Raises a nats-py error, or BusError on rejection."""
+        """Publish a message and wait until it is stored. Raises a nats-py error, or BusError on rejection.
+
+        If the stream does not allow TTLs, the message is stored without one.
+        """
+        if headers is not None and TTL_HEADER in headers:
+            clock = asyncio.get_running_loop().time
+            if clock() >= self._omit_ttl_until:
+                try:
+                    return await self._publish(subject, data, headers, limit_s)
+                except nats.js.errors.APIError as error:
+                    if error.err_code != TTL_DISABLED:
+                        raise
+                    self._omit_ttl_until = clock() + TTL_RETRY_S
+            headers = {name: value for name, value in headers.items() if name != TTL_HEADER} or None
+        return await self._publish(subject, data, headers, limit_s)
+
+    async def _publish(
+        self, subject: str, data: bytes, headers: Mapping[str, str] | None, limit_s: float
+    ) -> None:
         if self.refusals.connection_error is not None:
             raise BusError(self.refusals.connection_error.reason, self.refusals.connection_error.detail)
         self._count += 1

@@ -48,6 +48,8 @@ CREATE_DENIED_BACKOFF_S = 30.0
 """How long a node without permission to create streams waits before it tries again."""
 DELETE_DENIED_BACKOFF_S = 600.0
 """How long a node without permission to delete a stream waits before it tries again."""
+TTLS_BACKOFF_S = 600.0
+"""How long a node that has failed to allow TTLs waits before it tries again."""
 
 log = Logger()
 
@@ -66,6 +68,8 @@ class NatsStreams:
     """
     _skip_migration_until: float = 0.0
     """Event loop time until which the node does not try to move streams from disk to memory."""
+    _skip_ttls_until: float = 0.0
+    """Event loop time until which the node does not try to allow TTLs."""
 
     async def ensure_all(self, jetstream: JetStreamContext) -> None:
         """Create or update the streams. Raises BusError or a nats-py error."""
@@ -132,7 +136,7 @@ class NatsStreams:
         async def add(config: StreamConfig) -> None:
             while True:
                 try:
-                    await jetstream.add_stream(config)
+                    created = await jetstream.add_stream(config)
                     break
                 except nats.js.errors.APIError as error:
                     if error.err_code == NO_CLUSTER and self.replicas is None and config.num_replicas != 1:
@@ -161,6 +165,8 @@ class NatsStreams:
                 config = config.evolve(max_bytes=(config.max_bytes or 0) // 2)
                 await jetstream.update_stream(config)
                 _warn_low_disk(spec, config)
+            elif config.num_replicas == self._wanted_replicas(created):
+                await self._allow_ttls(jetstream, created.config)
 
         if not await self._apply_if_permitted(
             stream_create_subject(spec.name), add, _build_stream_config(spec, self.replicas or REPLICAS)
@@ -169,14 +175,18 @@ class NatsStreams:
             raise BusError(Reason.BUS_UNREACHABLE, detail) from None
 
     async def _update(self, jetstream: JetStreamContext, spec: StreamSpec, found: StreamInfo) -> None:
-        wanted = self.replicas or (REPLICAS if _is_in_cluster(found) else 1)
+        wanted = self._wanted_replicas(found)
         # Never lower the replica count: two nodes with different settings would keep overwriting each other.
         config = _build_stream_config(spec, max(wanted, found.config.num_replicas or 1))
-        config = config.evolve(storage=found.config.storage)
+        config = config.evolve(storage=found.config.storage, allow_msg_ttl=found.config.allow_msg_ttl)
         if not _config_differs(found.config, config):
+            await self._allow_ttls(jetstream, found.config)
             return
         try:
-            await self._apply_if_permitted(stream_update_subject(spec.name), jetstream.update_stream, config)
+            if await self._apply_if_permitted(
+                stream_update_subject(spec.name), jetstream.update_stream, config
+            ):
+                await self._allow_ttls(jetstream, config)
         except nats.js.errors.APIError as error:
             same_size = config.evolve(max_bytes=found.config.max_bytes)
             if error.err_code == INSUFFICIENT_DISK and _config_differs(found.config, same_size):
@@ -187,6 +197,29 @@ class NatsStreams:
                 log.warning("too few servers for a stream's replicas", stream=spec.name, replicas=wanted)
             elif error.err_code != INSUFFICIENT_DISK:
                 raise
+
+    def _wanted_replicas(self, found: StreamInfo) -> int:
+        return self.replicas or (REPLICAS if _is_in_cluster(found) else 1)
+
+    async def _allow_ttls(self, jetstream: JetStreamContext, config: StreamConfig) -> None:
+        """Allow messages with a TTL, if the server and this node's permissions make that possible.
+
+        Call it only for a stream that has its full size and all its replicas. NATS cannot disallow TTLs again, so it
+        would reject the update with which a node of an earlier release completes the stream, and that node would stop.
+        """
+        now = asyncio.get_running_loop().time()
+        # Servers before NATS 2.11 report None.
+        if config.allow_msg_ttl is not False or now < self._skip_ttls_until:
+            return
+        subject, allowing = stream_update_subject(str(config.name)), config.evolve(allow_msg_ttl=True)
+        try:
+            async with self.refusals.raise_on_rejection(subject):
+                await jetstream.update_stream(allowing)
+        except (BusError, nats.js.errors.APIError) as error:
+            if self.refusals.connection_error is not None:
+                raise
+            log.debug("a stream does not allow TTLs", stream=config.name, error=str(error))
+            self._skip_ttls_until = now + TTLS_BACKOFF_S
 
     async def _apply_if_permitted(
         self, subject: str, change: Callable[[StreamConfig], Awaitable[Any]], config: StreamConfig

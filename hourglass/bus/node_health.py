@@ -110,6 +110,8 @@ class ServerSnapshot:
     """Names of the streams that a node has marked as not storing messages."""
     leaderless: tuple[str, ...] = ()
     """The replicated streams that have no leader."""
+    without_ttls: tuple[str, ...] = ()
+    """The streams that keep every message for their maximum age."""
 
 
 async def inspect_server(bus: NatsConnection, streams: tuple[str, ...]) -> ServerSnapshot:
@@ -126,7 +128,11 @@ async def inspect_server(bus: NatsConnection, streams: tuple[str, ...]) -> Serve
     )
     full = tuple(name for name, stream_info in infos.items() if has_full_marker(stream_info))
     leaderless = tuple(name for name, stream_info in infos.items() if is_leaderless(stream_info))
-    return ServerSnapshot(latency_s, max(times, default=None), missing, on_disk, full, leaderless)
+    without_ttls = tuple(
+        name for name, info in infos.items() if "config" in info and not info["config"].get("allow_msg_ttl")
+    )
+    clock = max(times, default=None)
+    return ServerSnapshot(latency_s, clock, missing, on_disk, full, leaderless, without_ttls)
 
 
 INVALID_JSON = b"{"

@@ -132,10 +132,13 @@ class Bus(Protocol):
         """Raise BusError unless the streams exist and store messages, and this node can consume and has `access`."""
         ...
 
-    async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
+    async def publish(
+        self, subject: str, data: bytes, traceparent: str | None = None, ttl_s: int | None = None
+    ) -> None:
         """Publish a message and wait until it is stored. Raises BusError(BUS_UNREACHABLE | BUS_DENIED | OVERSIZED).
 
-        `traceparent` (W3C Trace Context) is sent as a header if it fits within the size limit.
+        `traceparent` (W3C Trace Context) is sent as a header if it fits within the size limit. With `ttl_s`, the server
+        deletes the message after that many seconds, provided that the stream allows TTLs.
         """
         ...
 
@@ -169,6 +172,13 @@ class Bus(Protocol):
 
         The arguments match `subscribe`, and the consumer is created if it does not exist. A connection that is busy
         with a message may be missed, and a lost connection may be counted for another 30 seconds. Raises BusError.
+        """
+        ...
+
+    async def count_by_subject(self, stream: str, pattern: str) -> Mapping[str, int]:
+        """Return the number of stored messages on each subject that matches the pattern, for up to 100,000 subjects.
+
+        It needs only the permission to inspect the stream. Raises BusError.
         """
         ...
 

@@ -22,6 +22,7 @@ from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.participation_record import Record, is_speculative
 from hourglass.workflow.identifiers import Address, Digest, Tick
 from hourglass.workflow.observation_limits import observation_limit
+from messages.retention import min_ttl_s
 from messages.types import Attestation, Observation, PhaseRequest, Refusal
 
 SECOND_MS = 1_000
@@ -156,7 +157,12 @@ class BusMessages:
         messages = {
             message: at for message, at in self.messages.items() if tick_of(message.slot) == attempt.slot.tick
         }
-        return BusMessages(attempt, messages, self.lost_until)
+        lost_until = self.lost_until
+        if attempt.slot.tick and attempt.phase.is_stream and self.attempt.schedule is not None:
+            # Responses expire sooner than requests. The newest message shows a later time than an old head block.
+            now = max(attempt.as_of, max(self.messages.values(), default=0) / SECOND_MS)
+            lost_until = max(lost_until, now - min_ttl_s(self.attempt.schedule.interval_s))
+        return BusMessages(attempt, messages, lost_until)
 
     def operator_responses(self, entropy: Entropy) -> OperatorResponses:
         """Return each operator's response: what it observed or signed in time, why it refused, or that it was late."""

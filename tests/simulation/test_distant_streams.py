@@ -1,6 +1,7 @@
 """A stream whose nodes are far apart keeps its pace, and depends little on RPC endpoints. Runs on virtual time."""
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -8,11 +9,13 @@ from agent.stream_snapshots import REFRESH_S
 from hourglass.chain.calls import CancelExecution
 from hourglass.devtools.bench import stream_distance as steps
 from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, DistantNetwork, run_distant_network
+from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import Context
 from hourglass.workflow.tick_clock import LEAD_S
-from messages.subjects import RESPONSES
+from messages.retention import MIN_TTL_S
+from messages.subjects import PHASES, RESPONSES
 from messages.types import Observation
 from messages.wire import decode
 
@@ -108,3 +111,53 @@ def test_a_restarted_aggregator_finds_an_old_stream_without_its_events() -> None
         assert await network.measure(3) == [], "the end of a stream that was found this way is noticed"
 
     run(script, age_s=6 * 86_400)
+
+
+def test_an_old_stream_resumes_at_once_after_all_nodes_restart() -> None:
+    async def script(network: DistantNetwork) -> None:
+        # The agents' last responses are gone, and so is every tick certificate with a TTL.
+        await network.aggregator.stop()
+        for agent in network.agents:
+            await agent.stop()
+        network.hub.delete_stream(RESPONSES.name)
+        requests = network.hub.streams[PHASES.name].messages
+        for stored in requests:
+            stored.ttl_s = None if stored.ttl_s is None else 0
+        bus = MemoryBus(network.hub)
+        for false_hint in ("tick.nonsense", f"tick.{'bb' * 20}-1.00.0", f"tick.{'bb' * 20}-1.{'00' * 32}.0"):
+            for _ in range(3):
+                await bus.publish(false_hint, b"")
+        assert await steps.restart_all_nodes(network, down_s=120) < 3
+        assert len(await network.measure(3)) == 3
+
+    run(script, age_s=6 * 86_400)
+
+
+def test_stored_certificates_do_not_revive_a_cancelled_stream() -> None:
+    async def script(network: DistantNetwork) -> None:
+        await network.aggregator.stop()
+        (execution,) = network.ledger.latest_block.state.executions
+        network.ledger.send(CancelExecution(execution), network.admin)
+        await asyncio.sleep(BLOCK_S + 2 * REFRESH_S)
+        requests = network.hub.streams[PHASES.name].messages
+        before = len(requests)
+        network.start_aggregator(steps.LOG_RANGE)
+        await asyncio.sleep(10)
+        assert len(requests) == before
+
+    run(script, age_s=6 * 86_400)
+
+
+def test_nodes_give_all_but_the_first_tick_messages_of_a_stream_a_ttl() -> None:
+    async def script(network: DistantNetwork) -> None:
+        await network.measure(3)
+        by_subject = defaultdict(list)
+        for stream in network.hub.streams.values():
+            for stored in stream.messages:
+                by_subject[stored.subject].append(stored.ttl_s)
+        assert {"propose", "tick", "observe", "attest"} <= {subject.split(".")[0] for subject in by_subject}
+        for first, *later in by_subject.values():
+            assert first is None
+            assert all(ttl_s is not None and ttl_s >= MIN_TTL_S for ttl_s in later)
+
+    run(script)

@@ -48,6 +48,16 @@ async def check_bus_server(resources: NodeResources) -> AsyncIterator[CheckResul
             "response stream to memory, provided that the server has 1 GiB available for it."
         )
         yield warns(slow, advice=advice)
+    elif server_status.without_ttls:
+        displaced = (
+            f"Messages in {' and '.join(server_status.without_ttls)} cannot expire early, so a stream's ticks can "
+            "displace the history of other executions."
+        )
+        advice = (
+            "Run the latest NATS with all its servers and 1 GiB for each bus stream, then restart an aggregator of "
+            "this release (docs/operators/secure-the-bus.md)."
+        )
+        yield warns(displaced, advice=advice)
     else:
         yield passes(message)
 

@@ -4,9 +4,10 @@ Computing takes no virtual time, so the results show only the protocol's round t
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 
 from agent import node as agent_node
 from agent.handlers import Handlers
@@ -60,10 +61,12 @@ class Distances:
 class DistantBus(MemoryBus):
     """A bus client whose messages and acknowledgements also take time on their way to the server and back."""
 
-    async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
+    async def publish(
+        self, subject: str, data: bytes, traceparent: str | None = None, ttl_s: int | None = None
+    ) -> None:
         """Publish a message after the link's delay, and return after the same delay again."""
         await asyncio.sleep(self.link.delay_s[0])
-        await MemoryBus.publish(self, subject, data, traceparent)
+        await MemoryBus.publish(self, subject, data, traceparent, ttl_s)
         await asyncio.sleep(self.link.delay_s[0])
 
 
@@ -111,6 +114,8 @@ class DistantNetwork:
     table_checks: Mapping[ChainId, TableCheck]
     hub: MemoryHub = field(default_factory=MemoryHub)
     agents: list[DistantNode] = field(default_factory=list)
+    agent_starters: list[Callable[[], None]] = field(default_factory=list)
+    """For each operator, a function that starts its agent."""
     aggregator: DistantNode = field(init=False)
     streams: Streams = field(init=False)
     latencies_ms: dict[int, float] = field(default_factory=dict)
@@ -221,7 +226,9 @@ async def run_distant_network(
     network.start_aggregator()
     nearest_s, farthest_s = distances.agents_s
     for number, own in enumerate(keys):
-        network.start_agent(own, served, nearest_s + (farthest_s - nearest_s) * number / (operators - 1))
+        round_trip_s = nearest_s + (farthest_s - nearest_s) * number / (operators - 1)
+        network.agent_starters.append(partial(network.start_agent, own, served, round_trip_s))
+        network.agent_starters[-1]()
     mining = asyncio.create_task(network.mine())
     try:
         await asyncio.sleep(WARM_UP_S + 0.5)

@@ -44,6 +44,7 @@ async def _measure(distances: Distances, operators: int, absent: int, seconds: i
     async with run_distant_network(distances, operators, AGE_DAYS * DAY_S) as network:
         label = f"first value after a restart, at {AGE_DAYS} days with {LOG_RANGE}-block log ranges"
         rows.append((label, f"{await restart_aggregator(network):.1f} s"))
+        rows.append(("the same, if all nodes restart", f"{await restart_all_nodes(network):.1f} s"))
     return rows
 
 
@@ -77,6 +78,21 @@ async def restart_aggregator(network: DistantNetwork) -> float:
     """Kill the aggregator, start it again, and return the seconds until it has a value that was due after its start."""
     await network.aggregator.stop()
     await asyncio.sleep(DOWN_S)
+    return await _start_aggregator(network)
+
+
+async def restart_all_nodes(network: DistantNetwork, down_s: float = DOWN_S) -> float:
+    """Restart all nodes, and return the seconds until there is a value that was due after their start."""
+    await network.aggregator.stop()
+    while network.agents:
+        await network.agents.pop().stop()
+    await asyncio.sleep(down_s)
+    for start in network.agent_starters:
+        start()
+    return await _start_aggregator(network)
+
+
+async def _start_aggregator(network: DistantNetwork) -> float:
     began = network.now
     network.start_aggregator(LOG_RANGE)
     while max(network.latencies_ms, default=0) < began and network.now < began + RESTART_TIMEOUT_S:

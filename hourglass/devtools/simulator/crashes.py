@@ -150,11 +150,13 @@ class CrashableBus:
         await self.process.pass_crash_point(CrashPoint.READ)
         await self.inner.check(streams, access)
 
-    async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
+    async def publish(
+        self, subject: str, data: bytes, traceparent: str | None = None, ttl_s: int | None = None
+    ) -> None:
         """Publish a message through the outgoing hook, with crash points before and after."""
         await self.process.pass_crash_point(CrashPoint.BEFORE_PUBLISH)
         for message in self.outgoing_hook(subject, data):
-            await self.inner.publish(*message, traceparent)
+            await self.inner.publish(*message, traceparent, ttl_s)
         await self.process.pass_crash_point(CrashPoint.AFTER_PUBLISH)
 
     @asynccontextmanager
@@ -179,6 +181,10 @@ class CrashableBus:
         """Return the wrapped bus's listener count, after passing a crash point."""
         await self.process.pass_crash_point(CrashPoint.READ)
         return await self.inner.count_listeners(stream, durable, subjects, notes)
+
+    async def count_by_subject(self, stream: str, pattern: str) -> dict[str, int]:
+        """Count the messages that the wrapped bus stores."""
+        return dict(await self.inner.count_by_subject(stream, pattern))
 
     async def certificate_expiry(self) -> float | None:
         """Return the expiry time of the wrapped bus's TLS certificates, if any."""

@@ -6,6 +6,7 @@ virtual time.
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, field
@@ -64,8 +65,14 @@ class _StoredMessage:
     traceparent: str | None
     at: float
     """The event loop time at which the message was stored."""
+    ttl_s: int | None = None
     delivered_to: set[str] = field(default_factory=set)
     """The names of the durable consumers to which this message has been delivered."""
+
+    def is_available(self, subjects: tuple[str, ...]) -> bool:
+        """Return True if the message is on one of these subjects, and its TTL has not passed."""
+        is_expired = self.ttl_s is not None and asyncio.get_running_loop().time() >= self.at + self.ttl_s
+        return not is_expired and subject_matches_any(subjects, self.subject)
 
 
 @dataclass(slots=True)
@@ -142,11 +149,13 @@ class MemoryHub:
             stream.durables.pop(name, None)
         self.notify()
 
-    def store(self, stream: str, subject: str, data: bytes, traceparent: str | None = None) -> None:
+    def store(
+        self, stream: str, subject: str, data: bytes, traceparent: str | None = None, ttl_s: int | None = None
+    ) -> None:
         """Store one message, if the stream still exists."""
         if stream in self.streams:
             now = asyncio.get_running_loop().time()
-            self.streams[stream].messages.append(_StoredMessage(subject, data, traceparent, now))
+            self.streams[stream].messages.append(_StoredMessage(subject, data, traceparent, now, ttl_s))
             for waiter in self._waiting:
                 if waiter.stream == stream and subject_matches_any(waiter.subjects, subject):
                     waiter.woken.set()
@@ -210,7 +219,9 @@ class MemoryBus:
         if self.hub.full:
             raise BusError(Reason.BUS_FULL, "the fake bus server's disk is full")
 
-    async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
+    async def publish(
+        self, subject: str, data: bytes, traceparent: str | None = None, ttl_s: int | None = None
+    ) -> None:
         """Publish a message and wait for the stream's acknowledgement. Raises BusError on failure."""
         await self._wait_until(lambda: self.hub.up and self.link.can_send and not self.hub.full)
         self._make_streams()
@@ -223,7 +234,7 @@ class MemoryBus:
             raise BusError(
                 Reason.OVERSIZED, f"The message on {subject} is too large: it has {len(data)} bytes."
             )
-        self._store(stream, subject, data, traceparent)
+        self._store(stream, subject, data, traceparent, ttl_s)
         await self._wait_until(lambda: self.link.can_receive)
 
     async def read(self, stream: str, subjects: tuple[str, ...]) -> AsyncIterator[StoredMessage]:
@@ -231,7 +242,7 @@ class MemoryBus:
         await self._wait_until(self._is_connected)
         stored_stream = self.hub.streams.get(stream)
         for message in () if stored_stream is None else tuple(stored_stream.messages):
-            if subject_matches_any(subjects, message.subject):
+            if message.is_available(subjects):
                 yield StoredMessage(message.subject, message.data, message.at)
 
     async def consumer_state(self, stream: str, durable: str) -> ConsumerState | None:
@@ -250,9 +261,11 @@ class MemoryBus:
         stored_stream = self.hub.streams.get(stream)
         return None if stored_stream is None else stored_stream.since
 
-    def _store(self, stream: _Stream, subject: str, data: bytes, traceparent: str | None) -> None:
+    def _store(
+        self, stream: _Stream, subject: str, data: bytes, traceparent: str | None, ttl_s: int | None
+    ) -> None:
         hub, faults = self.hub, self.hub.faults
-        message = stream.spec.name, subject, data, traceparent
+        message = stream.spec.name, subject, data, traceparent, ttl_s
         if hub.random.random() < faults.drop:
             return
         for _ in range(1 + (hub.random.random() < faults.duplicate)):
@@ -290,6 +303,10 @@ class MemoryBus:
         await self._wait_until(self._is_connected)
         found = self.hub.find_durable_consumer(stream, durable)
         return 0 if found is None else len(found.listeners)
+
+    async def count_by_subject(self, stream: str, pattern: str) -> Counter[str]:
+        """Return the number of stored messages on each subject that matches the pattern."""
+        return Counter([message.subject async for message in self.read(stream, (pattern,))])
 
     async def certificate_expiry(self) -> float | None:
         """Return None, since the fake bus has no TLS certificate that could expire."""
@@ -337,7 +354,7 @@ class MemoryBus:
         position = next((at for at, due in consumer.unacknowledged.items() if due <= now), None)
         while position is None and consumer.next < len(stream.messages):
             candidate, consumer.next = consumer.next, consumer.next + 1
-            if subject_matches_any(consumer.subjects, stream.messages[candidate].subject):
+            if stream.messages[candidate].is_available(consumer.subjects):
                 position = candidate
         if position is None:
             return None

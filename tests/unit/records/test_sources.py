@@ -23,6 +23,7 @@ from samples import (
     phase,
     refusal,
     request,
+    streaming,
 )
 from web_server import listening
 
@@ -31,6 +32,7 @@ from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.executions.status import fetch_phase_reports
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
+from hourglass.records.bus_answers import BusMessages
 from hourglass.records.node_logs import LogReader, read_logs
 from hourglass.records.sources import MAX_AGGREGATOR_LAG_S, Sources
 from hourglass.records.verdict import Verdict
@@ -38,7 +40,7 @@ from hourglass.records.verdict_text import VerdictText
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.execution import PhaseStatus
-from hourglass.workflow.identifiers import ChainTime
+from hourglass.workflow.identifiers import ChainTime, Tick
 from hourglass.workflow.phases import PhaseType
 from messages.subjects import (
     MAX_AGE_S,
@@ -270,3 +272,11 @@ def test_a_bus_that_fails_is_reported_and_not_waited_for_again() -> None:
 
     run_simulated(ask, 0)
     assert len(failures) == 1
+
+
+def test_silence_about_a_stream_s_tick_proves_nothing_once_its_responses_may_have_expired() -> None:
+    stream = replace(OPEN, phase=streaming(), as_of=ChainTime(STARTED_AT + 100))
+    stored = BusMessages(stream, {}, lost_until=0)
+    assert stored.for_attempt(stream).is_complete
+    assert stored.for_attempt(stream.at_tick(Tick(95), PhaseStatus.TIMED_OUT)).is_complete
+    assert not stored.for_attempt(stream.at_tick(Tick(50), PhaseStatus.TIMED_OUT)).is_complete
