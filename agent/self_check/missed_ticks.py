@@ -191,7 +191,7 @@ def describe_missed_ticks(streams: Sequence[AgentStream]) -> list[HourglassError
         warning = HourglassError(Reason.MISSING_TICKS, detail)
         if reason is not Reason.TICK_MISSED:
             warning = HourglassError(Reason.MISSING_TICKS, f"{detail} {reason.summary}")
-            warning.advice = f"{reason.advice} The agent's log has the details."
+            warning.advice = reason.advice
         warnings.append(warning)
     return warnings
 

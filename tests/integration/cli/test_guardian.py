@@ -97,7 +97,9 @@ async def test_the_guardian_stops_both_chains_and_only_the_owner_resumes(guarded
     await guarded.pass_the_delay()
     assert await guarded.as_owner("resume") == ["running"] * 2
     assert await guarded.as_owner("replace", NEWCOMER) == ["done"] * 2
-    assert states(await guarded.as_guardian("stop", code=1)) == ["failed"] * 2
+    refused = await guarded.as_guardian("stop", code=1)
+    assert states(refused) == ["failed"] * 2
+    assert all(row["remedy"].startswith("Only the guardian or the owner may") for row in refused)
     shown = await user.ask("guardian", "status")
     assert [(row["state"], row["guardian"]) for row in shown] == [("running", NEWCOMER)] * 2
 
