@@ -21,6 +21,8 @@ NODE_FILES = 1_024
 """The open files that the node needs for everything else."""
 SEND_BUFFER_BYTES = 64 * 1024
 """The kernel's buffer for each connection. By default, it grows to megabytes for a reader that has stalled."""
+ACCEPT_PAUSE_S = 0.002
+"""The pause after each new connection, so that a burst of connections waits in the kernel and delays no tick."""
 PREFLIGHT = {
     "Access-Control-Allow-Methods": "GET",
     "Access-Control-Allow-Headers": "Last-Event-ID, Cache-Control",
@@ -65,7 +67,14 @@ async def serve_public_streams(
         application.add_routes([web.get(path, handler, allow_head=False), web.options(path, preflight)])
     application.router.add_route("*", "/{other:.*}", not_found)
     application.on_response_prepare.append(_prepare_response)
-    listener = Listener("public_streams", config, max_connections, routes.subscribers, linger_s=0)
+    listener = Listener(
+        "public_streams",
+        config,
+        max_connections,
+        routes.subscribers,
+        linger_s=0,
+        accept_pause_s=ACCEPT_PAUSE_S,
+    )
     async with serve_application(application, listener) as port:
         try:
             yield port

@@ -12,7 +12,7 @@ import json
 import logging
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial, wraps
 from io import BytesIO
@@ -40,6 +40,9 @@ other half.
 """
 MAX_REQUEST_BYTES = 16 * 1024
 """Maximum request body size. Requests are small, and every open connection can make the node buffer this much."""
+
+PACED_BACKLOG = 4_096
+"""The number of connections that may wait in the kernel for a paced listener. Linux caps it at `somaxconn`."""
 
 SHUTDOWN_TIMEOUT_S = 1.0
 """How long a stopping node waits for open requests. Otherwise a slow client could delay shutdown by a minute."""
@@ -127,6 +130,8 @@ class Listener:
     """The connections that are never closed to make room. They must be fewer than `max_connections`."""
     linger_s: float = 10.0
     """The time for which an unread request body is discarded after the response, before the connection is closed."""
+    accept_pause_s: float = 0.0
+    """The pause after each accepted connection. With 0, the event loop accepts all waiting connections at once."""
 
 
 @asynccontextmanager
@@ -142,19 +147,36 @@ async def serve_application(application: web.Application, listener: Listener) ->
         lingering_time=listener.linger_s,
     )
     await runner.setup()
-    try:
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(runner.cleanup)
         loop, host, port = asyncio.get_running_loop(), listener.address.host, listener.address.port
+        protocol, pause_s = partial(_accept_connection, runner, listener), listener.accept_pause_s
         try:
-            listening = await loop.create_server(partial(_accept_connection, runner, listener), host, port)
+            listening = await loop.create_server(protocol, host, port, start_serving=not pause_s)
+            stack.callback(listening.close)
+            for bound in listening.sockets if pause_s else ():
+                paced = stack.enter_context(bound.dup())
+                paced.setblocking(False)
+                paced.listen(PACED_BACKLOG)
+                accepting = asyncio.create_task(_accept_paced(paced, protocol, pause_s), name="accept")
+                stack.push_async_callback(asyncio.wait, [accepting])
+                stack.callback(accepting.cancel)
         except OSError as error:
             detail = f"`{listener.setting}`: can't listen on {host}:{port}: {error.strerror}."
             raise ConfigError(Reason.INVALID_CONFIG, detail) from error
-        try:
-            yield listening.sockets[0].getsockname()[1]
-        finally:
-            listening.close()
-    finally:
-        await runner.cleanup()
+        yield listening.sockets[0].getsockname()[1]
+
+
+async def _accept_paced(
+    listening: socket.socket, protocol: Callable[[], asyncio.BaseProtocol], pause_s: float
+) -> None:
+    loop = asyncio.get_running_loop()
+    while True:
+        # The client may have left already, or the process may be out of files for a moment.
+        with suppress(OSError):
+            connection, _ = await loop.sock_accept(listening)
+            await loop.connect_accepted_socket(protocol, connection)
+        await asyncio.sleep(pause_s)
 
 
 @web.middleware

@@ -4,6 +4,7 @@ import asyncio
 import gzip
 import json
 import resource
+import socket
 import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -24,6 +25,7 @@ from aggregator.streams import ProvenStreamValue, StreamKey, Streams
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
+from hourglass.monitoring import status_server
 from hourglass.workflow.keyed.tree import KeyedTree
 from hourglass.workflow.streams import StreamFormat, StreamValue
 
@@ -225,6 +227,37 @@ async def test_readers_leave_other_tasks_every_iteration_and_half_of_the_time() 
         await asyncio.sleep(0)
     assert "rr" not in "".join(order)
     assert time.monotonic() - started >= 2 * 19 * 0.005
+
+
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+def test_a_burst_of_connections_is_accepted_one_at_a_time(loop: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    count, iteration, accept = 100, 0, status_server._accept_connection
+    accepted: list[tuple[int, float]] = []
+
+    def record(*given: Any) -> asyncio.BaseProtocol:
+        accepted.append((iteration, time.monotonic()))
+        return accept(*given)
+
+    async def burst() -> None:
+        nonlocal iteration
+        async with serving() as served, asyncio.timeout(30):
+            # The event loop does not run here, so all connections wait at once.
+            for _ in range(count):
+                served.stack.enter_context(socket.create_connection(("127.0.0.1", served.port), 5))
+            while len(accepted) < count:
+                iteration += 1
+                await asyncio.sleep(0)
+            assert (await served.get(f"{NAMED}/latest")).status == 404
+        with pytest.raises(ConnectionRefusedError):
+            await asyncio.open_connection("127.0.0.1", served.port)
+
+    monkeypatch.setattr(status_server, "_accept_connection", record)
+    with asyncio.Runner(loop_factory=pytest.importorskip(loop).new_event_loop) as runner:
+        runner.run(burst())
+    iterations, times = zip(*accepted[:count], strict=True)
+    assert len(set(iterations)) == count
+    # uvloop's clock counts whole milliseconds, so its first pause can be shorter.
+    assert times[-1] - times[0] >= (count - 2) / 500
 
 
 async def test_too_few_open_files_are_refused_at_the_start(monkeypatch: pytest.MonkeyPatch) -> None:
