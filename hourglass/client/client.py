@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 import structlog
 
-from hourglass.certificate.digests import definition_hash
+from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
@@ -333,6 +333,7 @@ class Client:
         creator: str | None = None,
         keys: Sequence[str] | None = None,
         chain: int | None = None,
+        version: int | None = None,
     ) -> AsyncGenerator[Streamed[dict[str, int]], None]: ...
 
     @overload
@@ -344,6 +345,7 @@ class Client:
         payload: bytes | Struct = b"",
         creator: str | None = None,
         chain: int | None = None,
+        version: int | None = None,
     ) -> AsyncGenerator[Streamed[T], None]: ...
 
     async def stream(
@@ -355,15 +357,17 @@ class Client:
         creator: str | None = None,
         keys: Sequence[str] | None = None,
         chain: int | None = None,
+        version: int | None = None,
     ) -> AsyncGenerator[Streamed[Any], None]:
         """Yield the values of a stream (a phase with `keep="latest"`) as aggregators publish them.
 
         Aggregators are not trusted: the client verifies that a stake quorum signed each value. One honest, reachable
         aggregator is enough. A slow consumer skips to the latest value. When the creator registers a new version with a
-        stream of the same name, the iterator switches to it as soon as it has values.
+        stream of the same name, the iterator switches to it as soon as it has values. The client reads no trust policy, so
+        pass `version` to stay on a version that you have reviewed.
 
         Args:
-            workflow: The workflow. Its definition must match the latest registered version.
+            workflow: The workflow. Its definition must match `version`, or else the latest registered version.
             phase: The stream's phase.
             payload: The payload with which the stream's executions are started.
             creator: The address that registered the workflow. Defaults to the client's account.
@@ -372,13 +376,14 @@ class Client:
             chain: The ID of the chain on which you submit the proofs. Of overlapping executions, aggregators then serve
                 the one whose operator table that chain accepts. The client does not verify this choice. An aggregator
                 that does not follow the chain serves nothing, and the client logs a warning.
+            version: The only workflow version to read. By default, the client follows the creator's upgrades.
 
         Yields:
             Each verified value with its timestamp and proof.
 
         Raises:
             ConfigError: The client has no `aggregators`, the phase is not a stream, the payload exceeds 4,000 bytes,
-                `keys` or `chain` is invalid, or the workflow does not match the latest registered version.
+                `keys`, `chain` or `version` is invalid, or the workflow does not match the registered version.
             ValueError: A value does not have the phase's type, for example because a later version changed the type.
 
         Example:
@@ -387,11 +392,11 @@ class Client:
                 print(update.time, update.value)
             ```
         """
-        registered = await self._require_registered(workflow, creator)
+        registered = await self._require_registered(workflow, creator, version)
         index = resolve_phase_index(workflow, phase)
-        chosen = chosen_keys(registered.definition.phases[index], keys)
+        chosen, follow = chosen_keys(registered.definition.phases[index], keys), version is None
         proofs = verified_proofs(
-            self._connection, registered, index, payload_bytes(payload), True, keys=chosen, chain=chain
+            self._connection, registered, index, payload_bytes(payload), follow, keys=chosen, chain=chain
         )
         async with aclosing(proofs) as proven:
             async for proof in proven:
@@ -454,14 +459,26 @@ class Client:
             raise ConfigError(Reason.INVALID_CONFIG, NOT_CONNECTED_MESSAGE)
         return self._opened
 
-    async def _require_registered(self, workflow: Workflow, creator: str | None) -> RegisteredWorkflow:
+    async def _require_registered(
+        self, workflow: Workflow, creator: str | None, version: int | None = None
+    ) -> RegisteredWorkflow:
         creator_address = (
             Address.parse(creator) if creator else self._connection.required_sender.account.address
         )
-        registered = await self._connection.chain.latest_workflow(creator_address, workflow.name)
+        chain = self._connection.chain
+        registered = await chain.latest_workflow(creator_address, workflow.name)
         if registered is None:
             detail = f"{creator_address} has registered no workflow {workflow.name!r}."
             raise ConfigError(Reason.UNKNOWN_NAME, detail)
+        if version is not None:
+            latest, identity = registered.version, (chain.chain_id, chain.state_machine, creator_address)
+            exists = type(version) is int and 1 <= version <= latest
+            registered = (
+                await chain.workflow(workflow_id(*identity, workflow.name, version)) if exists else None
+            )
+            if registered is None:
+                detail = f"{workflow.name!r} has no version {version!r}: choose one from 1 to {latest}."
+                raise ConfigError(Reason.UNKNOWN_NAME, detail)
         if definition_hash(with_release(registered.definition, None)) != definition_hash(workflow.compile()):
             detail = (
                 f"Version {registered.version} of {workflow.name!r} has a different definition: register the "

@@ -34,7 +34,7 @@ from hourglass.workflow.streams import MAX_STREAM_PAYLOAD_BYTES, StreamFormat
 from hourglass.workflow.value_codecs import ValueType
 
 if TYPE_CHECKING:
-    from aiohttp import ClientSession
+    from aiohttp import ClientResponse, ClientSession
 
 T = TypeVar("T")
 RECONNECT_DELAY_S = 1.0
@@ -45,7 +45,7 @@ MAX_LINE_BYTES = 512 * 1024
 """The maximum length of a line in an aggregator's event stream."""
 MIN_LINE_PAUSE_S = 0.001
 """The pause after each line from an aggregator. A line that took longer to parse is followed by a pause as long."""
-MAX_EXPLANATION_BYTES = 200
+MAX_EXPLANATION_BYTES = 400
 """The length of an aggregator's error text that is read and logged."""
 SSE_DATA_PREFIX = b"data:"
 """The prefix of a data line in a server-sent event."""
@@ -379,15 +379,15 @@ class _Readers:
 
         while True:
             try:
-                async with self.session.get(url, params=query) as response:
+                # A redirect would let the aggregator send this process's requests to any address.
+                async with self.session.get(url, params=query, allow_redirects=False) as response:
                     if response.status != HTTPStatus.OK:
-                        body = await response.content.read(MAX_EXPLANATION_BYTES)
-                        raise ValueError(body.decode(errors="replace"))
-                    has_explained = False
+                        raise ValueError(await _explain_status(response))
+                    explained_at = None
                     async for line in response.content:
                         began, parsing_s = time.thread_time(), 0.0
-                        if line.startswith(SSE_NO_VALUE_PREFIX) and not has_explained:
-                            has_explained = True
+                        if line.startswith(SSE_NO_VALUE_PREFIX) and explained_at != latest.time:
+                            explained_at = latest.time
                             warn(_explain_no_value(line, self.payload))
                         elif line.startswith(SSE_DATA_PREFIX):
                             proof = _parse_proof(line[len(SSE_DATA_PREFIX) :], self.keys)
@@ -396,6 +396,7 @@ class _Readers:
                                 await checks.check(proof)
                                 proof = await self._wait_for_missing_keys(proof)
                                 await latest.add(registered.version, proof, interval_s)
+                                last_error = ""
                         # Buffered lines arrive without a pause, so a flood would keep other aggregators waiting.
                         await asyncio.sleep(max(parsing_s, MIN_LINE_PAUSE_S))
             except Exception as error:  # The response is untrusted, and its parsers raise many types.
@@ -419,8 +420,19 @@ class _Readers:
             del self._held[task]
 
 
+async def _explain_status(response: "ClientResponse") -> str:
+    if HTTPStatus.MULTIPLE_CHOICES <= response.status < HTTPStatus.BAD_REQUEST:
+        return (
+            "The aggregator answered with a redirect, which is refused. List its final URL in `aggregators`."
+        )
+    body = await response.content.read(MAX_EXPLANATION_BYTES)
+    return f"The aggregator answered {response.status}: {body.decode(errors='replace')}"
+
+
 def _explain_no_value(comment: bytes, payload: bytes) -> str:
     cause = comment.removeprefix(SSE_NO_VALUE_PREFIX)[:MAX_EXPLANATION_BYTES].decode(errors="replace").strip()
+    if "payload" not in cause:
+        return cause
     chosen = f"0x{payload[:32].hex()}{'…' if len(payload) > 32 else ''}" if payload else "empty"
     return f"{cause} The payload is {chosen}. It must equal the execution's: set --input, or `payload` in Python."
 

@@ -7,6 +7,7 @@ import shutil
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import groupby, pairwise
 from pathlib import Path
 from typing import Any
@@ -140,10 +141,17 @@ async def test_upgrade_and_rollback_keep_the_stream_and_each_execution_s_code(
         await client.execute(author.ticker)
         reader = asyncio.create_task(author.read_stream())
         await author.until_streaming(1)
+        read_version = partial(client.stream, author.ticker, author.ticker.phases[0])
+        pinned = read_version(version=1)
+        await anext(pinned)
 
         author.write(2)
         second = await author.ask("release", "publish")
         await author.until_streaming(2)
+        async with aclosing(pinned), aclosing(read_version(version=1)) as late:
+            assert [(await anext(reader)).value for reader in (pinned, late)] == [1, 1]
+        with pytest.raises(ConfigError, match="no version 3: choose one from 1 to 2"):
+            await anext(read_version(version=3))
         on_second = await client.execute(author.escrow)
         with pytest.raises(ConfigError, match="does not run release"):
             await client.execute(author.escrow, release=first["digest"])

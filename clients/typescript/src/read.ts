@@ -42,6 +42,7 @@ const MISSING_KEY_GRACE_MS = 250;
 const SLICE_MS = 5;
 /** Work includes waiting for the chain, which must not make an honest aggregator's values late. */
 const MAX_PAUSE_MS = 100;
+const MAX_EXPLANATION_LENGTH = 400;
 const WAITING = ": waiting: ";
 
 /**
@@ -76,9 +77,7 @@ export function subscribe(options: SubscribeOptions): () => void {
       await verifier.verify(proof, maxAge);
     } catch (error) {
       // By name, aggregators serve only the newest running version, even if a trusted one still runs.
-      if (isByName && error instanceof StreamError && error.code === "untrusted") {
-        fallBack(aggregator, Math.min(lastVersion || Infinity, received.version - 1));
-      }
+      if (isByName && isUntrusted(error)) fallBack(aggregator, Math.min(lastVersion || Infinity, received.version - 1));
       throw error;
     }
     if (isByName) fallBack(aggregator, 0);
@@ -97,17 +96,19 @@ export function subscribe(options: SubscribeOptions): () => void {
       try {
         const url = streamUrl(aggregator, "events", asked);
         if (lastTime && !wasRejected) url.searchParams.set("after", String(lastTime));
-        let hasExplained = false;
+        let explainedAt: number | undefined;
         for await (const line of readLines(url, signal)) {
-          if (line.startsWith(WAITING) && !hasExplained) {
-            hasExplained = true;
-            report(new StreamError("unavailable", line.slice(WAITING.length, 200)));
+          if (line.startsWith(WAITING) && explainedAt === undefined) {
+            explainedAt = lastTime;
+            report(new StreamError("unavailable", line.slice(WAITING.length, MAX_EXPLANATION_LENGTH)));
           }
           if (!line.startsWith("data:")) continue;
           wasRejected = true;
           await receive(line.slice("data:".length), aggregator, asked);
           wasRejected = false;
           delay = RECONNECT_MS;
+          // Only a new value allows another explanation, so that an aggregator cannot flood `onError`.
+          if (explainedAt !== lastTime) explainedAt = undefined;
         }
         throw new StreamError("unavailable", "The aggregator closed the connection.");
       } catch (error) {
@@ -115,7 +116,7 @@ export function subscribe(options: SubscribeOptions): () => void {
         report(error);
       }
       // The random part keeps all readers of a restarted aggregator from returning at once.
-      await sleep(delay * (0.5 + Math.random() / 2));
+      await sleep(delay * (0.5 + Math.random() / 2), signal);
     }
   }
 
@@ -129,34 +130,48 @@ export function subscribe(options: SubscribeOptions): () => void {
 /**
  * Returns the first verified answer of any aggregator: a current value, or the value for the past second `time`.
  *
- * That is the first tick from `time` on, so give the stream's `interval` in seconds if it is not 1. Rejects with an
- * AggregateError of each aggregator's failure.
+ * That is the first tick from `time` on, so give the stream's `interval` in seconds if it is not 1. If the policy
+ * rejects the newest version, it reads the preceding one. Rejects with an AggregateError of each aggregator's failure.
  */
 export async function fetchValue(options: ReadOptions & { time?: number; interval?: number }): Promise<StreamValue> {
   checkOptions(options);
   const { verifier, time, interval = 1, maxAge = DEFAULT_MAX_AGE_S } = options;
   const stop = new AbortController();
-  const timer = setTimeout(() => stop.abort(), FETCH_TIMEOUT_MS);
+  const timer = setTimeout(() => stop.abort(silence(FETCH_TIMEOUT_MS)), FETCH_TIMEOUT_MS);
   const waitForMissingKeys = missingKeyWait(options, () => true);
 
-  async function ask(aggregator: string): Promise<StreamValue> {
-    const url = streamUrl(aggregator, time === undefined ? "latest" : `at/${time}`, options);
+  async function ask(aggregator: string, asked: ReadOptions): Promise<StreamValue> {
+    const url = streamUrl(aggregator, time === undefined ? "latest" : `at/${time}`, asked);
     for await (const line of readLines(url, stop.signal)) {
-      const { proof, value } = parseAnswer(line, options);
+      const { proof, value } = parseAnswer(line, asked);
       const isAsked = time === undefined || (value.time >= time && value.time < time + interval);
       ensure(isAsked, "bad_time", `${aggregator} answered with the value of ${value.time}, not ${time}.`);
-      await verifier.verify(proof, time === undefined ? maxAge : Infinity);
+      try {
+        await verifier.verify(proof, time === undefined ? maxAge : Infinity);
+      } catch (error) {
+        if (asked.version !== undefined || value.version <= 1 || !isUntrusted(error)) throw error;
+        // If the preceding version fails too, the policy's rejection is the cause to report.
+        return await ask(aggregator, { ...asked, version: value.version - 1 }).catch(() => Promise.reject(error));
+      }
       return await waitForMissingKeys(value);
     }
     throw new StreamError("unavailable", `${aggregator} sent an empty response.`);
   }
 
   try {
-    return await Promise.any(options.aggregators.map(ask));
+    return await Promise.any(options.aggregators.map((aggregator) => ask(aggregator, options)));
+  } catch (failure) {
+    const { errors } = failure as AggregateError;
+    const causes = errors.map((error, index) => `\n${options.aggregators[index]}: ${error?.message}`);
+    throw new AggregateError(errors, `No aggregator served a valid value.${causes.join("")}`);
   } finally {
     clearTimeout(timer);
     stop.abort();
   }
+}
+
+function isUntrusted(error: unknown): boolean {
+  return error instanceof StreamError && error.code === "untrusted";
 }
 
 function parseAnswer(json: string, { verifier, keys, version }: ReadOptions): ReturnType<typeof parseValue> {
@@ -193,12 +208,16 @@ function streamUrl(aggregator: string, route: string, { verifier, keys, phase, c
 }
 
 async function* readLines(url: URL, signal: AbortSignal): AsyncGenerator<string> {
+  signal.throwIfAborted();
   const request = new AbortController();
-  const abort = () => request.abort();
+  const abort = () => request.abort(signal.reason ?? silence(SILENCE_MS));
   let timer = setTimeout(abort, SILENCE_MS);
   signal.addEventListener("abort", abort);
   try {
-    const response = await fetch(url, { signal: request.signal, credentials: "omit" });
+    const response = await fetch(url, { signal: request.signal, credentials: "omit", redirect: "manual" });
+    // A redirect would let the aggregator send a server's requests to any address. Browsers hide its status.
+    const isRedirect = response.type === "opaqueredirect" || (response.status >= 300 && response.status < 400);
+    ensure(!isRedirect, "unavailable", `${url.origin} answered with a redirect, which is refused. List its final URL.`);
     ensure(response.body, "unavailable", `${url.origin} answered ${response.status} without a body.`);
     const [reader, decoder] = [response.body.getReader(), new TextDecoder()];
     const pause = throttle();
@@ -221,12 +240,30 @@ async function* readLines(url: URL, signal: AbortSignal): AsyncGenerator<string>
       }
       await pause(began);
     }
-    ensure(response.ok, "unavailable", `${url.origin} answered ${response.status}: ${rest.slice(0, 300)}`);
+    if (!response.ok)
+      throw new StreamError("unavailable", `${url.origin} answered ${response.status}: ${explain(rest)}`);
     if (rest) yield rest;
+  } catch (cause) {
+    if (cause instanceof StreamError) throw cause;
+    throw new StreamError("unavailable", `The connection to ${url.origin} failed.`, { cause });
   } finally {
     clearTimeout(timer);
     signal.removeEventListener("abort", abort);
     abort();
+  }
+}
+
+function silence(milliseconds: number): StreamError {
+  return new StreamError("unavailable", `The aggregator did not answer within ${milliseconds / 1000} s.`);
+}
+
+/** Returns the text of an error response, which is either JSON with the field `error` or plain text. */
+function explain(body: string): string {
+  const text = body.slice(0, MAX_EXPLANATION_LENGTH);
+  try {
+    return JSON.parse(text).error ?? text;
+  } catch {
+    return text;
   }
 }
 
@@ -260,6 +297,15 @@ function missingKeyWait(
   };
 }
 
-function sleep(milliseconds: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, milliseconds));
+/** Ends early on `signal`, because a pending timer would keep Node.js from exiting. */
+function sleep(milliseconds: number, signal?: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const timer = setTimeout(wake, milliseconds);
+    signal?.addEventListener("abort", wake);
+    function wake() {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", wake);
+      resolve();
+    }
+  });
 }

@@ -150,12 +150,40 @@ test("a subscription names its chain, and asks for no replay after a rejected va
   assert.deepEqual(queries, ["chain=8453", `chain=8453&after=${good.time}`, "chain=8453"]);
 });
 
-test("a flood of explanations is reported once", async (context) => {
-  const url = await aggregator(context, (_, response) => response.write(": waiting: x\n".repeat(100_000)));
-  let errors = 0;
-  context.after(subscribe({ aggregators: [url], verifier: verifierWith(), onValue() {}, onError: () => errors++ }));
-  for (let wait = 0; wait < 300 && !errors; wait++) await new Promise((resolve) => setTimeout(resolve, 100));
-  assert.equal(errors, 1);
+test("a flood of explanations is reported once, and again after a new value", async (context) => {
+  const url = await aggregator(context, (_, response) => {
+    response.write(": waiting: no value\n".repeat(1_000));
+    response.end(`data: ${json(good.proof)}\n: waiting: no table\n`.repeat(3));
+  });
+  const errors: string[] = [];
+  await new Promise((resolve) => {
+    const onError = (error: unknown) => errors.push((error as Error).message) === 3 && resolve(0);
+    context.after(
+      subscribe({ aggregators: [url], verifier: verifierWith(), keys: ["ETH/USD"], onValue() {}, onError }),
+    );
+  });
+  assert.deepEqual(errors, ["no value", "no table", "The aggregator closed the connection."]);
+});
+
+test("redirects are refused, failures are explained, and another aggregator is read", async (context) => {
+  let followed = 0;
+  const target = await aggregator(context, (_, response) => response.end(String(++followed)));
+  const redirecting = await aggregator(context, (_, response) => response.writeHead(307, { location: target }).end());
+  const refusing = await aggregator(context, (_, response) => response.writeHead(503).end('{"error": "No table."}'));
+  const dropping = await aggregator(context, (request) => request.socket.destroy());
+  const honest = await aggregator(context, (request, response) => {
+    response.end(`${request.url?.includes("/events") ? "data: " : ""}${json(good.proof)}\n`);
+  });
+  const options = { aggregators: [redirecting, refusing, dropping], verifier: verifierWith(), keys: ["ETH/USD"] };
+  await assert.rejects(fetchValue(options), /with a redirect.*\n.*503: No table\.\n.*connection to .* failed/);
+  options.aggregators = [redirecting, honest];
+  assert.equal((await fetchValue(options)).time, good.time);
+  const error = await new Promise((resolve) => {
+    const onError = (error: unknown, url: string) => url === redirecting && resolve(error);
+    context.after(subscribe({ ...options, onValue() {}, onError }));
+  });
+  assert.match(String(error), /with a redirect/);
+  assert.equal(followed, 0);
 });
 
 test("a certificate whose non-signers share one long path is refused", () => {
@@ -225,7 +253,10 @@ test("a subscription reads the trusted version until the policy admits the newes
   for (let wait = 0; wait < 300 && !seen; wait++) await new Promise((resolve) => setTimeout(resolve, 50));
   assert.deepEqual([seen, pinned], [1, 1]);
   assert.equal((await fetchValue({ ...options, version: 1 })).version, 1);
+  assert.equal((await fetchValue(options)).version, 1);
+  await assert.rejects(fetchValue({ ...options, version: 2 }), /does not admit/);
   admitted = 2;
+  assert.equal((await fetchValue(options)).version, 2);
   for (let wait = 0; wait < 300 && (pinned || seen < 2); wait++)
     await new Promise((resolve) => setTimeout(resolve, 50));
   assert.deepEqual([seen, pinned], [2, 0]);

@@ -55,6 +55,45 @@ async def test_no_response_ends_or_starves_a_reader(kind: str) -> None:
     assert used_s < 0.25
 
 
+async def test_a_redirect_is_refused_and_another_aggregator_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    workflow, followed, warnings = Workflow("perps"), [], asyncio.Queue[str]()
+    proof = StreamProof(1, 1, samples.MACHINE, 1, 1, 0, StreamValue(1, 1, bytes(32)), b"")
+
+    @workflow.continuous(operator_set=1, threshold="67%", timeout="1h", interval="1s", keep="latest")
+    async def price(ctx: Context) -> int:
+        return 0
+
+    async def check(*_: object) -> None:
+        pass
+
+    async def record(request: web.Request) -> web.Response:
+        followed.append(request.path)
+        return web.Response()
+
+    async def redirect(_: web.Request) -> web.Response:
+        return web.Response(status=307, headers={"Location": target})
+
+    async def answer(_: web.Request) -> web.Response:
+        assert "answered with a redirect" in await warnings.get()
+        return web.Response(text=f"data: {json.dumps({'proof': proof.encode().hex()})}\n\n")
+
+    monkeypatch.setattr(streaming.StreamVerifier, "check", check)
+    monkeypatch.setattr(
+        streaming, "log", SimpleNamespace(warning=lambda _, url, error: warnings.put_nowait(error))
+    )
+    registered: Any = SimpleNamespace(definition=workflow.compile(), version=1, workflow_id=bytes(32))
+    async with (
+        listening(web.get("/{path:.*}", record)) as target,
+        listening(web.get("/{path:.*}", redirect)) as redirecting,
+        listening(web.get("/{path:.*}", answer)) as honest,
+    ):
+        sources = SimpleNamespace(token=None, aggregators=[redirecting, honest])
+        connection: Any = SimpleNamespace(chain=None, sources=sources)
+        async with aclosing(streaming.verified_proofs(connection, registered, 0, b"")) as proofs:
+            assert await asyncio.wait_for(anext(proofs), 10) == proof
+    assert not followed
+
+
 @pytest.mark.parametrize("keys", [["K0", "K1"], ["K0", "K1", "DELISTED"]])
 async def test_a_faster_aggregator_cannot_hide_keys(keys: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     workflow, tree = Workflow("perps"), KeyedTree.from_mapping({"K0": (1, 0), "K1": (2, 0)})
