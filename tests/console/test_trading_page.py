@@ -26,6 +26,23 @@ from hourglass.testing.nats_server import free_port
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(400)]
 PACKAGES = Path(__file__).parents[2] / "clients" / "typescript" / "node_modules"
+WALLET = """url => {
+  window.wallet = { chainId: "0x1", refusals: {}, sent: 0 };
+  async function request({ method, params = [] }) {
+    if (method in wallet.refusals) throw Object.assign(new Error("Refused."), { code: wallet.refusals[method] });
+    if (method === "eth_chainId") return wallet.chainId;
+    if (method.endsWith("EthereumChain")) return void (wallet.chainId = params[0].chainId);
+    if (method === "eth_requestAccounts") return [(await request({ method: "eth_accounts" })).at(-2)];
+    if (method === "eth_sendTransaction") wallet.sent++;
+    const body = JSON.stringify({ jsonrpc: "2.0", id: 1, method, params });
+    const response = await fetch(url, { method: "POST", body, headers: { "Content-Type": "application/json" } });
+    const { result, error } = await response.json();
+    if (error) throw error;
+    return result;
+  }
+  window.ethereum = { request };
+}"""
+"""Injects an EIP-1193 provider that starts on another chain, and signs with an unlocked account of the local one."""
 
 
 @pytest.fixture
@@ -48,6 +65,10 @@ def edit(path: Path, changes: dict[str, str]) -> None:
 def build(project: Path, rpc_url: str, chain_id: int, ports: tuple[int, ...]) -> None:
     urls = str([f"http://127.0.0.1:{port}" for port in ports])
     changes = {"31337": str(chain_id), "http://127.0.0.1:8545": rpc_url, '["http://127.0.0.1:9080"]': urls}
+    rebuild(project, changes)
+
+
+def rebuild(project: Path, changes: dict[str, str]) -> None:
     edit(project / "web" / "config.ts", changes)
     check = "--noEmit --strict --skipLibCheck --module nodenext --target es2022 --resolveJsonModule main.ts"
     for command in ([PACKAGES / ".bin" / "tsc", *check.split()], ["npm", "run", "build"]):
@@ -80,6 +101,26 @@ async def trade(page: Page, button: str, outcome: str) -> None:
     await expect(page.locator("#trades li").first).to_contain_text(re.compile(outcome))
 
 
+async def trade_with_wallet(page: Page, rpc_url: str) -> None:
+    await trade(page, "Buy 1 BTC/USD", "This browser has no wallet")
+    await page.evaluate(WALLET, rpc_url)
+    switch, add, rejected, unknown_chain = "wallet_switchEthereumChain", "wallet_addEthereumChain", 4001, 4902
+    for refusals, outcome, sent in (
+        ({"eth_requestAccounts": rejected}, "failed: User rejected", 0),
+        ({switch: rejected}, "failed: Switch your wallet to Local network. User rejected", 0),
+        ({switch: unknown_chain, add: rejected}, "failed: User rejected", 0),
+        ({switch: unknown_chain}, "Bought 1 BTC/USD", 1),
+        ({"eth_sendTransaction": rejected}, "failed: User rejected", 0),
+        ({}, "Bought 1 BTC/USD", 1),
+    ):
+        await page.evaluate(
+            "refusals => Object.assign(wallet, {refusals, chainId: '0x1', sent: 0})", refusals
+        )
+        await trade(page, "Buy 1 BTC/USD", outcome)
+        assert await page.evaluate("wallet.sent") == sent
+    await expect(page.locator("tbody td:nth-child(4)")).to_have_text(["2", "", ""])
+
+
 @pytest.mark.parametrize("is_remote_ecdsa", [False, pytest.param(True, marks=pytest.mark.soak)])
 async def test_page_trades_on_verified_prices(browser: Browser, project: Path, is_remote_ecdsa: bool) -> None:
     port = await free_port()
@@ -100,6 +141,9 @@ async def test_page_trades_on_verified_prices(browser: Browser, project: Path, i
             if path := os.environ.get("SCREENSHOT"):
                 await expect(page.locator("tbody td:nth-child(2)")).to_contain_text(["$", "$", "$"])
                 await page.screenshot(path=path)
+        await asyncio.to_thread(rebuild, project, {"boolean = true": "boolean = false"})
+        async with opened(browser, project) as page:
+            await trade_with_wallet(page, chain.rpc_url)
 
 
 @pytest.mark.soak

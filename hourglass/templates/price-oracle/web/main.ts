@@ -12,6 +12,7 @@ import {
   http,
   parseAbi,
   parseEventLogs,
+  SwitchChainError,
 } from "viem";
 import addresses from "../addresses.json" with { type: "json" };
 import { aggregators, chain, isLocal, markets, workflow } from "./config.js";
@@ -50,29 +51,32 @@ async function start(): Promise<void> {
   // The page trusts the same operators and policy as the feed, and reads both from the chain.
   const verifier = createVerifier(client, await readFeedSource(client, { feed, workflow }));
   let staleTimer: ReturnType<typeof setTimeout> | undefined;
+  const failures = new Map<string, string>();
+  const explain = () => [...failures].map(([url, cause]) => `No prices from ${url}: ${cause}`).join(" ");
   subscribe({
     aggregators,
     verifier,
     keys: markets,
     onValue(value) {
+      failures.clear();
       showPrices(value);
       setStatus(`Signed by a quorum for ${new Date(value.time * 1000).toLocaleTimeString()}, and verified here.`);
       clearTimeout(staleTimer);
       staleTimer = setTimeout(() => {
         showPrices(undefined);
-        setStatus("The prices have stopped. Reconnecting…");
+        setStatus(`The prices have stopped. ${explain() || "Reconnecting…"}`);
       }, STALE_MS);
     },
     onError(error, aggregator) {
-      if (!latest) setStatus(`No prices from ${aggregator}: ${describe(error)}`);
+      failures.set(aggregator, describe(error));
+      if (!latest) setStatus(explain());
     },
   });
 }
 
 async function trade(market: string, size: bigint): Promise<void> {
-  const wallet = createWalletClient({ chain, transport: isLocal ? http() : custom(injectedWallet()) });
-  // Locally, the first account is the workflow's creator.
-  const account = isLocal ? (await wallet.getAddresses()).at(-1) : (await wallet.requestAddresses())[0];
+  const { wallet, account } = await connect();
+  // The price is read after the wallet's prompts, so that its proof is recent.
   const price = latest?.values.get(market)?.value;
   if (!account || !latest || price === undefined) throw new Error("There is no account, or no current price.");
   const limit = price + (price * (size > 0n ? SLIPPAGE_BPS : -SLIPPAGE_BPS)) / 10_000n;
@@ -80,17 +84,32 @@ async function trade(market: string, size: bigint): Promise<void> {
   const hash = await wallet.writeContract({ ...contract, functionName: "trade", args, account });
   const receipt = await client.waitForTransactionReceipt({ hash });
   const [traded] = parseEventLogs({ abi: marketAbi, logs: receipt.logs });
-  if (!traded) throw new Error(`Transaction ${hash} reverted.`);
+  if (!traded) throw new Error(`Transaction ${hash} reverted. Its price may have moved or expired: try again.`);
   const verb = size > 0n ? "Bought" : "Sold";
   log(`${verb} 1 ${market} at ${dollars(traded.args.price)} in block ${receipt.blockNumber}, with its proof.`);
   const [held] = await client.readContract({ ...contract, functionName: "positions", args: [account, keyId(market)] });
   rows.get(market)?.position.replaceChildren(String(held));
 }
 
-function injectedWallet(): EIP1193Provider {
+/** Returns the trader's account, and a wallet that is on the market's chain. */
+async function connect() {
+  if (isLocal) {
+    const wallet = createWalletClient({ chain, transport: http() });
+    // The first account is the workflow's creator.
+    return { wallet, account: (await wallet.getAddresses()).at(-1) };
+  }
   const { ethereum } = window as { ethereum?: EIP1193Provider };
   if (!ethereum) throw new Error("This browser has no wallet.");
-  return ethereum;
+  const wallet = createWalletClient({ chain, transport: custom(ethereum) });
+  const [account] = await wallet.requestAddresses();
+  if ((await wallet.getChainId()) !== chain.id) {
+    await wallet.switchChain(chain).catch((error) => {
+      const isUnknownChain = error.code === SwitchChainError.code;
+      if (isUnknownChain) return wallet.addChain({ chain });
+      throw new Error(`Switch your wallet to ${chain.name}. ${describe(error)}`);
+    });
+  }
+  return { wallet, account };
 }
 
 function addRow(market: string) {
