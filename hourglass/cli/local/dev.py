@@ -65,8 +65,12 @@ def dev(
         int | None, typer.Option(help="The port of the message bus (NATS). Default: a free port.")
     ] = None,
     streams_port: Annotated[
-        int | None,
-        typer.Option(min=1, help="A port on which web pages can read the streams. Default: no such port."),
+        list[int] | None,
+        typer.Option(
+            min=1,
+            help="A port on which web pages can read the streams. Repeat it to run an aggregator for each port. "
+            "Default: no such port.",
+        ),
     ] = None,
     block_time: Annotated[
         float | None,
@@ -165,10 +169,11 @@ def dev(
     your releases without a delay, so you can try `hourglass release publish`.
     """
     require_no_running_network()
+    streams_ports = tuple(dict.fromkeys(streams_port or ()))
     for option, port in (
         ("--chain-port", chain_port),
         ("--bus-port", bus_port),
-        ("--streams-port", streams_port),
+        *(("--streams-port", port) for port in streams_ports),
     ):
         _require_free_port(option, port)
     preload()
@@ -207,7 +212,8 @@ def dev(
             resolved_plan,
             chain_port=chain_port,
             bus_port=bus_port,
-            streams_ports=() if streams_port is None else (streams_port,),
+            streams_ports=streams_ports,
+            aggregators=max(1, len(streams_ports)),
             block_s=block_time,
             chains=chains,
             fees=fees,
@@ -242,7 +248,13 @@ async def _run_dev_network(
                     group.create_task(changes.watch())
                     if project is not None:
                         group.create_task(project.watch_contracts(network))
-                        group.create_task(project.try_run_story_script(network))
+                        # The story waits for the project's workflows, and times out if none of them is served.
+                        if _files(served) & _files(project.specs):
+                            group.create_task(project.try_run_story_script(network))
+
+
+def _files(specs: Iterable[str]) -> set[str]:
+    return {spec.partition(":")[0] for spec in specs}
 
 
 async def _create_schedules(

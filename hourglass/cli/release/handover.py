@@ -122,7 +122,7 @@ class StreamMover:
                 await self._cancel(old)
                 outcomes.append(Handover(old.execution_id, "replaced", replacements[old.payload]))
             else:
-                detail = f"its replacement had no certified value within {timeout_s:g} s"
+                detail = f"no aggregator in the network file served a value of its replacement within {timeout_s:g} s"
                 outcomes.append(Handover(old.execution_id, "waiting", replacements[old.payload], detail))
         return outcomes
 
