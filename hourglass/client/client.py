@@ -363,8 +363,8 @@ class Client:
 
         Aggregators are not trusted: the client verifies that a stake quorum signed each value. One honest, reachable
         aggregator is enough. A slow consumer skips to the latest value. When the creator registers a new version with a
-        stream of the same name, the iterator switches to it as soon as it has values. The client reads no trust policy, so
-        pass `version` to stay on a version that you have reviewed.
+        stream of the same name, the iterator switches to it as soon as it has values. The client reads no trust
+        policy, so pass `version` to stay on a version that you have reviewed.
 
         Args:
             workflow: The workflow. Its definition must match `version`, or else the latest registered version.
