@@ -127,6 +127,8 @@ async def _deploy(chain: DevelopmentChain, path: str) -> Address:
 async def _relay(chain: DevelopmentChain, to: Address, data: bytes) -> dict[str, Any]:
     # `eth_accounts` also lists the unfunded accounts that earlier tests impersonated on a shared chain.
     sender = str(chain.accounts[-1].address)
+    # Anvil lacks the key of the account that `DevelopmentChain.connect` creates.
+    await chain.request("anvil_impersonateAccount", sender)
     call = {"from": sender, "to": str(to), "data": "0x" + data.hex(), "gas": hex(GAS_CAP)}
     await chain.request("eth_call", call, "latest")
     tx_hash = await chain.request("eth_sendTransaction", call)
