@@ -24,6 +24,7 @@ from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.sources.phases import PhaseSource
 from aggregator.status_types import AggregatorStatus, AttemptStatus, StreamStatus
 from aggregator.stream_report import OTHER, stream_metrics, stream_statuses, stream_warnings
+from aggregator.streams import Streams
 from aggregator.work.phases import PhaseWork
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import encode_evidence
@@ -37,6 +38,7 @@ from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 class NodeParts(Protocol):
     """The parts of an `AggregatorNode` that a report reads."""
 
+    streams: Streams
     turns: LeaderRotation
     edges: SessionDependencies
     source: PhaseSource
@@ -95,7 +97,8 @@ class NodeReport:
 
     def streams(self) -> list[StreamStatus]:
         """Return the status of each running stream, most urgent first."""
-        return stream_statuses(self.node.phases.drivers.values(), self.node.source.history)
+        node = self.node
+        return stream_statuses(node.phases.drivers.values(), node.source.history, node.streams.tables)
 
     def warnings(self) -> list[HourglassError]:
         """Return the problems that need attention, although the node is ready."""

@@ -150,6 +150,8 @@ class StreamStatus(TypedDict):
     name: str
     """The phase's name."""
     health: StreamHealth
+    rejected_on: list[int]
+    """The chains that reject the operator tables of this execution and of all that overlap it."""
 
 
 class AggregatorStatus(TypedDict):

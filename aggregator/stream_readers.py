@@ -27,6 +27,7 @@ class StreamReaders:
         self._queue: deque[asyncio.Future[None]] = deque()
         self._waiting: dict[StreamAddress, dict[asyncio.Future[None], None]] = {}
         self._is_granting = False
+        self.tables = streams.tables
         self.chains = tuple(streams.tables.checks)
         """The chains that a reader may name. The first is the source chain, which the default values suit."""
         streams.certified.connect(self._on_value)

@@ -5,7 +5,7 @@ warnings and metric labels has a fixed bound.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import islice
 
 from prometheus_client.metrics_core import Metric as Family
@@ -19,6 +19,8 @@ from aggregator.metrics import (
 )
 from aggregator.session_driver import SessionDriver
 from aggregator.status_types import StreamStatus
+from aggregator.stream_tables import StreamTables
+from hourglass.chain.tables.acceptance import TableId
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
 from hourglass.records.stream_health import STOPPED_REASONS, describe_problems
@@ -31,9 +33,12 @@ STATE_ORDER = ("stalled", "running", "not_started", "starting")
 """Streams that have had a value come first, so that streams which no quorum serves cannot crowd them out."""
 
 
-def stream_statuses(drivers: Iterable[SessionDriver], history: History) -> list[StreamStatus]:
+def stream_statuses(
+    drivers: Iterable[SessionDriver], history: History, tables: StreamTables
+) -> list[StreamStatus]:
     """Return the status of each running stream, most urgent first."""
     found: list[StreamStatus] = []
+    overlapping: dict[Hashable, list[tuple[StreamStatus, TableId]]] = {}
     for driver in drivers:
         if (health := driver.stream_health()) is None:
             continue
@@ -47,19 +52,30 @@ def stream_statuses(drivers: Iterable[SessionDriver], history: History) -> list[
                     "phase": terms.slot.phase_index,
                     "name": terms.phase.name,
                     "health": health,
+                    "rejected_on": [],
                 }
             )
+            key = execution.workflow_id, terms.slot.phase_index, terms.payload
+            table = TableId(terms.operator_set, terms.started.reference_timestamp)
+            overlapping.setdefault(key, []).append((found[-1], table))
+    for executions in overlapping.values():
+        chains = tables.chains_rejecting({table for _, table in executions})
+        for status, _ in executions:
+            status["rejected_on"] += chains
     return sorted(found, key=lambda stream: STATE_ORDER.index(stream["health"]["state"]))
 
 
 def stream_warnings(streams: Iterable[StreamStatus]) -> list[HourglassError]:
     """Return the first `MAX_WARNINGS` problems. They contain no text from authors or operators."""
-    warnings = (
-        HourglassError(finding.reason, f"Execution {stream['execution']}: {finding.summary}")
-        for stream in streams
-        for finding in describe_problems(stream["health"], {})
-    )
-    return list(islice(warnings, MAX_WARNINGS))
+    return list(islice((warning for stream in streams for warning in _warnings_of(stream)), MAX_WARNINGS))
+
+
+def _warnings_of(stream: StreamStatus) -> Iterator[HourglassError]:
+    subject = f"Execution {stream['execution']}"
+    if chains := ", ".join(map(str, stream["rejected_on"])):
+        yield HourglassError(Reason.STREAM_TABLE_REJECTED, f"{subject}: its proofs fail on chain {chains}.")
+    for finding in describe_problems(stream["health"], {}):
+        yield HourglassError(finding.reason, f"{subject}: {finding.summary}")
 
 
 def stream_metrics(streams: Sequence[StreamStatus]) -> Iterator[Family]:
@@ -71,6 +87,9 @@ def stream_metrics(streams: Sequence[StreamStatus]) -> Iterator[Family]:
         health = stream["health"]
         if stopped := STOPPED_REASONS.get(health["state"]):
             problems[_label(stream["workflow"], workflows, MAX_WORKFLOW_LABELS), stopped.code] += 1
+        if stream["rejected_on"]:
+            workflow = _label(stream["workflow"], workflows, MAX_WORKFLOW_LABELS)
+            problems[workflow, Reason.STREAM_TABLE_REJECTED.code] += 1
         if stale := health["stale_key_count"]:
             problems[_label(stream["workflow"], workflows, MAX_WORKFLOW_LABELS), Reason.KEY_STALE.code] += (
                 stale

@@ -7,6 +7,7 @@
 `stream` is a workflow ID, or `{creator}/{name}` for the newest version that runs. `?phase=` selects a phase by name,
 and `?payload=0x…` selects the executions' payload, which defaults to empty. `?keys=BTC/USD,ETH/USD` selects the keys of
 a keyed stream that the proof covers. `?chain=8453` prefers the execution whose operator table that chain accepts.
+A value is withheld if that chain, or by default the source chain, is known to reject its table.
 """
 
 import asyncio
@@ -20,6 +21,7 @@ from aggregator.stream_history import Retained, StreamAddress
 from aggregator.stream_readers import StreamReaders
 from hourglass.common.keccak import keccak
 from hourglass.monitoring.status_server import RequestHandler
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainId, WorkflowId
 from hourglass.workflow.keyed.keys import parse_chosen_keys
 
@@ -75,13 +77,13 @@ class StreamRoutes:
         found = self.readers.history.latest(address)
         if found is None:
             return _error(self._explain_no_value(), 404)
-        return self._respond(found, keys, CACHE_LATEST)
+        return self._respond(found, _Selection(address, keys), CACHE_LATEST)
 
     async def _at(self, request: web.Request) -> web.StreamResponse:
         address, keys = await self._select(request)
         history, time = self.readers.history, _parse_time("time", request.match_info["time"])
         if (found := history.at(address, time)) is not None:
-            return self._respond(found, keys, CACHE_PAST)
+            return self._respond(found, _Selection(address, keys), CACHE_PAST)
         if (latest := history.latest(address)) is None:
             return _error(self._explain_no_value(), 404)
         detail = (
@@ -129,7 +131,10 @@ class StreamRoutes:
             event = b": nothing new\n\n"
             if (found := readers.history.after(address, time)) is not None:
                 time = found.time
-                event = b"id: %d\ndata: %b\n\n" % (time, self._encode(found, keys))
+                if rejection := self._explain_rejection(found, address):
+                    event = f": waiting: {rejection}\n\n".encode()
+                else:
+                    event = b"id: %d\ndata: %b\n\n" % (time, self._encode(found, keys))
             async with asyncio.timeout(STALL_TIMEOUT_S):
                 await response.write(event)
 
@@ -170,7 +175,24 @@ class StreamRoutes:
         except ValueError as error:
             raise _invalid_keys(error) from error
 
-    def _respond(self, value: Retained, keys: str | None, caching: str) -> web.Response:
+    def _explain_rejection(self, retained: Retained, address: StreamAddress) -> str:
+        """Return why the value's proof would fail on the reader's chain, or "" if no failure is known."""
+        table, chains = retained.value.table, self.readers.chains
+        if table is None or not chains:
+            return ""
+        chain_id = address.chain_id or chains[0]
+        if self.readers.tables.verdict(table, chain_id) is not False:
+            return ""
+        return (
+            f"Chain {chain_id} has disabled or lacks this value's operator table ({table.timestamp}), so the proof "
+            "would fail there. Values resume when an execution runs under a table that the chain accepts."
+        )
+
+    def _respond(self, value: Retained, selection: _Selection, caching: str) -> web.Response:
+        address, keys = selection
+        if rejection := self._explain_rejection(value, address):
+            fields = {"error": rejection, "reason": Reason.STREAM_TABLE_REJECTED.code}
+            return web.json_response(fields, status=503)
         headers = {"Cache-Control": caching if self.is_public else "no-store"}
         body = self._encode(value, keys)
         return web.Response(body=body, content_type="application/json", charset="utf-8", headers=headers)

@@ -1,7 +1,7 @@
 """Tracks which chains accept the operator tables of running streams, and chooses between overlapping executions."""
 
 import asyncio
-from collections.abc import Hashable, Mapping
+from collections.abc import Collection, Hashable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -10,6 +10,7 @@ import structlog
 from hourglass.chain.tables.acceptance import TableCheck, TableId, rank_verdicts
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainId
 
 CHECK_INTERVAL_S = 30.0
@@ -49,13 +50,30 @@ class StreamTables:
         live = {other: until for other, until in self._live_until.get(stream, {}).items() if until >= time}
         live[table] = max(live.get(table, 0), time + interval_s + OVERDUE_S)
         self._live_until.put_most_recent(stream, live)
+        self.watch(table, interval_s)
+
+    def watch(self, table: TableId, duration_s: float) -> None:
+        """Keep checking a table for this long, and once more. A new table is checked at once."""
         if table not in self._tables:
             for event in self._has_new_table.values():
                 event.set()
         tracked = self._tables.get(table) or _TrackedTable()
-        used_until = asyncio.get_running_loop().time() + interval_s + CHECK_INTERVAL_S
+        used_until = asyncio.get_running_loop().time() + duration_s + CHECK_INTERVAL_S
         tracked.used_until = max(tracked.used_until, used_until)
         self._tables.put_most_recent(table, tracked)
+
+    def verdict(self, table: TableId, chain_id: ChainId) -> bool | None:
+        """Return whether the chain accepted the table at its last check, or None if that is unknown."""
+        tracked = self._tables.get(table)
+        return None if tracked is None else tracked.verdicts.get(chain_id)
+
+    def chains_rejecting(self, tables: Collection[TableId]) -> list[ChainId]:
+        """Return the chains that are known to reject every one of the tables."""
+        return [
+            chain_id
+            for chain_id in self.checks
+            if tables and all(self.verdict(table, chain_id) is False for table in tables)
+        ]
 
     def is_preferred(self, stream: Hashable, table: TableId, chain_id: ChainId | None = None) -> bool:
         """Return False if the stream also has current values under a table that is more useful.
@@ -68,8 +86,7 @@ class StreamTables:
             return True
 
         def rank(candidate: TableId) -> tuple[bool, int, int]:
-            verdicts = self._tables.get(candidate, _TrackedTable()).verdicts
-            return rank_verdicts([verdicts.get(chain) for chain in chains])
+            return rank_verdicts([self.verdict(candidate, chain) for chain in chains])
 
         return rank(table) <= min(map(rank, live))
 
@@ -99,6 +116,6 @@ class StreamTables:
             log.info("a stream's table could not be checked", reason=error.reason.code, **fields)
             return
         if verdict is False and tracked.verdicts.get(chain_id) is not False:
-            advice = "The workflow's creator can replace the execution with `hourglass workflow renew`."
+            advice = Reason.STREAM_TABLE_REJECTED.advice
             log.warning("a stream's table is disabled or missing", advice=advice, **fields)
         tracked.verdicts[chain_id] = verdict

@@ -58,6 +58,8 @@ class ProvenStreamValue:
     The amount grows with the number of non-signers for BN254, and with the number of signers for ECDSA.
     """
     workflow_name: str = ""
+    table: TableId | None = None
+    """The operator table that signed the value."""
 
     @property
     def time(self) -> int:
@@ -176,6 +178,7 @@ class Streams:
         )
         key = start.workflow_id, slot.phase_index, keccak(terms.payload)
         plan = decode_continuous_metadata(terms.phase.metadata)
+        table = TableId(terms.operator_set, terms.started.reference_timestamp)
         new = ProvenStreamValue(
             slot.execution_id,
             terms.phase.name,
@@ -185,8 +188,8 @@ class Streams:
             plan.deliver_when,
             max_certificate_gas(decision.certificate, len(terms.table.operators)),
             workflow_name=start.name,
+            table=table,
         )
-        table = TableId(terms.operator_set, terms.started.reference_timestamp)
         self.tables.record_value(key, table, new.time, plan.interval_s)
         for chain_id, view in self._views.items():
             if view.times.get(key, 0) < new.time and self.tables.is_preferred(key, table, chain_id):

@@ -35,6 +35,8 @@ EXPORTED = (
     "Schedules",
     "TimedSchedule",
     "EventSchedule",
+    "Renewals",
+    "RenewalAccount",
     "LoadPricer",
     "ExecutionCover",
     "CoverAccount",

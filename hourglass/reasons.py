@@ -173,6 +173,15 @@ class Reason(Enum):
 ),
         "Wait for the next operator table. The phase's next attempt, or a new task, will use the new table.",
     )
+    STREAM_TABLE_REJECTED = (
+        "stream_table_rejected", Fault.WORLD,
+        "A chain rejects the proofs of a stream.",
+        "The chain has disabled or never received the operator table of every execution that runs the stream.",
+        (
+            "Aggregators start a replacement once the chain accepts a newer table. If they do not, the workflow's "
+            "creator should run `hourglass schedule renewals`."
+        ),
+    )
     TABLE_MISMATCH = (
         "table_mismatch", Fault.WORLD,
         "The operator table does not match the verifier's root.",

@@ -93,6 +93,15 @@ groups:
           summary: "A stream of workflow {{ $labels.workflow }} has had no value since {{ $labels.instance }} opened it."
           description: "If your AVS serves this workflow, treat it as stalled. `hourglass health URL` shows the execution."
 
+      - alert: HourglassStreamTableRejected
+        expr: >-
+          hourglass_aggregator_stream_problems{problem=~"stream_table_rejected"} > 0
+        for: 5s
+        labels: {severity: critical}
+        annotations:
+          summary: "A chain rejects the proofs of a stream of workflow {{ $labels.workflow }}."
+          description: "`hourglass health URL` shows the execution and the chain. The log says why no replacement starts."
+
       - alert: HourglassStreamKeyStale
         expr: >-
           hourglass_aggregator_stream_problems{problem=~"key_stale"} > 0

@@ -405,6 +405,8 @@ tests:
         values: "0x1 1x4"
       - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x03", problem="key_stale"}
         values: "0x1 3x4"
+      - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x05", problem="stream_table_rejected"}
+        values: "0x1 1x4"
       - series: hourglass_aggregator_operator_absent_streams{instance="aggregator-1", operator="0x04"}
         values: "0x1 2x4"
       - series: hourglass_agent_streams_missing_ticks{instance="agent-1", workflow="0x01"}
@@ -433,6 +435,13 @@ tests:
             exp_annotations:
               summary: "A stream of workflow 0x02 has had no value since aggregator-1 opened it."
               description: "If your AVS serves this workflow, treat it as stalled. `hourglass health URL` shows the execution."
+      - eval_time: 90s
+        alertname: HourglassStreamTableRejected
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: aggregator-1, workflow: "0x05", problem: stream_table_rejected}
+            exp_annotations:
+              summary: "A chain rejects the proofs of a stream of workflow 0x05."
+              description: "`hourglass health URL` shows the execution and the chain. The log says why no replacement starts."
       - eval_time: 90s
         alertname: HourglassStreamKeyStale
         exp_alerts:

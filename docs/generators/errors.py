@@ -136,6 +136,7 @@ SECTIONS = (
             "schedules/ScheduleAccount.sol",
             "schedules/TimedSchedule.sol",
             "schedules/EventSchedule.sol",
+            "schedules/RenewalAccount.sol",
         ),
     ),
     Section("Gas deposits", "Errors of the `GasDeposits` contract.", ("GasDeposits.sol",)),

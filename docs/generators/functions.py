@@ -75,6 +75,8 @@ SECTIONS = (
     Section("Schedules", ("Schedules.sol",)),
     Section("TimedSchedule", ("schedules/TimedSchedule.sol", "schedules/ScheduleAccount.sol")),
     Section("EventSchedule", ("schedules/EventSchedule.sol", "schedules/ScheduleAccount.sol")),
+    Section("Renewals", ("Renewals.sol",)),
+    Section("RenewalAccount", ("schedules/RenewalAccount.sol", "schedules/ScheduleAccount.sol")),
     Section("Releases", ("Releases.sol",)),
     Section("GasDeposits", ("GasDeposits.sol",)),
     Section("ExecutionCover", ("adapters/ExecutionCover.sol",)),

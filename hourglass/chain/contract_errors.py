@@ -107,6 +107,9 @@ REASONS = {
     "NothingToRestart": Reason.NOT_DUE,
     "RestartWindowClosed": Reason.EVENT_TOO_OLD,
     "ReplacementNotAllowed": Reason.UNAUTHORIZED,
+    "RenewalNotAllowed": Reason.UNAUTHORIZED,
+    "NotRenewable": Reason.NOT_DUE,
+    "NoNewerTable": Reason.NOT_DUE,
     # Insurance
     "NotTheUnderwriter": Reason.UNAUTHORIZED,
     "NoDeadline": Reason.INVALID_DEFINITION,

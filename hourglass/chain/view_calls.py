@@ -34,6 +34,7 @@ COMPANION_CONTRACTS = (
     "GuardedRemoteDeliveries",
     "TimedSchedule",
     "EventSchedule",
+    "RenewalAccount",
     "ExecutionCover",
     "CoverAccount",
     "LocalCore",

@@ -13,6 +13,7 @@ from hourglass.extensions.delivery.extension import DeliveryExtension, Destinati
 from hourglass.extensions.delivery.metrics import METRICS as DELIVERY_METRICS
 from hourglass.extensions.delivery.sponsorship import DeliveryPayers
 from hourglass.extensions.schedules.contracts.port import Schedules
+from hourglass.extensions.schedules.contracts.renewals import Renewals
 from hourglass.extensions.schedules.extension import SchedulesExtension
 from hourglass.extensions.schedules.metrics import METRICS as SCHEDULE_METRICS
 from hourglass.extensions.stream_fees.extension import StreamFeesExtension
@@ -30,6 +31,7 @@ def aggregator_extensions(
     payers: DeliveryPayers | None = None,
     schedules: Schedules | None = None,
     schedule_creations: EventContract | None = None,
+    renewals: Renewals | None = None,
     fee_chain: EvmChain | None = None,
 ) -> list[ExtensionFactory]:
     """Return the extensions for `aggregator.node.run`.
@@ -38,6 +40,6 @@ def aggregator_extensions(
     """
     return [
         partial(DeliveryExtension, deliveries, reports, other_chains, payers),
-        partial(SchedulesExtension, schedules, schedule_creations),
+        partial(SchedulesExtension, schedules, schedule_creations, renewals=renewals),
         partial(StreamFeesExtension, fee_chain),
     ]

@@ -191,6 +191,11 @@ class WorkflowDefinition:
         }
 
     @property
+    def has_only_streams(self) -> bool:
+        """True if every phase is a stream, so that a second execution repeats no effect."""
+        return all(phase.is_stream for phase in self.phases)
+
+    @property
     def is_linear(self) -> bool:
         """True if the phases form a linear chain, so that no two phases can be active at once."""
         ended: set[int] = set()

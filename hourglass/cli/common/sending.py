@@ -41,6 +41,7 @@ KNOWN_CONTRACTS = (
     "Releases",
     "Schedules",
     "TimedSchedule",
+    "Renewals",
     "FeeVault",
     "StreamMeter",
     "ExecutionCover",

@@ -18,6 +18,7 @@ from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.doctor.released_contracts import NO_TABLE_AGE, OLD_STATE_MACHINE, Flaw, identify_build
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
+from hourglass.cli.schedule.renewals import can_reject_tables, explain_missing_cover
 from hourglass.errors import ChainError, HourglassError, RevertedError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.project.contract_addresses import project_folder, read_addresses
@@ -29,6 +30,7 @@ UNKNOWN_CODE_ADVICE = (
     "If one of your contracts uses ResultConsumer or StreamProofs, compare it with this release's version: "
     "docs/contracts.md#earlier-contracts."
 )
+MAX_CHECKED_WORKFLOWS = 100
 Location = tuple[int, Address]
 """A contract's chain ID and address."""
 
@@ -57,7 +59,28 @@ async def check_network_contracts(
         ]
     async with EvmChain.connect(network.chain) as chain:
         results = check_contracts(chain, network.chain, network.chains, locations)
-        return [replace(result, check=CHECK_NAME) async for result in results]
+        versions = [replace(result, check=CHECK_NAME) async for result in results]
+        return versions + [
+            replace(result, check="stream renewal") async for result in _check_renewals(chain, network)
+        ]
+
+
+async def _check_renewals(chain: EvmChain, network: NetworkConfig) -> AsyncIterator[CheckResult]:
+    """Check that aggregators could replace the streams of the most recently registered workflows."""
+    if not await can_reject_tables(chain, network):
+        return
+    read = partial(_read_events, chain, chain.machine, "WorkflowRegistered", str(chain.state_machine))
+    first, last, names = await chain.start_block(), (await chain.head()).number, list[tuple[Address, str]]()
+    try:
+        async for _, events in read_in_ranges(read, first, last, size=sparse_search_range_size()):
+            names += [(event["creator"], event["name"]) for event in events]
+        for creator, name in list(dict.fromkeys(reversed(names)))[:MAX_CHECKED_WORKFLOWS]:
+            workflow = await chain.latest_workflow(creator, name)
+            if workflow is not None and any(phase.is_stream for phase in workflow.definition.phases):
+                gap = await explain_missing_cover(chain, network, creator, workflow.definition)
+                yield warns(gap) if gap else passes(f"Aggregators can replace the streams of {name}.")
+    except HourglassError as error:
+        yield unclear(f"The workflows' streams could not be checked: {error}")
 
 
 async def check_contracts(
@@ -195,7 +218,7 @@ async def find_consumers(
     for name, event_name, address in sources:
         if address is None:
             continue
-        read = partial(_consumer_events, source_chain, load_contract(name), event_name, address)
+        read = partial(_read_events, source_chain, load_contract(name), event_name, address)
         async for _, events in read_in_ranges(read, first, last, size=sparse_search_range_size()):
             for event in events:
                 chain_id = event.get("chainId", source_chain.chain_id)
@@ -213,7 +236,7 @@ async def find_consumers(
     ]
 
 
-async def _consumer_events(
+async def _read_events(
     source_chain: EvmChain,
     contract: Contract,
     event_name: str,

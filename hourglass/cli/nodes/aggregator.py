@@ -34,6 +34,7 @@ from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.extension import DestinationChain
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import open_schedules
+from hourglass.extensions.schedules.contracts.renewals import open_renewals
 from hourglass.workflow.identifiers import Address
 
 app = typer.Typer()
@@ -124,6 +125,7 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
             payers=initiators,
             schedules=schedules,
             schedule_creations=None if schedules is None else schedules.creation_tracker,
+            renewals=open_renewals(chain, config.chain),
             fee_chain=chain,
         )
         await run_aggregator(config, chain, bus, account, ready, contracts, stop.requested, extensions)

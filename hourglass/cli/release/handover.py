@@ -28,6 +28,7 @@ from hourglass.client.streaming import verified_proofs
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
+from hourglass.extensions.schedules.contracts.renewals import is_renewal_account
 from hourglass.records.sources import Sources
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -44,7 +45,7 @@ Readers of the stream need this time to notice the new version and switch to it.
 """
 POLL_S = 0.5
 
-Starter = Literal["creator", "timed schedule", "other"]
+Starter = Literal["creator", "timed schedule", "renewal account", "other"]
 """The kind of account that started a stream's execution.
 
 "other" is any other starter that the workflow's creator trusts. The creator cannot restart or cancel such an execution.
@@ -167,7 +168,9 @@ class StreamMover:
             return "other" if (await schedules.get_overview(initiator)).is_for_events else "timed schedule"
         deliveries = await open_deliveries(chain, config)
         is_trusted = deliveries is not None and await deliveries.is_sponsored_starter(creator, initiator)
-        return "other" if is_trusted else None
+        if not is_trusted:
+            return None
+        return "renewal account" if await is_renewal_account(chain, config, creator, initiator) else "other"
 
     def _reason_to_keep(self, stream: RunningStream) -> str:
         """Return why the execution must finish on its own version, or "" if it can be replaced."""
@@ -190,9 +193,8 @@ class StreamMover:
 
     async def _start_replacement(self, stream: RunningStream) -> ExecutionId:
         payer, old = self.payer, stream.start
-        schedules = (
-            None if stream.starter == "creator" else await open_schedules(payer.chain, payer.network.chain)
-        )
+        is_scheduled = stream.starter == "timed schedule"
+        schedules = await open_schedules(payer.chain, payer.network.chain) if is_scheduled else None
         # A replacement outlasts the old execution, so a skipping or waiting schedule could lose an occurrence to it.
         if schedules is None or not await schedules.allows_overlaps(old.initiator):
             return await start(payer.chain, payer.sender, self.latest, old.payload, self.max_fee, print_fee)

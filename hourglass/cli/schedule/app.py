@@ -1,5 +1,6 @@
 """The commands of `hourglass schedule`."""
 
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Annotated
 
@@ -13,15 +14,23 @@ from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.policy.starters import allow_in_policies
 from hourglass.cli.schedule.account import open_schedule_account
 from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules, parse_limits
 from hourglass.cli.schedule.funding import print_existing_schedule_warnings
+from hourglass.cli.schedule.renewals import (
+    explain_missing_cover,
+    fund_renewals,
+    renewal_row,
+    require_renewals,
+)
 from hourglass.cli.schedule.rows import (
     schedule_details,
     schedule_row,
     schedule_state,
     warn_about_low_deposits,
 )
+from hourglass.cli.workflow.executing import require_latest_workflow
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
@@ -102,6 +111,13 @@ async def create(
         bool,
         typer.Option("--again", help="Create a schedule even if the account already has an identical one."),
     ] = False,
+    renewal_deposit: Annotated[
+        str | None,
+        typer.Option(
+            help="For a stream: the ether to add to the account that replaces executions whose operator table is "
+            "rejected. Default: a fifth of --deposit. With 0, nothing is added."
+        ),
+    ] = None,
     output: Output = Format.table,
 ) -> None:
     """Run the latest version of a workflow on a schedule, until the deposit is used up.
@@ -128,8 +144,57 @@ async def create(
         starts = WorkflowStartRules((timed_schedule,))
     account = await open_schedule_account(await context.payer())
     terms = parse_limits(network, deposit, per_day, max_gas_price)
-    schedule_creator = ScheduleCreator(account, context.address(creator), name, *terms)
+    renewal_wei = (
+        None if renewal_deposit is None else ETHER.parse_amount(renewal_deposit, "--renewal-deposit")
+    )
+    schedule_creator = ScheduleCreator(account, context.address(creator), name, *terms, renewal_wei)
     print_rows(output, "", await schedule_creator.create(starts, again))
+
+
+@app.command()
+async def renewals(
+    context: AccountContext,
+    workflow: Annotated[
+        str | None,
+        typer.Argument(
+            help="A registered workflow to check. With --deposit, the account is also added to the workflow's "
+            "trust policies that list their starters."
+        ),
+    ] = None,
+    deposit: Annotated[
+        str | None, typer.Option(help="The ether to add. The account is created if it does not exist.")
+    ] = None,
+    per_day: Annotated[
+        str | None,
+        typer.Option(help="The maximum ether to spend per day (UTC). By default, it grows by each deposit."),
+    ] = None,
+    max_gas_price: MaxGasPriceOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Show or fund the account that replaces your streams when a chain rejects their operator table.
+
+    Aggregators start at most one replacement for each stream and new table. One account covers all your workflows and
+    their future versions. The commands `pause`, `resume` and `delete` accept its address.
+    """
+    payer = await context.payer()
+    latest = None if workflow is None else await require_latest_workflow(payer.chain, payer.address, workflow)
+    account = await require_renewals(payer.chain, payer.network).account_of(payer.address)
+    if account is None and deposit is None:
+        raise invalid_config_error(f"{payer.address} has no renewal account: create it with --deposit ETHER.")
+    if account is None or (deposit, per_day, max_gas_price) != (None, None, None):
+        asked, deposit_wei = parse_limits(payer.network, deposit or "0", per_day, max_gas_price)
+        current = replace(asked, per_day_wei=0) if account is None else account.limits
+        limits = SpendingLimits(
+            current.per_day_wei + deposit_wei if per_day is None else asked.per_day_wei,
+            (current if max_gas_price is None else asked).max_gas_price_wei,
+        )
+        account = await fund_renewals(payer, deposit_wei, limits)
+    if latest is not None:
+        if deposit is not None:
+            await allow_in_policies(payer, latest, account.address)
+        if gap := await explain_missing_cover(payer.chain, payer.network, payer.address, latest.definition):
+            print_note(f"! {gap}")
+    show_record(output, renewal_row(account))
 
 
 @app.command(name="list")

@@ -18,6 +18,7 @@ from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name
 from hourglass.cli.policy.starters import allow_in_policies
 from hourglass.cli.schedule.account import ScheduleAccount
 from hourglass.cli.schedule.funding import print_funding_warnings
+from hourglass.cli.schedule.renewals import DEPOSIT_DIVISOR, cover_scheduled_streams
 from hourglass.cli.schedule.rows import schedule_row
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
@@ -79,6 +80,8 @@ class ScheduleCreator:
     limits: SpendingLimits
     deposit_wei: int
     """The deposit of each schedule."""
+    renewal_deposit_wei: int | None = None
+    """The deposit that each timed schedule of a stream adds to the renewal account, or None for the default."""
 
     async def _latest_workflow(self) -> RegisteredWorkflow:
         """Return the workflow's latest version. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
@@ -97,7 +100,13 @@ class ScheduleCreator:
         await self._require_minimum_value_support(starts.events)
         planned = await self._plan_schedules(starts, () if again else await self.active_schedules())
         await self._check_funds(workflow, [plan for plan in planned if plan.existing is None])
-        return [await self._create(plan) for plan in planned]
+        rows = [await self._create(plan) for plan in planned]
+        if starts.times:
+            each = self.renewal_deposit_wei
+            each = self.deposit_wei // DEPOSIT_DIVISOR if each is None else each
+            new = sum(plan.existing is None and plan.schedule is not None for plan in planned)
+            await cover_scheduled_streams(self.account, workflow, each, new, self.limits.max_gas_price_wei)
+        return rows
 
     async def count_missing(self, starts: WorkflowStartRules, existing: Sequence[ScheduleOverview]) -> int:
         """Return how many of the declared schedules have no identical schedule in `existing`."""

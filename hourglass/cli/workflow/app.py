@@ -31,7 +31,6 @@ from hourglass.cli.common.safe_mode import is_for_safe
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.workflow.graph import graph
-from hourglass.cli.workflow.renew import renew
 from hourglass.errors import HourglassError
 
 app = typer.Typer()
@@ -328,9 +327,6 @@ async def cancel(
     from hourglass.cli.workflow.triggers import cancel_execution
 
     show_record(output, await cancel_execution(context, parse_execution_id(execution)))
-
-
-app.command()(renew)
 
 
 @app.command()

@@ -18,6 +18,7 @@ from hourglass.cli.common.screen import err, out, parse_markup
 from hourglass.cli.project.changes import review_contracts
 from hourglass.cli.project.settings import unknown_contracts
 from hourglass.cli.release.local_source import definition_on_network
+from hourglass.cli.schedule.renewals import explain_missing_cover
 from hourglass.cli.workflow.feed_review import review_feed_kinds
 from hourglass.cli.workflow.network_checks import Costs, PlannedRegistration, RegistrationReview
 from hourglass.cli.workflow.serving_operators import check_serving_operators
@@ -124,6 +125,8 @@ async def _review_on_network(
         others += await _check_destination_chains(chain, definition, network)
         others += (*await review_feed_kinds(chain, definition, network),)
         others += (*await check_serving_operators(chain, network, definition, creator),)
+        if creator is not None and (gap := await explain_missing_cover(chain, network, creator, definition)):
+            others += (Finding(Severity.WARNING, "no_renewal", gap),)
         return replace(network_review, findings=(*network_review.findings, *others))
 
 

@@ -27,6 +27,7 @@ from hourglass.cli.common.sending import Payer
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.executions.status import fetch_network_approvals
 from hourglass.cli.insurance.executions import build_insured_cancel_call
+from hourglass.cli.schedule.renewals import build_replacement_cancel_call
 from hourglass.cli.workflow.approver_checks import KEYS_ONLY_MESSAGE, supports_contract_approvals
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.monitoring.status_client import send_approval
@@ -142,9 +143,13 @@ async def build_approval_typed_data(
 
 
 async def cancel_execution(context: Context, execution_id: ExecutionId) -> dict[str, Any]:
-    """Cancel an execution. An insured execution is cancelled through the insurance account that started it."""
+    """Cancel an execution. An insurance or renewal account that started it is asked to cancel it."""
     payer = await context.payer()
-    call = await build_insured_cancel_call(payer, execution_id) or CancelExecution(execution_id)
+    call = (
+        await build_insured_cancel_call(payer, execution_id)
+        or await build_replacement_cancel_call(payer, execution_id)
+        or CancelExecution(execution_id)
+    )
     receipt = await payer.send(call)
     return {"execution": "0x" + execution_id.hex(), "status": "CANCELLED", "gas used": receipt.gas_used}
 

@@ -11,7 +11,9 @@ from hourglass.chain.past_events import EventContract
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.extensions.schedules.console_pages import SchedulePages
 from hourglass.extensions.schedules.contracts.port import Schedules, StartOccurrence
+from hourglass.extensions.schedules.contracts.renewals import Renewals, RenewStream
 from hourglass.extensions.schedules.jobs.payments import PaymentWork
+from hourglass.extensions.schedules.jobs.renewals import RenewalWork
 from hourglass.extensions.schedules.jobs.starts import StartWork
 from hourglass.extensions.schedules.metrics import schedule_metric_families
 from hourglass.extensions.schedules.sponsorship import classify_start_sponsor
@@ -23,16 +25,24 @@ class SchedulesExtension(Extension):
     Args:
         schedules: The client of the schedule contracts.
         creations: Tracks schedule creation events, which avoids polling the contract's lists.
+        renewals: The client of the accounts that pay for replacing streams.
     """
 
-    def __init__(self, schedules: Schedules | None, creations: EventContract | None, core: NodeCore) -> None:
+    def __init__(
+        self,
+        schedules: Schedules | None,
+        creations: EventContract | None,
+        core: NodeCore,
+        renewals: Renewals | None = None,
+    ) -> None:
+        self._renewals = () if renewals is None else (_build_renewal_job(core, renewals),)
         self._creations = creations
         self._authorization = core.source.causes.authorization
         self._starts = None if schedules is None else _build_start_job(core, schedules)
 
     def jobs(self) -> Sequence[Job]:
-        """Return the payment job and the start job."""
-        return () if self._starts is None else (self._starts.payments, self._starts)
+        """Return the payment job, the start job and the renewal job."""
+        return () if self._starts is None else (self._starts.payments, self._starts, *self._renewals)
 
     def contracts(self) -> Sequence[EventContract]:
         """Return the contract whose schedule creation events the aggregator follows."""
@@ -40,12 +50,12 @@ class SchedulesExtension(Extension):
 
     def transaction_labels(self) -> Mapping[type[Call], str]:
         """Return the label of transactions that start scheduled executions."""
-        return {StartOccurrence: "start"}
+        return {StartOccurrence: "start", RenewStream: "start"}
 
     async def classify_sponsor(self, call: Call) -> TransactionCause | None:
         """Return the sponsor category of a scheduled start, or None for any other call."""
-        if self._starts is None:
-            return None
+        if self._starts is None or isinstance(call, RenewStream):
+            return None  # A renewal account always belongs to the workflow's creator.
         return await classify_start_sponsor(self._authorization, self._starts.find_schedule, call)
 
     def metrics(self) -> Iterator[Family]:
@@ -55,6 +65,18 @@ class SchedulesExtension(Extension):
     def console_pages(self) -> Sequence[ConsolePage]:
         """Return the schedule list and the page of a single schedule."""
         return SchedulePages(self._starts).pages()
+
+
+def _build_renewal_job(core: NodeCore, renewals: Renewals) -> RenewalWork:
+    return RenewalWork(
+        turns=core.turns,
+        stopping=core.stopping,
+        renewals=renewals,
+        phases=core.phases,
+        source=core.source,
+        tables=core.streams.tables,
+        send=core.order.send_deferred,
+    )
 
 
 def _build_start_job(core: NodeCore, schedules: Schedules) -> StartWork:

@@ -160,6 +160,14 @@ RULES = (
         "If your AVS serves this workflow, treat it as stalled. `hourglass health URL` shows the execution.",
     ),
     Rule(
+        "HourglassStreamTableRejected",
+        _has_stream_problem("stream_table_rejected"),
+        STREAM_ALERT_S,
+        AlertSeverity.CRITICAL,
+        "A chain rejects the proofs of a stream of workflow {{ $labels.workflow }}.",
+        "`hourglass health URL` shows the execution and the chain. The log says why no replacement starts.",
+    ),
+    Rule(
         "HourglassStreamKeyStale",
         _has_stream_problem("key_stale"),
         STREAM_ALERT_S,

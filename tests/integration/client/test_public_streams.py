@@ -8,7 +8,8 @@ import socket
 import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 import pytest
@@ -23,9 +24,11 @@ from aggregator.stream_readers import StreamReaders
 from aggregator.stream_tables import StreamTables
 from aggregator.streams import ProvenStreamValue, StreamKey, Streams
 from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.monitoring import status_server
+from hourglass.workflow.identifiers import OperatorSetId
 from hourglass.workflow.keyed.tree import KeyedTree
 from hourglass.workflow.streams import StreamFormat, StreamValue
 
@@ -286,3 +289,33 @@ async def test_a_reader_gets_the_values_that_were_chosen_for_its_chain() -> None
         assert await seconds_of(events, 1) == [101]
         refused = await served.get(f"{NAMED}/latest?chain=10")
         assert (refused.status, "[1, 8453]" in await refused.text()) == (400, True)
+
+
+async def test_a_proof_that_the_readers_chain_rejects_is_withheld() -> None:
+    old, new = (TableId(OperatorSetId(CREATOR, 1), timestamp) for timestamp in (1, 2))
+
+    async def check(chain_id: int, table: TableId) -> bool:
+        return (chain_id, table) != (8_453, old)
+
+    async with serving() as served:
+
+        def publish(second: int, table: TableId) -> None:
+            key, value = tick(second)
+            tables.watch(table, 1)
+            for signal in (served.streams.certified, served.streams.certified_for(8_453)):
+                signal.emit(key, replace(value, table=table))
+
+        tables = served.streams.tables
+        tables.checks = {chain_id: partial(check, chain_id) for chain_id in tables.checks}
+        served.stack.callback(asyncio.create_task(tables.run()).cancel)
+        publish(1, old)
+        for path in ("latest", f"at/{START + 1}"):
+            assert (await served.get(f"{NAMED}/{path}")).status == 200
+            refused = await served.get(f"{NAMED}/{path}?chain=8453")
+            assert (refused.status, refused.headers["Cache-Control"]) == (503, "no-store")
+            assert (await refused.json())["reason"] == "stream_table_rejected"
+        events = await served.get(f"{NAMED}/events?chain=8453")
+        assert b"waiting: Chain 8453" in await events.content.readuntil(b"accepts.")
+        publish(2, new)
+        assert await seconds_of(events, 1) == [2]
+        assert (await served.json(f"{NAMED}/latest?chain=8453"))["time"] == START + 2

@@ -6,10 +6,11 @@ from hourglass.chain.decoding import format_contract_error
 from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartRejection
 from hourglass.reasons import Reason
 
-ERROR_SOURCES = ("TimedSchedule", "EventSchedule", "WorkflowStateMachine")
-"""The contracts whose errors are decoded: both schedule types and the state machine that they call."""
+ERROR_SOURCES = ("TimedSchedule", "EventSchedule", "RenewalAccount", "WorkflowStateMachine")
+"""The contracts whose errors are decoded: the schedule types and the state machine that they call."""
 TERMINAL_ERRORS = frozenset(
     {"NotDue", "AlreadyStarted", "OtherEvent", "NothingToRestart", "RestartWindowClosed", "PayloadTooLarge"}
+    | {"NoNewerTable"}
 )
 
 

@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
+
+import {IWorkflowStateMachine, IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
+import {StreamPlans} from "../libraries/StreamPlans.sol";
+import {ScheduleAccount} from "./ScheduleAccount.sol";
+
+/// @title The view of `Deliveries` that names a creator's trusted starters
+interface IStarterList {
+    function startsFor(address creator, address starter) external view returns (bool);
+}
+
+/// @title The view of `Schedules` that names a schedule's owner
+interface IScheduleOwners {
+    function ownerOf(address account) external view returns (address);
+}
+
+/// @title Account that restarts its owner's streams under a newer operator table
+/// @notice An execution keeps its operator table, which a chain can disable or skip. This chain cannot see another
+/// chain's tables, so the account does not ask why a stream is renewed. It allows one start for each stream and new
+/// table, within the owner's limits. A `runs` limit of zero stops the account; other values have no effect.
+/// @dev Deployed as a clone by `Renewals`. Operators serve its executions once the owner trusts it as a starter.
+contract RenewalAccount is ScheduleAccount {
+    /// @notice Only the owner and the state machine's listed aggregators may renew a stream.
+    error RenewalNotAllowed(address caller);
+    /// @notice The execution is not a running stream that the owner authorized, or its workflow's latest version has a
+    /// phase that is not a stream. Name an execution that neither this account nor an event started.
+    error NotRenewable(bytes32 executionId);
+    /// @notice The stream has already had an execution under the table with this reference timestamp. Wait for a newer
+    /// table.
+    error NoNewerTable(uint32 referenceTimestamp);
+
+    /// @notice Emitted when `executionId` is started to take over from `original` under the table `referenceTimestamp`.
+    /// @param spent The wei that the account spent on gas and ether fees.
+    event Renewed(
+        bytes32 indexed original, bytes32 indexed executionId, uint32 referenceTimestamp, address caller, uint256 spent
+    );
+
+    /// @dev The first word of the payloads that an `EventSchedule` builds.
+    bytes32 private constant EVENT = keccak256("Hourglass event");
+
+    IStarterList public immutable deliveries;
+    IScheduleOwners public immutable schedules;
+
+    /// @notice The reference timestamp of a stream's latest renewal, by `keccak256(abi.encode(name, payload))`.
+    mapping(bytes32 stream => uint32) public renewedUnder;
+
+    constructor(IWorkflowStateMachine machine_, IStarterList deliveries_, IScheduleOwners schedules_)
+        ScheduleAccount(machine_)
+    {
+        (deliveries, schedules) = (deliveries_, schedules_);
+    }
+
+    /// @notice Executes the latest version of a running stream's workflow with the same payload, and reimburses the
+    /// caller's gas. The original keeps running, because its proofs may be valid on some chains.
+    /// Requirements: the caller is the owner or a listed aggregator (RenewalNotAllowed); the account is not paused
+    /// (Paused); the owner registered the workflow and authorized the original (NotRenewable); the latest table is
+    /// newer than those of the original and of the stream's last renewal (NoNewerTable); the deposit and daily limit
+    /// cover the cost (DepositTooSmall, DailyLimitReached).
+    function renew(bytes32 original) external nonReentrant returns (bytes32 executionId) {
+        uint256 gasAtEntry = gasleft();
+        if (!_mayRenew(msg.sender)) revert RenewalNotAllowed(msg.sender);
+        if (spending.isPaused || limits.runs == 0) revert Paused();
+        Types.ExecutionView memory old = machine.getExecution(original);
+        Types.WorkflowView memory workflow = machine.getWorkflow(old.workflowId);
+        bool isOwn = workflow.creator == owner && _actsForOwner(old.initiator) && bytes32(old.payload) != EVENT;
+        if (!isOwn || !_isRunningOnTime(original) || !_hasOnlyStreams(old.workflowId)) revert NotRenewable(original);
+
+        uint256 fee;
+        (executionId, fee) = _execute(owner, workflow.name, old.payload, address(this));
+        // The state machine has now chosen the version and the tables.
+        Types.ExecutionView memory started = machine.getExecution(executionId);
+        if (started.workflowId != old.workflowId && !_hasOnlyStreams(started.workflowId)) {
+            revert NotRenewable(original);
+        }
+        bytes32 stream = keccak256(abi.encode(workflow.name, old.payload));
+        uint32 table = _newestTable(started);
+        if (table <= Math.max(renewedUnder[stream], _newestTable(old))) revert NoNewerTable(table);
+        renewedUnder[stream] = table;
+        emit Renewed(original, executionId, table, msg.sender, _settle(fee, gasAtEntry));
+    }
+
+    // ── Internals ────────────────────────────────────────────────────────────────────────────────────
+
+    function _activate() internal override {}
+
+    function _mayRenew(address caller) private view returns (bool) {
+        address[] memory aggregators = machine.aggregators();
+        for (uint256 i = 0; i < aggregators.length; ++i) {
+            if (aggregators[i] == caller) return true;
+        }
+        return caller == owner;
+    }
+
+    /// @dev Applies the operators' rule for streams. It excludes this account, so that renewals cannot keep a stream
+    /// alive after its owner has stopped starting it.
+    function _actsForOwner(address initiator) private view returns (bool) {
+        if (initiator == address(this)) return false;
+        if (initiator == owner || deliveries.startsFor(owner, initiator)) return true;
+        address scheduleOwner = schedules.ownerOf(initiator);
+        return scheduleOwner == owner || deliveries.startsFor(owner, scheduleOwner);
+    }
+
+    /// @dev A new execution would repeat the effects of any other phase.
+    function _hasOnlyStreams(bytes32 workflowId) private view returns (bool) {
+        Types.PhaseDefinition[] memory phases = machine.getWorkflowPhases(workflowId);
+        for (uint256 i = 0; i < phases.length; ++i) {
+            if (StreamPlans.intervalOf(phases[i]) == 0) return false;
+        }
+        return true;
+    }
+
+    function _newestTable(Types.ExecutionView memory execution) private view returns (uint32 newest) {
+        for (uint32 i = 0; i < execution.phaseCount; ++i) {
+            uint32 table = machine.getPhase(execution.executionId, i).referenceTimestamp;
+            if (table > newest) newest = table;
+        }
+    }
+}

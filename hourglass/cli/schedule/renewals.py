@@ -1,0 +1,175 @@
+"""Sets up the account that pays for replacing a creator's streams, and finds the streams that lack one."""
+
+from dataclasses import replace
+from typing import Any
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.client import EvmChain
+from hourglass.chain.fees.tokens import balance_of, read_currency
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import Payer, mark_last_call_rerun_safe
+from hourglass.cli.policy.starters import allow_in_policies
+from hourglass.errors import ConfigError, RevertedError
+from hourglass.extensions.delivery.contracts.consumers import require_deliveries
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.extensions.schedules.contracts.renewals import (
+    RenewalAccount,
+    Renewals,
+    is_renewal_account,
+    open_renewals,
+)
+from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether
+from hourglass.reasons import Reason
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.identifiers import Address, ExecutionId
+
+DEPOSIT_DIVISOR = 5
+"""A stream's new schedule also gives the renewal account its deposit divided by this number. That pays for two starts,
+if the schedule's default daily limit pays for one.
+"""
+RENEWAL_GAS = 500_000
+"""An estimate of the gas of one renewal."""
+
+
+def require_renewals(chain: EvmChain, network: NetworkConfig) -> Renewals:
+    """Return the network's `Renewals`. Raises ConfigError(CONTRACT_MISSING)."""
+    if (renewals := open_renewals(chain, network.chain)) is None:
+        detail = "Renewals need `chain.schedules` and `chain.deliveries` in the network file."
+        raise ConfigError(Reason.CONTRACT_MISSING, detail)
+    return renewals
+
+
+async def fund_renewals(payer: Payer, deposit_wei: int, limits: SpendingLimits) -> RenewalAccount:
+    """Create or top up the payer's renewal account, set its limits, and trust it as a starter."""
+    renewals = require_renewals(payer.chain, payer.network)
+    deliveries = await require_deliveries(payer.chain, payer.network.chain)
+    account = await renewals.account_of(payer.address)
+    if account is None:
+        await payer.deploy("Renewals", renewals.creation_code)
+        await payer.send(renewals.build_create_call(limits, deposit_wei))
+        account = await renewals.account_of(payer.address)
+        assert account is not None, "the call has created it"
+    elif deposit_wei:
+        await payer.send(CallContract(account.address, b"", deposit_wei))
+        account = replace(account, balance_wei=account.balance_wei + deposit_wei)
+    if account.limits != limits:
+        await payer.send(EvmSchedules.build_owner_call(account.address, "setLimits", limits.as_tuple()))
+        mark_last_call_rerun_safe()
+    if not account.is_trusted:
+        await payer.send(deliveries.build_set_starter_call(account.address))
+    return replace(account, limits=limits, is_trusted=True)
+
+
+async def cover_scheduled_streams(
+    payer: Payer, workflow: RegisteredWorkflow, deposit_wei: int, new_schedules: int, gas_price_wei: int
+) -> None:
+    """Fund renewals for a workflow that has got timed schedules, or print why its streams are not covered.
+
+    Args:
+        payer: The schedules' owner.
+        workflow: The workflow's latest version.
+        deposit_wei: The renewal deposit for each new schedule.
+        new_schedules: The number of schedules that did not exist before.
+        gas_price_wei: The maximum gas price of a new renewal account.
+    """
+    chain, renewals = payer.chain, open_renewals(payer.chain, payer.network.chain)
+    if not workflow.definition.has_only_streams or not await can_reject_tables(chain, payer.network):
+        return
+    if renewals is not None and payer.address == workflow.creator:
+        account = await renewals.account_of(payer.address)
+        total = deposit_wei * (new_schedules if account else max(1, new_schedules))
+        # An owner who has paused, ended or distrusted the account must undo that explicitly.
+        is_wanted = account is None or (not account.is_paused and account.limits.runs and account.is_trusted)
+        if total and is_wanted and await chain.balance(payer.address) > total:
+            print_note(
+                f"The renewal account gets {format_ether(total)} to replace streams on rejected tables."
+            )
+            limits = SpendingLimits(0, gas_price_wei) if account is None else account.limits
+            # A disabled table affects all streams on the same day.
+            account = await fund_renewals(
+                payer, total, replace(limits, per_day_wei=limits.per_day_wei + total)
+            )
+        if account is not None and not account.obstacle:
+            await allow_in_policies(payer, workflow, account.address)
+    if gap := await explain_missing_cover(chain, payer.network, workflow.creator, workflow.definition):
+        print_note(f"! {gap}")
+
+
+async def can_reject_tables(chain: EvmChain, network: NetworkConfig) -> bool:
+    """Return False for a single chain with local operator tables, which are never disabled or skipped."""
+    return bool(network.chains) or await chain.uses_eigenlayer()
+
+
+async def explain_missing_cover(
+    chain: EvmChain, network: NetworkConfig, creator: Address, definition: WorkflowDefinition
+) -> str:
+    """Return why aggregators could not replace the workflow's streams, or "" if they can or never need to."""
+    if not any(phase.is_stream for phase in definition.phases) or not await can_reject_tables(chain, network):
+        return ""
+    gap = f"If a chain disables or skips the operator table of {definition.name}, no replacement starts"
+    command = f"`hourglass schedule renewals {definition.name} --deposit ETHER`"
+    if not definition.has_only_streams:
+        return f"{gap}, because it would repeat the other phases. Move the streams to their own workflow."
+    if (renewals := open_renewals(chain, network.chain)) is None:
+        return f"{gap}, because the network file lacks `chain.schedules` or `chain.deliveries`."
+    if (account := await renewals.account_of(creator)) is None:
+        return f"{gap}. As {creator}, create the stream's schedule, or run {command}."
+    if account.obstacle:
+        remedy = f"`hourglass schedule resume {account.address}`" if account.is_paused else command
+        return f"{gap}, because the renewal account {account.address} {account.obstacle}. Run {remedy}."
+    shortfall = await _explain_shortfall(
+        chain, account, await chain.latest_workflow(creator, definition.name)
+    )
+    return shortfall and f"{gap}, because the renewal account {account.address} {shortfall}."
+
+
+async def _explain_shortfall(
+    chain: EvmChain, account: RenewalAccount, workflow: RegisteredWorkflow | None
+) -> str:
+    """Return why the account could not pay for a renewal at today's prices, or ""."""
+    fees, vault, limits = await chain.fees(), await FeeVault.find(chain), account.limits
+    price_wei = fees.base_fee_wei + fees.priority_fee_wei
+    if price_wei > limits.max_gas_price_wei:
+        gwei = limits.max_gas_price_wei / WEI_PER_GWEI
+        return f"pays at most {gwei:g} gwei for gas. Raise --max-gas-price with `hourglass schedule renewals`"
+    cost_wei = RENEWAL_GAS * price_wei
+    if vault is not None and workflow is not None:
+        try:
+            fee = await vault.quote(
+                workflow.workflow_id, account.address, b"", len(workflow.definition.phases)
+            )
+        except RevertedError as error:
+            return f"gets no price from the fee vault: {error.detail.removesuffix('.')}"
+        if fee.token is None:
+            cost_wei += fee.amount
+        elif await balance_of(chain, fee.token, account.address) < fee.amount:
+            amount = (await read_currency(chain, fee.token)).format_amount(fee.amount)
+            return f"cannot pay the fee of {amount}. Transfer the tokens to it"
+    if (available_wei := min(account.balance_wei, limits.per_day_wei)) < cost_wei:
+        costs = f"{format_ether(available_wei)} a day, and a start costs about {format_ether(cost_wei)}"
+        return f"may spend {costs}. Raise its deposit or --per-day with `hourglass schedule renewals`"
+    return ""
+
+
+async def build_replacement_cancel_call(payer: Payer, execution_id: ExecutionId) -> CallContract | None:
+    """Return the call that cancels an execution, or None unless the payer's renewal account started it."""
+    execution = await payer.chain.execution(execution_id)
+    if execution is None or execution.initiator == payer.address:
+        return None
+    if not await is_renewal_account(payer.chain, payer.network.chain, payer.address, execution.initiator):
+        return None
+    return EvmSchedules.build_owner_call(execution.initiator, "cancel", execution_id)
+
+
+def renewal_row(account: RenewalAccount) -> dict[str, Any]:
+    """Return the fields that `hourglass schedule renewals` shows."""
+    return {
+        "account": str(account.address),
+        "state": account.obstacle or "is active",
+        "deposit": format_ether(account.balance_wei),
+        "per day": format_ether(account.limits.per_day_wei),
+        "max gas price": f"{account.limits.max_gas_price_wei / WEI_PER_GWEI:g} gwei",
+    }

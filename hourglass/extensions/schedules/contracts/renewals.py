@@ -1,0 +1,118 @@
+"""Client for `Renewals`, the factory of the accounts that restart streams under a newer operator table."""
+
+from dataclasses import dataclass
+from functools import cached_property
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.tables.acceptance import TableId
+from hourglass.chain.tables.operator_sets import latest_table_info
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartOccurrence, StartRejection
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, ReferenceTimestamp
+
+
+@dataclass(frozen=True, slots=True)
+class RenewStream(StartOccurrence):
+    """A successfully simulated call to `RenewalAccount.renew`."""
+
+
+@dataclass(frozen=True, slots=True)
+class RenewalAccount:
+    """The state of a creator's renewal account."""
+
+    address: Address
+    limits: SpendingLimits
+    balance_wei: int
+    is_paused: bool
+    is_trusted: bool
+    """True if the creator trusts the account as a starter. Operators serve its executions only then."""
+
+    @property
+    def obstacle(self) -> str:
+        """The reason why the account renews nothing, or an empty string."""
+        if self.is_paused or not self.limits.runs:
+            return "is paused" if self.limits.runs else "has ended"
+        if not self.is_trusted:
+            return "is not a trusted starter"
+        return "" if self.balance_wei else "has no deposit"
+
+
+@dataclass(frozen=True)
+class Renewals:
+    """A network's `Renewals` contract, which need not be deployed yet. Every coroutine may raise ChainError."""
+
+    schedules: EvmSchedules
+    deliveries: Address
+
+    @property
+    def chain(self) -> EvmChain:
+        """The source chain."""
+        return self.schedules.chain
+
+    @cached_property
+    def creation_code(self) -> bytes:
+        """The code that deploys the contract with CREATE2."""
+        related = self.chain.state_machine, self.deliveries, self.schedules.address
+        return load_contract("Renewals").encode_creation_code(*map(str, related))
+
+    @cached_property
+    def address(self) -> Address:
+        """The contract's address, which follows from the network's other contracts and so needs no setting."""
+        return compute_create2_address(self.creation_code)
+
+    async def account_of(self, creator: Address) -> RenewalAccount | None:
+        """Return the creator's account, or None if the creator has none."""
+        chain, contract = self.chain, load_contract("RenewalAccount")
+        if not await chain.has_code(self.address):
+            return None
+        (address,) = await chain.view(load_contract("Renewals"), self.address, "accountOf", str(creator))
+        if not await chain.has_code(address):
+            return None
+        limits, (_, _, is_paused, *_) = await chain.view(contract, address, "standing")
+        (is_trusted,) = await chain.view(
+            load_contract("Deliveries"), self.deliveries, "startsFor", str(creator), str(address)
+        )
+        balance_wei = await chain.balance(address)
+        return RenewalAccount(address, SpendingLimits(*limits), balance_wei, is_paused, is_trusted)
+
+    async def latest_table(self, operator_set: OperatorSetId) -> TableId:
+        """Return the table that a new execution would use."""
+        _, timestamp, _ = await latest_table_info(self.chain, operator_set)
+        return TableId(operator_set, ReferenceTimestamp(timestamp))
+
+    async def prepare_renewal(
+        self, account: RenewalAccount, original: ExecutionId, sender: Address
+    ) -> StartOccurrence | StartRejection:
+        """Simulate a renewal. Return the call to send, or the reason why it would fail or be of no use."""
+        if account.obstacle:
+            detail = f"The renewal account {account.address} {account.obstacle}."
+            return StartRejection(Reason.STREAM_TABLE_REJECTED, detail)
+        data = load_contract("RenewalAccount").encode_call("renew", original)
+        ready = await self.schedules.simulate(sender, account.address, data)
+        return ready if isinstance(ready, StartRejection) else RenewStream(account.address, data)
+
+    def build_create_call(self, limits: SpendingLimits, deposit_wei: int) -> CallContract:
+        """Build the call that creates the sender's account."""
+        data = load_contract("Renewals").encode_call("create", limits.as_tuple())
+        return CallContract(self.address, data, deposit_wei)
+
+
+def open_renewals(chain: EvmChain, config: ChainConfig) -> Renewals | None:
+    """Return the network's `Renewals`, or None if `chain.schedules` or `chain.deliveries` is not set."""
+    if config.schedules is None or config.deliveries is None:
+        return None
+    return Renewals(EvmSchedules(chain, Address.parse(config.schedules)), Address.parse(config.deliveries))
+
+
+async def is_renewal_account(
+    chain: EvmChain, config: ChainConfig, creator: Address, address: Address
+) -> bool:
+    """Return True if `address` is the creator's renewal account. Raises ChainError."""
+    renewals = open_renewals(chain, config)
+    account = None if renewals is None else await renewals.account_of(creator)
+    return account is not None and account.address == address

@@ -1,0 +1,212 @@
+"""The aggregator job that replaces a stream when a chain rejects the operator tables of all its executions.
+
+The creator's `RenewalAccount` pays, and accepts one start for each stream and new table. A restart, a reorg or a second
+aggregator therefore starts no second replacement. While every table is accepted, the job reads each execution once.
+"""
+
+import asyncio
+from collections.abc import Coroutine, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+import structlog
+
+from aggregator.leader_rotation import RetryPolicy, RetryState
+from aggregator.session_driver import SendCall
+from aggregator.sources.phases import PhaseSource
+from aggregator.stream_tables import CHECK_INTERVAL_S, StreamTables
+from aggregator.work.base import Work
+from aggregator.work.phases import OpenAttempt, PhaseWork
+from hourglass.chain.tables.acceptance import TableId
+from hourglass.common.keccak import keccak
+from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.schedules.contracts.port import StartOccurrence, StartRejection
+from hourglass.extensions.schedules.contracts.renewals import Renewals
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
+
+SCAN_INTERVAL_S = 2.0
+"""Seconds between two comparisons of the running streams with the tables' verdicts."""
+TABLE_POLL_S = 5.0
+"""Seconds between two reads of an operator set's latest table, while one of its streams is rejected."""
+RETRY_POLICY = RetryPolicy(initial_backoff_s=5.0, max_backoff_s=60.0, max_local_backoff_s=30.0)
+REVERT_BACKOFF_S = 600.0
+"""The pause after a renewal has reverted on-chain, which a creator can cause in order to waste the node's gas."""
+
+log = structlog.get_logger(__name__)
+
+
+class Stream(NamedTuple):
+    """The executions that can stand in for each other, across the versions of a workflow."""
+
+    creator: Address
+    name: str
+    payload_hash: bytes
+    operator_set: OperatorSetId
+
+
+class _Running(NamedTuple):
+    stream: Stream
+    execution_id: ExecutionId
+    initiator: Address
+    table: TableId
+
+
+@dataclass(slots=True, eq=False)
+class DueRenewal:
+    """A stream for which the latest table is accepted by a chain that rejects all its running executions."""
+
+    stream: Stream
+    table: TableId
+    executions: list[_Running]
+    progress: RetryState
+
+
+@dataclass(eq=False, kw_only=True)
+class RenewalWork(Work[DueRenewal]):
+    """Finds rejected streams and renews them. Use it only from the event loop."""
+
+    max_concurrency = 16
+
+    name: str = "renewals"
+    renewals: Renewals
+    phases: PhaseWork
+    source: PhaseSource
+    tables: StreamTables
+    send: SendCall
+    due: dict[tuple[Stream, TableId], DueRenewal] = field(default_factory=dict)
+    _known: dict[OpenAttempt, _Running | None] = field(default_factory=dict)
+    _latest: dict[OperatorSetId, tuple[float, TableId]] = field(default_factory=dict)
+    _paused_until: dict[Address, float] = field(default_factory=dict)
+
+    # ── Finding rejected streams ──────────────────────────────────────────────────────────────────────
+
+    def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
+        """Return the task that keeps `due` up to date."""
+        return (self._scan_forever(),)
+
+    async def _scan_forever(self) -> None:
+        while True:
+            await asyncio.sleep(SCAN_INTERVAL_S)
+            due = {key: item for key, item in self.due.items() if item.progress.is_in_flight}
+            for stream, executions in (await self._list_streams()).items():
+                if (table := await self._find_better_table(stream, executions)) is not None:
+                    fresh = DueRenewal(stream, table, executions, RetryState(self.now, RETRY_POLICY))
+                    due[stream, table] = item = self.due.get((stream, table), fresh)
+                    item.executions = executions
+            self.due = due
+            if due:
+                self.wakeup.set()
+
+    async def _list_streams(self) -> dict[Stream, list[_Running]]:
+        attempts, streams = list(self.phases.attempts.values()), dict[Stream, list[_Running]]()
+        self._known = {attempt: self._known[attempt] for attempt in attempts if attempt in self._known}
+        for attempt in attempts:
+            if attempt not in self._known:
+                with suppress(ChainError):  # The next scan reads it again.
+                    self._known[attempt] = await self._identify(attempt)
+            if running := self._known.get(attempt):
+                self.tables.watch(running.table, SCAN_INTERVAL_S)
+                streams.setdefault(running.stream, []).append(running)
+        return streams
+
+    async def _identify(self, attempt: OpenAttempt) -> _Running | None:
+        """Describe an attempt, or return None unless it is a stream that its creator authorized. Raises ChainError."""
+        if attempt.terms is not None:
+            return None  # A stream is never speculative.
+        started = attempt.work.started
+        execution_id, terms = (
+            started.execution_id,
+            None if attempt.driver is None else attempt.driver.session.terms,
+        )
+        if terms is not None and (terms.is_declined or not terms.phase.is_stream):
+            return None
+        execution = self.source.history.executions.get(execution_id) or await self.source.chain.execution(
+            execution_id
+        )
+        if execution is None:
+            raise ChainError(Reason.UNKNOWN_EXECUTION)
+        workflow = await self.source.workflow(execution.workflow_id)
+        if not workflow.definition.has_only_streams:
+            return None
+        if terms is None and not await self.source.causes.is_sponsored(execution_id):
+            return None
+        identity = workflow.creator, workflow.definition.name, keccak(execution.payload)
+        table = TableId(started.operator_set, started.reference_timestamp)
+        return _Running(Stream(*identity, started.operator_set), execution_id, execution.initiator, table)
+
+    async def _find_better_table(self, stream: Stream, executions: list[_Running]) -> TableId | None:
+        """Return the latest table, if the source chain and a chain that rejects all executions accept it."""
+        rejecting = self.tables.chains_rejecting({running.table for running in executions})
+        if not rejecting:
+            return None
+        read_at, table = self._latest.get(stream.operator_set, (-TABLE_POLL_S, None))
+        if table is None or self.now >= read_at + TABLE_POLL_S:
+            try:
+                table = await self.renewals.latest_table(stream.operator_set)
+            except ChainError:
+                return None
+            self._latest[stream.operator_set] = self.now, table
+        self.tables.watch(table, CHECK_INTERVAL_S)
+        is_useful = any(self.tables.verdict(table, chain_id) for chain_id in rejecting)
+        return table if is_useful and self.tables.verdict(table, self.source.chain.chain_id) else None
+
+    # ── Renewing ──────────────────────────────────────────────────────────────────────────────────────
+
+    def pending_items(self) -> Iterable[DueRenewal]:
+        """Return the streams that a new execution would help."""
+        return self.due.values()
+
+    def earliest_start_time(self, item: DueRenewal) -> float:
+        """Return the start of this node's turn. All streams of a creator have the same leader."""
+        creator = item.stream.creator
+        turn = self.turns.turn_starts_at(item.progress, ExecutionId(keccak(creator)))
+        return max(turn, self._paused_until.get(creator, 0.0))
+
+    def fairness_group(self, item: DueRenewal) -> Address:
+        """Group by creator, so that one creator cannot starve another."""
+        return item.stream.creator
+
+    async def process_item(self, item: DueRenewal) -> None:
+        """Simulate the renewal, and send it if the simulation succeeds."""
+        ready = await self._prepare(item)
+        if isinstance(ready, StartRejection):
+            if ready.is_over:  # Another aggregator was faster.
+                item.progress.mark_done(self.now)
+                return
+            if ready.detail != item.progress.error:
+                self.log_event(item, "a stream cannot be renewed", ready.reason, ready.detail, is_bad=True)
+            item.progress.record_rejection(self.now, ready.detail)
+            return
+        if self.stopping.is_set():
+            return
+        try:
+            receipt = await self.send(ready)
+        except RevertedError as error:
+            if error.was_mined and error.error_name != "NoNewerTable":
+                self._paused_until[item.stream.creator] = self.now + REVERT_BACKOFF_S
+            raise
+        item.progress.mark_done(self.now)
+        log.info("renewed a stream", gas_used=receipt.gas_used, **self.log_fields(item))
+
+    async def _prepare(self, item: DueRenewal) -> StartOccurrence | StartRejection:
+        stream = item.stream
+        account = await self.renewals.account_of(stream.creator)
+        if account is None:
+            return StartRejection(Reason.STREAM_TABLE_REJECTED, f"{stream.creator} has no renewal account.")
+        latest = await self.source.chain.latest_workflow(stream.creator, stream.name)
+        if latest is None or stream.operator_set not in map(
+            latest.operator_set, latest.definition.first_phases
+        ):
+            return StartRejection(Reason.NOT_DUE, "The workflow's latest version uses another operator set.")
+        originals = [running for running in item.executions if running.initiator != account.address]
+        if not originals:
+            return StartRejection(Reason.NOT_DUE, "Only a replacement is left of the stream.")
+        # The contract compares the latest table with the named execution's.
+        original = max(reversed(originals), key=lambda running: running.table.timestamp)
+        return await self.renewals.prepare_renewal(account, original.execution_id, self.turns.me)
+
+    def log_fields(self, item: DueRenewal) -> dict[str, object]:
+        """Return the log fields that identify the stream and its new table."""
+        return {"execution": item.executions[0].execution_id.hex(), "table": item.table.timestamp}

@@ -1,0 +1,284 @@
+"""Aggregators replace a stream whose table a chain rejects, at the creator's expense and within its bounds."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from consumer_contracts import deploy
+from effort import PATIENCE
+from transported_tables import WHICH, Member, Transported, keys, operator
+from typer.testing import CliRunner
+
+from aggregator import node as aggregator_node
+from aggregator import stream_tables
+from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.chain.initiators import EvmInitiators
+from hourglass.chain.tables.acceptance import source_chain_accepts
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.app import app
+from hourglass.common.keccak import keccak
+from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
+from hourglass.extensions.registry import aggregator_extensions
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.renewals import RenewalAccount, Renewals, open_renewals
+from hourglass.extensions.schedules.jobs import renewals as renewal_job
+from hourglass.reasons import Reason
+from hourglass.testing.anvil import Anvil
+from hourglass.testing.chain_under_test import build_phase_definition
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
+from hourglass.testing.memory_settings import aggregator_settings
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.identifiers import ExecutionId
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.series import encode_continuous_metadata
+
+DESTINATION = 8_453
+LATEST = encode_continuous_metadata(1, 0, "stake_weighted_median", keeps_latest=True)
+PRICE = build_phase_definition(
+    "price", kind=PhaseType.CONTINUOUS, operator_set=1, metadata=LATEST, timeout_s=3_600
+)
+TICKER = WorkflowDefinition("ticker", (PRICE,))
+MIXED = WorkflowDefinition("ticker", (PRICE, build_phase_definition("pay", operator_set=1)))
+ALICE, BOB, STRANGER, AGGREGATORS = 0, 1, 2, (3, 4)
+
+
+@dataclass
+class World:
+    """A source chain with two authors, each of whom has registered `ticker`, and a destination chain."""
+
+    source: Transported
+    destination: Transported
+    home: EvmChain
+    far: EvmChain
+    network: dict[str, Any]
+    renewals: Renewals
+    folder: Path
+
+    def account(self, who: int) -> Any:
+        return self.source.anvil.accounts[who]
+
+    async def send(self, who: int, call: Any) -> ExecutionId | None:
+        """Send a call, and return the execution that it started."""
+        receipt = await TransactionSender(self.home, self.account(who)).send(call)
+        events = (logged.event for logged in receipt.events)
+        return next((one.execution_id for one in events if isinstance(one, WorkflowExecutionStarted)), None)
+
+    async def execute(self, who: int, creator: int, payload: bytes) -> ExecutionId:
+        workflow = await self.home.latest_workflow(self.account(creator).address, "ticker")
+        return await self.send(who, ExecuteWorkflow(workflow.workflow_id, payload))
+
+    async def run(self, who: int, line: str) -> tuple[Any, str]:
+        """Return a command's JSON output and its notes."""
+        network, key = self.folder / "network.yaml", self.folder / "account.key"
+        key.touch(mode=0o600)
+        key.write_text(self.account(who).secret.hex())
+        network.write_text(yaml.safe_dump(self.network | {"key": {"file": str(key)}}))
+        words = *line.split(), "--network", str(network), "-o", "json"
+        ran = await asyncio.to_thread(CliRunner().invoke, app, words, catch_exceptions=False)
+        return json.loads(ran.stdout), " ".join(ran.stderr.split())
+
+    async def renewal_account(self, who: int) -> RenewalAccount:
+        return await self.renewals.account_of(self.account(who).address)
+
+    async def transport(self, *chains: Transported) -> int:
+        at = max((await self.home.head()).timestamp, (await self.far.head()).timestamp) + 10
+        data = load_contract("TransportedTables").encode_call("transport", WHICH, str(self.source.core), 0)
+        for chain in chains:
+            await chain.anvil.request("evm_setNextBlockTimestamp", at)
+            client = self.home if chain is self.source else self.far
+            await TransactionSender(client, self.account(ALICE)).send(CallContract(chain.verifier, data))
+        return at
+
+
+@asynccontextmanager
+async def two_chains(folder: Path) -> AsyncIterator[World]:
+    async with Anvil.start() as here, Anvil.start(chain_id=DESTINATION) as there:
+        admin = here.accounts[ALICE]
+        source = await Transported.deploy(here, [here.accounts[who].address for who in AGGREGATORS])
+        await source.set_members([Member(operator(number), (10,), key) for number, key in keys(2).items()])
+        await source.transport()
+        await there.request("anvil_loadState", await here.request("anvil_dumpState"))
+        destination = Transported(there, source.core, source.verifier, source.machine)
+        async with source.chain() as home, destination.chain() as far:
+            deliveries = await deploy(home, admin, "Deliveries", str(source.machine))
+            code = load_contract("Schedules").encode_creation_code(str(source.machine))
+            await deploy_if_missing(home, TransactionSender(home, admin), code)
+            schedules = compute_create2_address(code)
+            reports = await deploy(home, admin, "Reports", str(source.machine), str(deliveries))
+            terms = here.chain_id, str(reports), str(source.verifier), False, WHICH, 6_667
+            remote = await deploy(far, admin, "RemoteDeliveries", *terms)
+            entry = {"chain_id": DESTINATION, "rpc_url": there.rpc_url, "deliveries": str(remote)}
+            config = source.settings(
+                deliveries=str(deliveries), schedules=str(schedules), reports=str(reports)
+            )
+            network = {"chain": config.model_dump(mode="json"), "chains": [entry]}
+            world = World(source, destination, home, far, network, open_renewals(home, config), folder)
+            grant = home.machine.encode_call(
+                "authorizeWorkflowCreator", str(here.accounts[BOB].address), True
+            )
+            await world.send(ALICE, CallContract(source.machine, grant))
+            for author in (ALICE, BOB):
+                await world.send(author, RegisterWorkflow(TICKER))
+            yield world
+
+
+async def start_aggregator(world: World, who: int, stack: AsyncExitStack) -> aggregator_node.AggregatorNode:
+    pace = {"solicit_s": 30, "turn_s": 0.5}
+    config = aggregator_settings(world.network["chain"], api={"port": 0}, pace=pace)
+    chain = await stack.enter_async_context(EvmChain.connect(config.chain))
+    entry = OtherChainConfig(**world.network["chains"][0]).to_chain_config()
+    remote = await stack.enter_async_context(open_remote_deliveries(entry))
+    renewals, ready = open_renewals(chain, config.chain), asyncio.Future()
+    contracts = aggregator_node.Contracts(
+        initiators=EvmInitiators(chain, await open_deliveries(chain, config.chain), renewals.schedules),
+        table_checks={
+            chain.chain_id: partial(source_chain_accepts, chain),
+            DESTINATION: remote.accepts_table,
+        },
+    )
+    extensions = aggregator_extensions(schedules=renewals.schedules, renewals=renewals)
+    connections = chain, MemoryBus(MemoryHub()), world.account(who)
+    task = asyncio.create_task(
+        aggregator_node.run(config, *connections, ready.set_result, contracts, extensions=extensions)
+    )
+    stack.push_async_callback(asyncio.wait, [task])
+    stack.callback(task.cancel)
+    return await ready
+
+
+async def until(condition: Any) -> None:
+    async with asyncio.timeout(15 * PATIENCE):
+        while not condition():
+            await asyncio.sleep(0.05)
+
+
+@pytest.mark.soak
+async def test_aggregators_replace_each_rejected_stream_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(stream_tables, "CHECK_INTERVAL_S", 0.3)
+    monkeypatch.setattr(renewal_job, "SCAN_INTERVAL_S", 0.1)
+    monkeypatch.setattr(renewal_job, "TABLE_POLL_S", 0.2)
+    async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
+        source, destination = world.source, world.destination
+        for _ in range(2):  # The second run adds nothing.
+            (row,), _ = await world.run(
+                ALICE, "schedule create ticker --every 7d --overlap start --deposit 5"
+            )
+        alice = await world.renewal_account(ALICE)
+        assert (alice.balance_wei, alice.limits.per_day_wei, alice.obstacle) == (10**18, 10**18, "")
+        await world.run(ALICE, f"schedule run-now {row['schedule']}")
+        await world.execute(BOB, BOB, b"BTC")
+        await world.execute(STRANGER, ALICE, b"unwanted")
+        checks, _ = await world.run(BOB, "doctor contracts")
+        assert json.dumps(checks).count("no replacement starts") == 1
+
+        async with AsyncExitStack() as first_stack:
+            node = await start_aggregator(world, AGGREGATORS[0], first_stack)
+            other = await start_aggregator(world, AGGREGATORS[1], stack)
+
+            def payloads_of(account: RenewalAccount) -> list[bytes]:
+                executions = other.source.history.executions.values()
+                return [one.payload for one in executions if one.initiator == account.address]
+
+            def rejections() -> list[list[int]]:
+                return [one["rejected_on"] for one in other.report.streams() if one["rejected_on"]]
+
+            await until(lambda: len(node.report.streams()) == len(other.report.streams()) == 2)
+            await source.disable(await source.newest(world.home))
+            await until(lambda: rejections() == [[world.home.chain_id]] * 2)
+            assert Reason.STREAM_TABLE_REJECTED in {warning.reason for warning in other.report.warnings()}
+            assert payloads_of(alice) == [], "no better table exists"
+
+            await world.transport(source)  # The destination chain skips this table.
+            await until(lambda: payloads_of(alice) == [b""] and len(rejections()) == 1)
+            await world.run(BOB, "schedule renewals ticker --deposit 1")
+            bob = await world.renewal_account(BOB)
+            await until(lambda: payloads_of(bob) == [b"BTC"] and not rejections())
+
+        # One aggregator is left. The destination chain loses its only table, and then gets a new one.
+        await destination.disable(await destination.newest(world.far))
+        await until(lambda: rejections() == [[DESTINATION]] * 4)
+        await world.transport(source)
+        await asyncio.sleep(2)
+        assert len(payloads_of(alice)) == 1, "a table that the destination chain lacks is no better"
+        await world.transport(source, destination)
+        await until(lambda: not rejections())
+        await world.transport(source, destination)
+        await asyncio.sleep(2)
+        assert (payloads_of(alice), payloads_of(bob)) == ([b""] * 2, [b"BTC"] * 2)
+        assert 0 < (await world.renewal_account(BOB)).balance_wei < bob.balance_wei
+
+
+async def test_a_renewal_account_pays_once_for_each_stream_and_table(tmp_path: Path) -> None:
+    async with two_chains(tmp_path) as world:
+        source, hostile = world.source, AGGREGATORS[0]
+        await world.run(ALICE, "schedule renewals --deposit 1")
+        account = await world.renewal_account(ALICE)
+
+        async def renew(execution: ExecutionId, who: int = hostile) -> ExecutionId:
+            data = load_contract("RenewalAccount").encode_call("renew", execution)
+            return await world.send(who, CallContract(account.address, data))
+
+        async def refusal(execution: ExecutionId, who: int = hostile) -> str:
+            with pytest.raises(RevertedError) as caught:
+                await renew(execution, who)
+            return caught.value.error_name
+
+        async def as_owner(function: str, *arguments: Any) -> None:
+            await world.send(ALICE, EvmSchedules.build_owner_call(account.address, function, *arguments))
+
+        original, twin = [await world.execute(ALICE, ALICE, b"ETH") for _ in range(2)]
+        others = [
+            await world.execute(STRANGER, ALICE, b"ETH"),
+            await world.execute(ALICE, BOB, b"ETH"),
+            await world.execute(ALICE, ALICE, keccak(b"Hourglass event")),
+        ]
+        assert await refusal(original) == "NoNewerTable"
+        await world.transport(source)
+        assert await refusal(original, STRANGER) == "RenewalNotAllowed"
+        assert [await refusal(other) for other in others] == ["NotRenewable"] * 3
+
+        caller = world.account(hostile).address
+        await source.anvil.request("anvil_setNextBlockBaseFeePerGas", hex(5 * 10**9))
+        await source.anvil.mine()
+        before = await world.home.balance(caller)
+        replacement = await renew(original)
+        spent = account.balance_wei - (await world.renewal_account(ALICE)).balance_wei
+        assert abs(await world.home.balance(caller) - before) < spent / 20, "the gas is reimbursed"
+        assert [await refusal(one, AGGREGATORS[1]) for one in (original, twin)] == ["NoNewerTable"] * 2
+
+        await world.transport(source)
+        assert await refusal(replacement) == "NotRenewable"
+        await as_owner("setPaused", True)
+        assert await refusal(original) == "Paused"
+        await as_owner("setPaused", False)
+        await as_owner("setLimits", replace(account.limits, per_day_wei=spent + 1).as_tuple())
+        assert "DailyLimitReached" in (await world.renewals.prepare_renewal(account, original, caller)).detail
+        await as_owner("setLimits", account.limits.as_tuple())
+        await world.send(ALICE, RegisterWorkflow(MIXED))
+        assert await refusal(original) == "NotRenewable"
+        await world.send(ALICE, RegisterWorkflow(TICKER))
+        upgraded = await world.home.execution(await renew(original))
+        assert ((await world.home.workflow(upgraded.workflow_id)).version, upgraded.payload) == (3, b"ETH")
+
+        await world.run(ALICE, f"workflow cancel 0x{replacement.hex()}")
+        assert (await world.home.execution(replacement)).status is ExecutionStatus.CANCELLED
+        await world.run(ALICE, f"workflow cancel 0x{original.hex()}")
+        await world.transport(source)
+        assert await refusal(original) == "NotRenewable"
