@@ -229,11 +229,12 @@ class VerdictText:
         ticks = self.verdict.ticks
         ended = [tick for tick in ticks if not tick.attempt.is_open]
         certified = [tick for tick in ended if tick.attempt.status is PhaseStatus.COMPLETED]
-        schedule = self.verdict.attempt.schedule
-        qualifier = "the latest " if schedule is not None and schedule.keeps_latest else ""
-        sentences = (
-            [f"{len(certified)} of {qualifier}{len(ended)} ticks reached their quorum."] if ended else []
-        )
+        schedule, qualifier = self.verdict.attempt.schedule, ""
+        if schedule is not None and schedule.keeps_latest:
+            # Aggregators keep a stalled stream's last value, however many ticks have passed since.
+            ended, qualifier = _without_gap(ended), "the latest "
+        reached = sum(tick in certified for tick in ended)
+        sentences = [f"{reached} of {qualifier}{len(ended)} ticks reached their quorum."] if ended else []
         by_problem: dict[object, list[Verdict]] = {}
         for tick in sorted(ticks, key=lambda tick: (tick in certified, tick.attempt.slot.tick)):
             if tick not in certified or tick.misses:
@@ -334,3 +335,12 @@ def format_duration(seconds: int) -> str:
     left = max(0, seconds)
     size, unit = next((size, unit) for minimum, size, unit in DURATION_UNITS if left >= minimum)
     return f"{round(left / size, 1):g} {unit}"
+
+
+def _without_gap(ticks: Sequence[Verdict]) -> list[Verdict]:
+    """Return the latest ticks whose numbers are consecutive, in order."""
+    ordered = sorted(ticks, key=lambda tick: tick.attempt.slot.tick)
+    last = ordered[-1].attempt.slot.tick if ordered else 0
+    return [
+        tick for index, tick in enumerate(ordered, 1) if last - tick.attempt.slot.tick == len(ordered) - index
+    ]

@@ -13,6 +13,7 @@ from hourglass.records.attempt import CertifiedResult, PhaseAttempt
 from hourglass.records.status_answers import known_ticks, merge_attempt_responses
 from hourglass.records.verdict import Verdict, add_tick_verdicts, explain
 from hourglass.records.verdict_text import VerdictText, format_tick_numbers
+from hourglass.workflow import abi
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType
@@ -176,3 +177,10 @@ def test_without_any_witness_a_running_series_has_no_ticks_to_tell_of() -> None:
 def test_ticks_in_a_row_are_told_as_a_span(ticks: list[int], told: str) -> None:
     verdicts = [explain(RUNNING.at_tick(Tick(one), PhaseStatus.TIMED_OUT), NOTHING_KNOWN) for one in ticks]
     assert format_tick_numbers(verdicts) == told
+
+
+def test_a_stalled_streams_last_value_is_not_among_its_latest_ticks() -> None:
+    metadata = abi.encode(["uint256", "uint256", "string"], [1, 1, "keep=latest median"])
+    stream = replace(RUNNING, phase=phase(PhaseType.CONTINUOUS, name="feed", metadata=metadata))
+    told = snapshot(known(2, EVERYBODY), known(40, [4]), known(41, [4]))
+    assert "0 of the latest 2 ticks reached" in VerdictText(verdict_of(stream, told), NAMES).full_text()
