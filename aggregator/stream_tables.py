@@ -13,8 +13,8 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainId
 
-CHECK_INTERVAL_S = 30.0
-"""Seconds between two checks of a table on one chain. A check takes up to six requests."""
+CHECK_INTERVAL_S = 5.0
+"""Seconds between two checks of a table on one chain. Most checks take one request."""
 OVERDUE_S = 2
 """Seconds after a missed tick at which an execution stops taking precedence over those with a worse table."""
 MAX_TABLES, MAX_STREAMS = 256, 4_096

@@ -3,17 +3,23 @@
 An execution keeps one table until it ends. Each chain can disable that table, and a destination chain can skip it.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from hourglass.chain.codec import load_contract
 from hourglass.chain.tables.operator_sets import latest_table_info
-from hourglass.chain.tables.roots import root_is_disabled
+from hourglass.chain.tables.roots import read_table_updater, read_validity_from_updater
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import RevertedError
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp
 
 if TYPE_CHECKING:
     from hourglass.chain.client import EvmChain
+
+MAX_TABLES = 256
+STORED_TTL_S = 300.0
+"""Seconds after which a stored table is looked up again, because a reorg can remove it."""
 
 
 class TableId(NamedTuple):
@@ -27,26 +33,41 @@ TableCheck = Callable[[TableId], Awaitable[bool | None]]
 """Returns whether one chain accepts a table, or None if the chain has no table of that set. Raises ChainError."""
 
 
-async def verifier_accepts(chain: "EvmChain", verifier: Address, table: TableId) -> bool | None:
-    """Return False if the verifier lacks the table or has disabled it, and None if it does not know the set."""
+class TableChecker:
+    """Checks tables on one chain. Once a table is known to be stored, a check takes one request."""
+
+    def __init__(self) -> None:
+        self._stored: BoundedCache[TableId, tuple[float, Address]] = BoundedCache(MAX_TABLES)
+        """For each stored table, the event loop time at which it was found, and the verifier's table updater."""
+
+    async def accepts(
+        self, chain: "EvmChain", table: TableId, verifier: Address | None = None
+    ) -> bool | None:
+        """Return False if the verifier lacks the table or has disabled it, and None if it does not know the set.
+
+        `verifier` defaults to the state machine's. Raises ChainError.
+        """
+        now = asyncio.get_running_loop().time()
+        found_at, updater = self._stored.get(table, (0.0, None))
+        if updater is None or now >= found_at + STORED_TTL_S:
+            verifier = verifier or (await latest_table_info(chain, table.operator_set))[0]
+            if not (is_stored := await _is_stored(chain, verifier, table)):
+                return is_stored
+            updater = await read_table_updater(chain, verifier)
+            self._stored.put_most_recent(table, (now, updater))
+        return await read_validity_from_updater(chain, updater, table.timestamp) is not False
+
+
+async def _is_stored(chain: "EvmChain", verifier: Address, table: TableId) -> bool | None:
     contract = load_contract("OperatorTable")
     (latest,) = await chain.view(contract, verifier, "latestReferenceTimestamp", table.operator_set)
-    if not latest:
-        return None
-    if latest != table.timestamp:
-        try:
-            (totals,) = await chain.view(contract, verifier, "getTotalStakeWeights", *table)
-        except RevertedError:
-            return False  # An ECDSA verifier reverts for an unknown table.
-        if not totals:
-            return False
-    return not await root_is_disabled(chain, verifier, table.timestamp)
-
-
-async def source_chain_accepts(chain: "EvmChain", table: TableId) -> bool | None:
-    """Return False if the state machine's verifier has disabled the table, and None if it does not know the set."""
-    verifier, latest, _ = await latest_table_info(chain, table.operator_set)
-    return not await root_is_disabled(chain, verifier, table.timestamp) if latest else None
+    if not latest or latest == table.timestamp:
+        return True if latest else None
+    try:
+        (totals,) = await chain.view(contract, verifier, "getTotalStakeWeights", *table)
+    except RevertedError:
+        return False  # An ECDSA verifier reverts for an unknown table.
+    return bool(totals)
 
 
 def rank_verdicts(verdicts: Sequence[bool | None]) -> tuple[bool, int, int]:

@@ -26,9 +26,21 @@ async def read_root_validity(
     chain: ContractViews, verifier: Address, timestamp: ReferenceTimestamp
 ) -> bool | None:
     """Return whether the table updater considers the root valid, or None for a local verifier, which has no roots."""
-    tables = load_contract("TransportedTables")
-    (updater,) = await chain.view(tables, verifier, "operatorTableUpdater")
+    return await read_validity_from_updater(chain, await read_table_updater(chain, verifier), timestamp)
+
+
+async def read_table_updater(chain: ContractViews, verifier: Address) -> Address:
+    """Return the account that stores the verifier's tables."""
+    (updater,) = await chain.view(load_contract("TransportedTables"), verifier, "operatorTableUpdater")
     assert isinstance(updater, Address)
+    return updater
+
+
+async def read_validity_from_updater(
+    chain: ContractViews, updater: Address, timestamp: ReferenceTimestamp
+) -> bool | None:
+    """Return whether the updater considers the root valid, or None if it has no roots."""
+    tables = load_contract("TransportedTables")
     try:
         (is_valid,) = await chain.view(tables, updater, "isRootValidByTimestamp", timestamp)
     except RevertedError:

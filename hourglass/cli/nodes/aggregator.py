@@ -16,7 +16,7 @@ from hourglass.chain.calls import SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.equivocation_judge import Judge
 from hourglass.chain.initiators import EvmInitiators
-from hourglass.chain.tables.acceptance import source_chain_accepts
+from hourglass.chain.tables.acceptance import TableChecker
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.chain.transactions.account import load_account, open_account
 from hourglass.chain.transactions.account_config import KeyConfig
@@ -115,7 +115,7 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
             initiators=initiators,
             committed_at=committed_at,
             get_execution_number=None if deliveries is None else deliveries.get_execution_number,
-            table_checks={chain.chain_id: partial(source_chain_accepts, chain)}
+            table_checks={chain.chain_id: partial(TableChecker().accepts, chain)}
             | {other.deliveries.chain_id: other.deliveries.accepts_table for other in other_chains},
         )
         extensions = aggregator_extensions(

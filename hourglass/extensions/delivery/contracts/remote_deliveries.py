@@ -12,7 +12,7 @@ from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.destination_config import destination_advice
 from hourglass.chain.endpoints.advice import ErrorAdviceRpc, with_error_advice
 from hourglass.chain.endpoints.opening import open_endpoints
-from hourglass.chain.tables.acceptance import TableId, verifier_accepts
+from hourglass.chain.tables.acceptance import TableChecker, TableId
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
 from hourglass.extensions.delivery.contracts.port import TRUST_REASONS, DeliveryRefusal
@@ -48,6 +48,7 @@ class EvmRemoteDeliveries(DeployedContract):
     contract: Contract = field(default_factory=partial(load_contract, "RemoteDeliveries"), init=False)
     _terms: RemoteDeliveriesConfig | None = field(default=None, init=False)
     _recent: ViewCache = field(default_factory=ViewCache, init=False)
+    _tables: TableChecker = field(default_factory=TableChecker, init=False)
 
     @property
     def chain_id(self) -> ChainId:
@@ -94,7 +95,7 @@ class EvmRemoteDeliveries(DeployedContract):
         """Check a table against the verifier that the contract uses. This method is a `TableCheck`."""
         terms = await self.read_config()
         with self._label_errors_with_chain():
-            return await verifier_accepts(self.chain, terms.verifier, table)
+            return await self._tables.accepts(self.chain, table, terms.verifier)
 
     async def is_delivered(
         self,

@@ -24,7 +24,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.initiators import EvmInitiators
-from hourglass.chain.tables.acceptance import source_chain_accepts
+from hourglass.chain.tables.acceptance import TableChecker
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.common.keccak import keccak
@@ -147,7 +147,7 @@ async def start_aggregator(world: World, who: int, stack: AsyncExitStack) -> agg
     contracts = aggregator_node.Contracts(
         initiators=EvmInitiators(chain, await open_deliveries(chain, config.chain), renewals.schedules),
         table_checks={
-            chain.chain_id: partial(source_chain_accepts, chain),
+            chain.chain_id: partial(TableChecker().accepts, chain),
             DESTINATION: remote.accepts_table,
         },
     )
