@@ -111,9 +111,11 @@ Run = Callable[..., None]
 def run(monkeypatch: pytest.MonkeyPatch) -> Run:
     def start(script: Callable[[Scene], Awaitable[None]], **terms: Any) -> None:
         scene, numbers = Scene(**terms), count()
+        operators: list[bytes] = []
         start_agent, follow = DistantNetwork.start_agent, DistantNetwork._follow
 
         def start_own(network: DistantNetwork, keys: Any, _: Workflow, round_trip_s: float) -> None:
+            operators.append(keys.account.address)
             start_agent(network, keys, scene.workflow(next(numbers)), round_trip_s)
 
         def keep(network: DistantNetwork, node: AggregatorNode) -> None:
@@ -122,6 +124,8 @@ def run(monkeypatch: pytest.MonkeyPatch) -> Run:
 
         async def main() -> None:
             async with run_distant_network(Distances(), 5, served=scene.workflow(-1)) as scene.network:
+                # Agents become ready in any order.
+                scene.agents.sort(key=lambda agent: operators.index(agent.identity.operator))
                 await script(scene)
 
         monkeypatch.setattr(DistantNetwork, "start_agent", start_own)
