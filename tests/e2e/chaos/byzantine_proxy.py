@@ -82,12 +82,16 @@ class ByzantineProxy:
         if verb not in ("PUB", "HPUB"):
             return command
         body = await reader.readexactly(int(arguments[-1]) + 2)
-        if verb == "HPUB" or arguments[0].partition(".")[0] not in RESPONSE_VERBS:
+        if arguments[0].partition(".")[0] not in RESPONSE_VERBS:
             return command + body
+        # The headers are dropped, so the bus keeps these messages for as long as it allows.
+        arguments.pop()
+        header_bytes = int(arguments.pop()) if verb == "HPUB" else 0
+        subject, *inboxes = arguments
         # A coalition remembers every message, which would fill the memory in a long run.
         self._operator.coalition = self._new_coalition()
-        outgoing = self._operator.tamper_with_message(arguments[0], body[:-2])
-        outgoing += [(inbox, ACKNOWLEDGEMENT) for inbox in arguments[1:-1]]
+        outgoing = self._operator.tamper_with_message(subject, body[header_bytes:-2])
+        outgoing += [(inbox, ACKNOWLEDGEMENT) for inbox in inboxes]
         return b"".join(b"PUB %b %d\r\n%b\r\n" % (to.encode(), len(data), data) for to, data in outgoing)
 
 
