@@ -30,7 +30,7 @@ DEPOSIT_DIVISOR = 5
 """A stream's new schedule also gives the renewal account its deposit divided by this number. That pays for two starts,
 if the schedule's default daily limit pays for one.
 """
-RENEWAL_GAS = 500_000
+RENEWAL_GAS = 550_000
 """An estimate of the gas of one renewal."""
 
 
@@ -49,6 +49,10 @@ async def fund_renewals(payer: Payer, deposit_wei: int, limits: SpendingLimits) 
     account = await renewals.account_of(payer.address)
     if account is None:
         await payer.deploy("Renewals", renewals.creation_code)
+        # The account comes last, because a second run of an interrupted command leaves an existing account alone.
+        address = await renewals.account_address(payer.address)
+        if not await deliveries.is_sponsored_starter(payer.address, address):
+            await payer.send(deliveries.build_set_starter_call(address))
         await payer.send(renewals.build_create_call(limits, deposit_wei))
         account = await renewals.account_of(payer.address)
         assert account is not None, "the call has created it"

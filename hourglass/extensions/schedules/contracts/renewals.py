@@ -65,12 +65,17 @@ class Renewals:
         """The contract's address, which follows from the network's other contracts and so needs no setting."""
         return compute_create2_address(self.creation_code)
 
+    async def account_address(self, creator: Address) -> Address:
+        """Return the address that the creator's account has or will have. The factory must be deployed."""
+        (address,) = await self.chain.view(load_contract("Renewals"), self.address, "accountOf", str(creator))
+        return Address(address)
+
     async def account_of(self, creator: Address) -> RenewalAccount | None:
         """Return the creator's account, or None if the creator has none."""
         chain, contract = self.chain, load_contract("RenewalAccount")
         if not await chain.has_code(self.address):
             return None
-        (address,) = await chain.view(load_contract("Renewals"), self.address, "accountOf", str(creator))
+        address = await self.account_address(creator)
         if not await chain.has_code(address):
             return None
         limits, (_, _, is_paused, *_) = await chain.view(contract, address, "standing")

@@ -27,6 +27,9 @@ from hourglass.chain.initiators import EvmInitiators
 from hourglass.chain.tables.acceptance import TableChecker
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.common.sending import create_payer
+from hourglass.cli.release.handover import StreamMover
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
@@ -282,3 +285,33 @@ async def test_a_renewal_account_pays_once_for_each_stream_and_table(tmp_path: P
         await world.run(ALICE, f"workflow cancel 0x{original.hex()}")
         await world.transport(source)
         assert await refusal(original) == "NotRenewable"
+
+
+@pytest.mark.soak
+async def test_an_upgrade_ends_a_replacement(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def all_are_live(_: StreamMover, payloads: set[bytes], timeout_s: float) -> set[bytes]:
+        return payloads  # No operators run here.
+
+    monkeypatch.setattr(StreamMover, "_live_payloads", all_are_live)
+    async with two_chains(tmp_path) as world:
+        (row,), _ = await world.run(ALICE, "schedule create ticker --every 7d --overlap start --deposit 5")
+        started, _ = await world.run(ALICE, f"schedule run-now {row['schedule']}")
+        original, account = bytes.fromhex(started["execution"][2:]), await world.renewal_account(ALICE)
+
+        async def renew(execution: ExecutionId) -> ExecutionId:
+            await world.transport(world.source)
+            caller = world.account(AGGREGATORS[0]).address
+            return await world.send(
+                AGGREGATORS[0], await world.renewals.prepare_renewal(account, execution, caller)
+            )
+
+        replacement = await renew(original)
+        await world.send(ALICE, RegisterWorkflow(TICKER))
+        network = NetworkConfig.model_validate(world.network | {"aggregators": ["http://127.0.0.1:1"]})
+        payer = create_payer(world.account(ALICE), world.home, network)
+        moved = await StreamMover(payer, await world.home.latest_workflow(payer.address, "ticker")).move(1)
+        assert {one.old: one.state for one in moved} == {original: "replaced", replacement: "replaced"}
+        assert (await world.home.execution(replacement)).status is ExecutionStatus.CANCELLED
+        (new,) = {one.new for one in moved}
+        assert str((await world.home.execution(new)).initiator) == row["schedule"]
+        assert await renew(new), "the account also covers the new version"
