@@ -9,7 +9,7 @@ from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.sources.chain_cache import ChainCache
 from aggregator.sources.port import OpenWork
-from aggregator.sources.stream_hints import LIST_INTERVAL_S, Hint, StreamHints, list_stored_hints
+from aggregator.sources.stream_hints import REFILL_INTERVAL_S, Hint, StreamHints, list_stored_hints
 from aggregator.sponsorship import Initiators, SponsorshipResolver
 from hourglass.bus.port import Bus
 from hourglass.certificate.digests import inputs_hash
@@ -136,13 +136,17 @@ class PhaseSource:
             self._hints.add(sender, hint)
 
     async def collect_stored_hints(self, bus: Bus) -> None:
-        """Queue the phases that the bus names, whenever older events are unread. Runs until cancelled."""
+        """Queue the phases that the bus names, while older events are unread. Runs until cancelled.
+
+        The bus is asked once per reset. Later certificates come with responses, which are hints themselves.
+        """
         while True:
-            while self._unread_before:
-                for hint in await list_stored_hints(bus):
-                    self._add_hint(ZERO_ADDRESS, hint)
-                await asyncio.sleep(LIST_INTERVAL_S)
             self._was_reset.clear()
+            hints = await list_stored_hints(bus) if self._unread_before else []
+            while hints and self._unread_before and not self._was_reset.is_set():
+                for hint in hints:
+                    self._add_hint(ZERO_ADDRESS, hint)
+                await asyncio.sleep(REFILL_INTERVAL_S)
             await self._was_reset.wait()
 
     async def follow_hints(self, on_found: Callable[[], None]) -> None:

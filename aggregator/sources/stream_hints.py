@@ -5,7 +5,6 @@ too, the subjects of the stored tick certificates name it. Both are only hints: 
 """
 
 import asyncio
-import heapq
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -21,9 +20,8 @@ from messages.types import TickCertificate
 READ_INTERVAL_S = 0.1
 """Pause after each read. It limits what false hints cost, together with the end of the backfill."""
 MAX_OPERATORS, MAX_HINTS_PER_OPERATOR, MAX_CHECKED = 1_024, 64, 4_096
-LIST_INTERVAL_S = 5.0
-"""Pause between two listings of the bus's subjects. Checking the hints of one listing takes about as long."""
-MAX_LISTED = 1_024
+REFILL_INTERVAL_S = 5.0
+"""Pause before more of the bus's hints are queued. Checking a full queue takes longer."""
 
 Hint = tuple[ExecutionId, PhaseIndex]
 """A phase that may be a running stream."""
@@ -32,14 +30,16 @@ Hint = tuple[ExecutionId, PhaseIndex]
 async def list_stored_hints(bus: Bus) -> list[Hint]:
     """Return the phases whose tick certificates the bus stores, or nothing if the bus fails.
 
-    Phases with many certificates come first, because those of an ended stream expire and a series has few.
+    Phases with the most and the fewest certificates alternate. A stream has many after a short outage, and only its
+    samples after a long one. The order affects only the delay, because every hint is checked.
     """
     try:
         counts = await bus.count_by_subject(PHASES.name, f"{VERB_OF[TickCertificate]}.>")
     except BusError:
         return []
     hints = []
-    for text in heapq.nlargest(MAX_LISTED, counts, key=counts.__getitem__):
+    ranked = sorted(counts, key=counts.__getitem__)
+    for text in dict.fromkeys(text for pair in zip(reversed(ranked), ranked, strict=True) for text in pair):
         with suppress(DecodeError):
             subject = Subject.parse(text)
             if len(subject.execution_id) == 32 and 0 <= subject.phase_index < MAX_PHASES:
@@ -70,7 +70,7 @@ class StreamHints:
         self._checked.clear()
 
     async def check_all(self, check: Callable[[Hint], Awaitable[None]]) -> None:
-        """Call `check` for each hint until cancelled. After a ChainError, the next tick or listing repeats it."""
+        """Call `check` for each hint until cancelled. After a ChainError, the next tick or refill repeats it."""
         while True:
             if not self._waiting:
                 self._has_hints.clear()

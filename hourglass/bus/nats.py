@@ -58,11 +58,11 @@ from hourglass.bus.permissions import (
     is_consumer_name_for,
     reader_create_subject,
     reader_delete_subject,
-    stream_info_subject,
 )
 from hourglass.bus.port import ConsumerState, MetadataProvider, StoredMessage, StreamSpec, SubjectFilter
 from hourglass.bus.server_errors import RejectionTracker
 from hourglass.bus.stream_repair import run_stream_repair
+from hourglass.bus.subject_listing import count_by_subject
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
@@ -242,9 +242,7 @@ class NatsBus(NatsConnection):
 
     async def count_by_subject(self, stream: str, pattern: str) -> Mapping[str, int]:
         """Return the number of stored messages on each subject that matches the pattern."""
-        query = json.dumps({"subjects_filter": pattern}).encode()
-        reply = await self.retry(partial(self.api_request, stream_info_subject(stream), query))
-        return reply["state"].get("subjects") or {}
+        return await count_by_subject(self, stream, pattern)
 
     async def certificate_expiry(self) -> float | None:
         """Return the earliest expiry time of the bus servers' TLS certificates, or None without TLS."""

@@ -13,6 +13,8 @@ from typing import Protocol
 
 from hourglass.bus.permissions import Access
 
+MAX_LISTED_SUBJECTS = 2_048
+
 MetadataProvider = Callable[[], Mapping[str, str]]
 SubjectFilter = Callable[[int], tuple[str, ...]]
 
@@ -176,8 +178,9 @@ class Bus(Protocol):
         ...
 
     async def count_by_subject(self, stream: str, pattern: str) -> Mapping[str, int]:
-        """Return the number of stored messages on each subject that matches the pattern, for up to 100,000 subjects.
+        """Return the number of stored messages on each subject that matches the pattern.
 
+        The result is empty if more than `MAX_LISTED_SUBJECTS` match, and may be incomplete if some are very long.
         It needs only the permission to inspect the stream. Raises BusError.
         """
         ...

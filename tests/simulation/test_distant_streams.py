@@ -5,10 +5,14 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+import pytest
+
 from agent.stream_snapshots import REFRESH_S
 from hourglass.chain.calls import CancelExecution
 from hourglass.devtools.bench import stream_distance as steps
 from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, DistantNetwork, run_distant_network
+from hourglass.errors import BusError
+from hourglass.reasons import Reason
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring import Workflow
@@ -129,6 +133,51 @@ def test_an_old_stream_resumes_at_once_after_all_nodes_restart() -> None:
                 await bus.publish(false_hint, b"")
         assert await steps.restart_all_nodes(network, down_s=120) < 3
         assert len(await network.measure(3)) == 3
+
+    run(script, age_s=6 * 86_400)
+
+
+@pytest.mark.parametrize(
+    ("series", "limit_s"),
+    [
+        ({8: 1_024}, 5),
+        # The worst order: the stream's count is the median, so it is checked last.
+        pytest.param({1: 550, 8: 550}, 5 + 1_100 * (0.1 + 0.1), marks=pytest.mark.soak),
+    ],
+)
+def test_series_do_not_hide_a_stream(series: dict[int, int], limit_s: float) -> None:
+    """`series` maps a number of certificates to the number of series that have it."""
+
+    async def script(network: DistantNetwork) -> None:
+        await network.aggregator.stop()
+        for agent in network.agents:
+            await agent.stop()
+        network.hub.delete_stream(RESPONSES.name)
+        requests = network.hub.streams[PHASES.name].messages
+        for stored in requests:
+            stored.ttl_s = None if stored.ttl_s is None else 0
+        sample = next(stored for stored in requests if stored.subject.startswith("tick."))
+        network.hub.store(PHASES.name, sample.subject, sample.data)
+        for certificates, count in series.items():
+            for number in list(range(count)) * certificates:
+                network.hub.store(PHASES.name, f"tick.{'bb' * 20}-1.{certificates:032x}{number:032x}.0", b"")
+        assert await steps.restart_all_nodes(network, down_s=120) < limit_s
+
+    run(script, age_s=6 * 86_400)
+
+
+def test_a_failed_listing_is_not_repeated(monkeypatch: pytest.MonkeyPatch) -> None:
+    listings = []
+
+    async def fail(*arguments: object) -> None:
+        listings.append(arguments)
+        raise BusError(Reason.BUS_UNREACHABLE, "no answer in time")
+
+    async def script(network: DistantNetwork) -> None:
+        monkeypatch.setattr(MemoryBus, "count_by_subject", fail)
+        assert await steps.restart_aggregator(network) < 3
+        await asyncio.sleep(12)
+        assert len(listings) == 1
 
     run(script, age_s=6 * 86_400)
 

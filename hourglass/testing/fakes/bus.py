@@ -14,6 +14,7 @@ from random import Random
 
 from hourglass.bus.permissions import Access
 from hourglass.bus.port import (
+    MAX_LISTED_SUBJECTS,
     ConsumerState,
     MetadataProvider,
     StoredMessage,
@@ -306,7 +307,8 @@ class MemoryBus:
 
     async def count_by_subject(self, stream: str, pattern: str) -> Counter[str]:
         """Return the number of stored messages on each subject that matches the pattern."""
-        return Counter([message.subject async for message in self.read(stream, (pattern,))])
+        counts = Counter([message.subject async for message in self.read(stream, (pattern,))])
+        return counts if len(counts) <= MAX_LISTED_SUBJECTS else Counter()
 
     async def certificate_expiry(self) -> float | None:
         """Return None, since the fake bus has no TLS certificate that could expire."""
