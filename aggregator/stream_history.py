@@ -7,12 +7,14 @@ one version to the next.
 import json
 from bisect import bisect_left
 from collections import OrderedDict
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from itertools import count
 from operator import attrgetter
 from typing import NamedTuple
 
 from aggregator.streams import MAX_STREAMS, ProvenStreamValue, StreamKey
+from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.workflow.identifiers import Address, ChainId, WorkflowId
 from hourglass.workflow.keyed.tree import KeyedTree
@@ -30,7 +32,13 @@ MAX_UNPACKED = 32
 MAX_REPLAY_S = 60
 """A reader that is further behind than this skips to the latest value."""
 FALLBACK_INTERVALS = 5
-"""The number of intervals without a value from the newest version, after which a name serves an older version."""
+"""The number of intervals without a value from the newest version, after which a name serves an older version.
+
+A value whose table the reader's chain rejects waits as long after an accepted one.
+"""
+
+RejectionCheck = Callable[[TableId | None, ChainId | None], bool]
+"""Returns True if a chain, or by default the source chain, is known to reject a table."""
 
 
 class StreamAddress(NamedTuple):
@@ -41,7 +49,7 @@ class StreamAddress(NamedTuple):
     phase: str | None
     """The phase's name, or None for the stream with the lowest phase index."""
     chain_id: ChainId | None = None
-    """The destination chain on which the reader submits proofs. Such an address keeps values for `MAX_REPLAY_S`."""
+    """The chain on which the reader submits proofs. Such an address keeps values for `MAX_REPLAY_S`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,11 +78,11 @@ class _Series:
     def first_from(self, time: int) -> int:
         return bisect_left(self.values, time, key=attrgetter("time"))
 
-    def accepts(self, new: Retained) -> bool:
+    def accepts(self, new: Retained, rank: Callable[[ProvenStreamValue], tuple[bool, int]]) -> bool:
         if not self.values:
             return True
         last = self.values[-1]
-        if new.value.proof.version < last.value.proof.version:
+        if rank(new.value) < rank(last.value):
             return new.time > last.time + FALLBACK_INTERVALS * last.value.interval_s
         return new.time >= last.time
 
@@ -82,8 +90,13 @@ class _Series:
 class StreamHistory:
     """The recent values of all streams. If memory runs out, the stream that uses the most loses its oldest values."""
 
-    def __init__(self, retention_s: int = RETENTION_S, max_bytes: int = MAX_HISTORY_BYTES) -> None:
-        self.retention_s, self._max_bytes = retention_s, max_bytes
+    def __init__(
+        self,
+        retention_s: int = RETENTION_S,
+        max_bytes: int = MAX_HISTORY_BYTES,
+        is_rejected: RejectionCheck = lambda *_: False,
+    ) -> None:
+        self.retention_s, self._max_bytes, self._is_rejected = retention_s, max_bytes, is_rejected
         self.size = 0
         self._serials = count()
         self._series: dict[StreamAddress, _Series] = {}
@@ -166,8 +179,11 @@ class StreamHistory:
         return self._series.get(address) or _Series()
 
     def _append(self, address: StreamAddress, new: Retained) -> bool:
+        def rank(value: ProvenStreamValue) -> tuple[bool, int]:
+            return not self._is_rejected(value.table, address.chain_id), value.proof.version
+
         series = self._series.get(address) or _Series()
-        if not series.accepts(new):
+        if not series.accepts(new, rank):
             return False
         # Keep the addresses in order of their latest update.
         self._series.pop(address, None)

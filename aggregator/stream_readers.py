@@ -21,7 +21,7 @@ class StreamReaders:
     """The values that readers can ask for, and the queue in which they wait. Use it only from the event loop."""
 
     def __init__(self, streams: Streams, retention_s: int = RETENTION_S) -> None:
-        self.history = StreamHistory(retention_s)
+        self.history = StreamHistory(retention_s, is_rejected=streams.tables.is_rejected)
         self.has_proofs = streams.get_execution_number is not None
         self.closed = False
         self._queue: deque[asyncio.Future[None]] = deque()
@@ -29,9 +29,9 @@ class StreamReaders:
         self._is_granting = False
         self.tables = streams.tables
         self.chains = tuple(streams.tables.checks)
-        """The chains that a reader may name. The first is the source chain, which the default values suit."""
+        """The chains that a reader may name. The first is the source chain. A single chain gets the default values."""
         streams.certified.connect(self._on_value)
-        for chain_id in self.chains[1:]:
+        for chain_id in self.chains if len(self.chains) > 1 else ():
             streams.certified_for(chain_id).connect(partial(self._on_value, chain_id=chain_id))
 
     async def take_turn(self) -> None:
@@ -62,6 +62,8 @@ class StreamReaders:
             self._enqueue(*self._waiting.popitem()[1])
 
     def _on_value(self, key: StreamKey, value: ProvenStreamValue, chain_id: ChainId | None = None) -> None:
+        if value.table is not None:
+            self.tables.watch(value.table, self.history.retention_s)
         for address in self.history.add(key, value, chain_id):
             self._enqueue(*self._waiting.pop(address, ()))
 

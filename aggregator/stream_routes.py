@@ -157,17 +157,17 @@ class StreamRoutes:
             if "workflow" in path
             else (Address(bytes.fromhex(path["creator"][2:])), path["name"])
         )
-        chain_id = self._destination_chain(query.get("chain"))
+        chain_id = self._named_chain(query.get("chain"))
         return _Selection(StreamAddress(workflow, keccak(payload), query.get("phase"), chain_id), keys)
 
-    def _destination_chain(self, text: str | None) -> ChainId | None:
-        """Return the destination chain that a reader names, or None for the source chain."""
+    def _named_chain(self, text: str | None) -> ChainId | None:
+        """Return the chain that a reader names, or None if the default values apply."""
         chains = {str(chain_id): chain_id for chain_id in self.readers.chains}
         if text is not None and text not in chains:
             raise web.HTTPBadRequest(
                 text=f"Invalid `chain`: this aggregator checks tables only on the chains [{', '.join(chains)}]."
             )
-        return None if text is None or chains[text] == self.readers.chains[0] else chains[text]
+        return None if text is None or len(chains) == 1 else chains[text]
 
     def _encode(self, value: Retained, keys: str | None) -> bytes:
         try:
@@ -177,12 +177,10 @@ class StreamRoutes:
 
     def _explain_rejection(self, retained: Retained, address: StreamAddress) -> str:
         """Return why the value's proof would fail on the reader's chain, or "" if no failure is known."""
-        table, chains = retained.value.table, self.readers.chains
-        if table is None or not chains:
+        table = retained.value.table
+        if table is None or not self.readers.tables.is_rejected(table, address.chain_id):
             return ""
-        chain_id = address.chain_id or chains[0]
-        if self.readers.tables.verdict(table, chain_id) is not False:
-            return ""
+        chain_id = address.chain_id or self.readers.chains[0]
         return (
             f"Chain {chain_id} has disabled or lacks this value's operator table ({table.timestamp}), so the proof "
             "would fail there. Values resume when an execution runs under a table that the chain accepts."

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Collection, Hashable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 import structlog
 
@@ -22,6 +23,14 @@ MAX_TABLES, MAX_STREAMS = 256, 4_096
 log = structlog.get_logger(__name__)
 
 
+class Origin(NamedTuple):
+    """The properties of an execution that decide which chains and feeds accept its values."""
+
+    table: TableId
+    is_replacement: bool = False
+    """True if a renewal account started the execution. A feed's trust policy may not list that account."""
+
+
 @dataclass(slots=True)
 class _TrackedTable:
     verdicts: dict[ChainId, bool | None] = field(default_factory=dict)
@@ -36,21 +45,21 @@ class StreamTables:
     checks: Mapping[ChainId, TableCheck] = field(default_factory=dict)
     """The check of each chain, starting with the source chain. Without checks, all tables count as equal."""
     _tables: BoundedCache[TableId, _TrackedTable] = field(default_factory=lambda: BoundedCache(MAX_TABLES))
-    _live_until: BoundedCache[Hashable, dict[TableId, int]] = field(
+    _live_until: BoundedCache[Hashable, dict[Origin, int]] = field(
         default_factory=lambda: BoundedCache(MAX_STREAMS)
     )
-    """For each stream, the timestamp until which each of its tables counts as producing values."""
+    """For each stream, the timestamp until which each of its origins counts as producing values."""
     _has_new_table: dict[ChainId, asyncio.Event] = field(init=False)
 
     def __post_init__(self) -> None:
         self._has_new_table = {chain_id: asyncio.Event() for chain_id in self.checks}
 
-    def record_value(self, stream: Hashable, table: TableId, time: int, interval_s: int) -> None:
-        """Record that a stream has a value with this timestamp under this table."""
+    def record_value(self, stream: Hashable, origin: Origin, time: int, interval_s: int) -> None:
+        """Record that a stream has a value with this timestamp from this origin."""
         live = {other: until for other, until in self._live_until.get(stream, {}).items() if until >= time}
-        live[table] = max(live.get(table, 0), time + interval_s + OVERDUE_S)
+        live[origin] = max(live.get(origin, 0), time + interval_s + OVERDUE_S)
         self._live_until.put_most_recent(stream, live)
-        self.watch(table, interval_s)
+        self.watch(origin.table, interval_s)
 
     def watch(self, table: TableId, duration_s: float) -> None:
         """Keep checking a table for this long, and once more. A new table is checked at once."""
@@ -67,6 +76,11 @@ class StreamTables:
         tracked = self._tables.get(table)
         return None if tracked is None else tracked.verdicts.get(chain_id)
 
+    def is_rejected(self, table: TableId | None, chain_id: ChainId | None) -> bool:
+        """Return True if the chain, or by default the source chain, is known to reject the table."""
+        chain_id = chain_id or next(iter(self.checks), None)
+        return table is not None and chain_id is not None and self.verdict(table, chain_id) is False
+
     def chains_rejecting(self, tables: Collection[TableId]) -> list[ChainId]:
         """Return the chains that are known to reject every one of the tables."""
         return [
@@ -75,20 +89,22 @@ class StreamTables:
             if tables and all(self.verdict(table, chain_id) is False for table in tables)
         ]
 
-    def is_preferred(self, stream: Hashable, table: TableId, chain_id: ChainId | None = None) -> bool:
-        """Return False if the stream also has current values under a table that is more useful.
+    def is_preferred(self, stream: Hashable, origin: Origin, chain_id: ChainId | None = None) -> bool:
+        """Return False if the stream also has current values from a more useful origin.
 
-        With `chain_id`, only that chain's verdicts matter. Otherwise the source chain matters most.
+        With `chain_id`, only that chain's verdicts matter. Otherwise the source chain matters most. With equal
+        verdicts, a replacement comes last.
         """
         chains = list(self.checks) if chain_id is None else [chain_id]
         live = self._live_until.get(stream, {})
         if len(live) < 2 or not chains:
             return True
 
-        def rank(candidate: TableId) -> tuple[bool, int, int]:
-            return rank_verdicts([self.verdict(candidate, chain) for chain in chains])
+        def rank(candidate: Origin) -> tuple[tuple[bool, int, int], bool]:
+            verdicts = [self.verdict(candidate.table, chain) for chain in chains]
+            return rank_verdicts(verdicts), candidate.is_replacement
 
-        return rank(table) <= min(map(rank, live))
+        return rank(origin) <= min(map(rank, live))
 
     async def run(self) -> None:
         """Check the tables until cancelled. Each chain has its own task, so that none can delay another."""

@@ -12,7 +12,7 @@ import structlog
 from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptContext
 from aggregator.signals import Signal
-from aggregator.stream_tables import StreamTables
+from aggregator.stream_tables import Origin, StreamTables
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.port import Chain
 from hourglass.chain.tables.acceptance import TableId
@@ -113,6 +113,7 @@ class _ExecutionStart:
     number: int
     initiator: Address
     name: str
+    is_replacement: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,13 +146,15 @@ class Streams:
     """A signal that is emitted for each unverified attestation of a stream's tick, also after its certificate."""
     decided: Signal[[AttemptContext, Decision]] = field(default_factory=Signal)
     """A signal that is emitted for each certified tick of any stream, even if its value is not published."""
+    is_renewal_account: Callable[[Address, Address], Awaitable[bool]] | None = None
+    """A function that takes a creator and an initiator, and returns True if the initiator replaces its streams."""
     _views: dict[ChainId, _ChainView] = field(default_factory=dict)
     _starts: BoundedCache[ExecutionId, _ExecutionStart] = field(
         default_factory=lambda: BoundedCache(MAX_STREAMS)
     )
 
     def certified_for(self, chain_id: ChainId) -> Signal[[StreamKey, ProvenStreamValue]]:
-        """Return a signal like `certified`, which prefers the execution whose table this chain accepts."""
+        """Return a signal like `certified`, for which only this chain's verdicts on tables matter."""
         return self._views.setdefault(chain_id, _ChainView()).certified
 
     async def publish(self, terms: AttemptContext, decision: Decision, tree: KeyedTree | None = None) -> None:
@@ -190,13 +193,14 @@ class Streams:
             workflow_name=start.name,
             table=table,
         )
-        self.tables.record_value(key, table, new.time, plan.interval_s)
+        origin = Origin(table, start.is_replacement)
+        self.tables.record_value(key, origin, new.time, plan.interval_s)
         for chain_id, view in self._views.items():
-            if view.times.get(key, 0) < new.time and self.tables.is_preferred(key, table, chain_id):
+            if view.times.get(key, 0) < new.time and self.tables.is_preferred(key, origin, chain_id):
                 view.times.put_most_recent(key, new.time)
                 view.certified.emit(key, new)
         before = self.latest.get(key)
-        if (before is None or before.time < new.time) and self.tables.is_preferred(key, table):
+        if (before is None or before.time < new.time) and self.tables.is_preferred(key, origin):
             self.latest.put_most_recent(key, new)
             self.certified.emit(key, new)
 
@@ -216,5 +220,8 @@ class Streams:
                 number,
                 view.initiator,
                 workflow.definition.name,
+                view.initiator != workflow.creator
+                and self.is_renewal_account is not None
+                and await self.is_renewal_account(workflow.creator, view.initiator),
             )
         return self._starts[execution_id]

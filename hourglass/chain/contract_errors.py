@@ -108,6 +108,7 @@ REASONS = {
     "RestartWindowClosed": Reason.EVENT_TOO_OLD,
     "ReplacementNotAllowed": Reason.UNAUTHORIZED,
     "RenewalNotAllowed": Reason.UNAUTHORIZED,
+    "PaddedCalldata": Reason.UNAUTHORIZED,
     "NotRenewable": Reason.NOT_DUE,
     "NoNewerTable": Reason.NOT_DUE,
     # Insurance

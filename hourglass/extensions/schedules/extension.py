@@ -36,6 +36,8 @@ class SchedulesExtension(Extension):
         renewals: Renewals | None = None,
     ) -> None:
         self._renewals = () if renewals is None else (_build_renewal_job(core, renewals),)
+        if renewals is not None:
+            core.streams.is_renewal_account = renewals.is_account
         self._creations = creations
         self._authorization = core.source.causes.authorization
         self._starts = None if schedules is None else _build_start_job(core, schedules)

@@ -274,10 +274,11 @@ async def test_a_reader_gets_the_values_that_were_chosen_for_its_chain() -> None
     async with serving() as served:
         for second in range(100):
             served.publish(second)
+            served.streams.certified_for(1).emit(*tick(second, keys=2))
             served.streams.certified_for(8_453).emit(*tick(second, keys=1))
         for path, keys in (
             ("latest", 3),
-            ("latest?chain=1", 3),
+            ("latest?chain=1", 2),
             ("latest?chain=8453", 1),
             (f"at/{START + 90}?chain=8453", 1),
             (f"at/{START + 5}?chain=8453", 3),

@@ -70,6 +70,10 @@ class Renewals:
         (address,) = await self.chain.view(load_contract("Renewals"), self.address, "accountOf", str(creator))
         return Address(address)
 
+    async def is_account(self, creator: Address, address: Address) -> bool:
+        """Return True if `address` is the creator's account."""
+        return await self.chain.has_code(self.address) and address == await self.account_address(creator)
+
     async def account_of(self, creator: Address) -> RenewalAccount | None:
         """Return the creator's account, or None if the creator has none."""
         chain, contract = self.chain, load_contract("RenewalAccount")
@@ -119,5 +123,4 @@ async def is_renewal_account(
 ) -> bool:
     """Return True if `address` is the creator's renewal account. Raises ChainError."""
     renewals = open_renewals(chain, config)
-    account = None if renewals is None else await renewals.account_of(creator)
-    return account is not None and account.address == address
+    return renewals is not None and await renewals.is_account(creator, address)

@@ -1,4 +1,4 @@
-"""The aggregator job that replaces a stream when a chain rejects the operator tables of all its executions.
+"""The aggregator job that replaces a stream when a chain rejects the operator tables of its newest version.
 
 The creator's `RenewalAccount` pays, and accepts one start for each stream and new table. A restart, a reorg or a second
 aggregator therefore starts no second replacement. While every table is accepted, the job reads each execution once.
@@ -50,12 +50,13 @@ class _Running(NamedTuple):
     stream: Stream
     execution_id: ExecutionId
     initiator: Address
+    version: int
     table: TableId
 
 
 @dataclass(slots=True, eq=False)
 class DueRenewal:
-    """A stream for which the latest table is accepted by a chain that rejects all its running executions."""
+    """A stream for which the latest table is accepted by a chain that rejects all executions of its newest version."""
 
     stream: Stream
     table: TableId
@@ -134,11 +135,14 @@ class RenewalWork(Work[DueRenewal]):
             return None
         identity = workflow.creator, workflow.definition.name, keccak(execution.payload)
         table = TableId(started.operator_set, started.reference_timestamp)
-        return _Running(Stream(*identity, started.operator_set), execution_id, execution.initiator, table)
+        stream = Stream(*identity, started.operator_set)
+        return _Running(stream, execution_id, execution.initiator, workflow.version, table)
 
     async def _find_better_table(self, stream: Stream, executions: list[_Running]) -> TableId | None:
-        """Return the latest table, if the source chain and a chain that rejects all executions accept it."""
-        rejecting = self.tables.chains_rejecting({running.table for running in executions})
+        """Return the latest table, if the source chain and a chain that rejects the stream accept it."""
+        # Feeds and readers never return to an older version, so its executions are no substitute.
+        newest = max(running.version for running in executions)
+        rejecting = self.tables.chains_rejecting({one.table for one in executions if one.version == newest})
         if not rejecting:
             return None
         read_at, table = self._latest.get(stream.operator_set, (-TABLE_POLL_S, None))
