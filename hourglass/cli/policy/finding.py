@@ -4,6 +4,8 @@ from collections.abc import AsyncIterator, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
+from hourglass.chain.client import EvmChain
+from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer, create_payer
 from hourglass.common.keccak import keccak
@@ -13,7 +15,7 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import open_remot
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, ChainId
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +36,19 @@ def consumers_in(definition: WorkflowDefinition) -> list[Consumer]:
 async def open_policies(
     payer: Payer, name: str, consumers: Iterable[Consumer], *, is_strict: bool
 ) -> AsyncIterator[list[FoundPolicy]]:
+    """Yield the policies that `find_policies` finds, each with the command's account on its chain."""
+    async with find_policies(payer.chain, payer.network, name, consumers, is_strict=is_strict) as policies:
+        payers, chains = {payer.chain.chain_id: payer}, {one.chain.chain_id: one.chain for one in policies}
+        for other in payer.network.chains:
+            if (chain := chains.get(ChainId(other.chain_id))) is not None:
+                payers[chain.chain_id] = create_payer(payer.sender.account, chain, payer.network, other)
+        yield [FoundPolicy(policy, payers[policy.chain.chain_id]) for policy in policies]
+
+
+@asynccontextmanager
+async def find_policies(
+    chain: EvmChain, network: NetworkConfig, name: str, consumers: Iterable[Consumer], *, is_strict: bool
+) -> AsyncIterator[list[TrustPolicy]]:
     """Yield the policies for the workflow `name` that these consumers use, or that its project has deployed.
 
     The project's policies count because pull feeds use them without being named in `deliver_to`.
@@ -41,29 +56,28 @@ async def open_policies(
     Raises ChainError. An unreachable destination chain is only a warning without `is_strict`, and on a network without
     a guard, where no consumer on the source chain can have a policy either.
     """
-    source_id, found = payer.chain.chain_id, list[FoundPolicy]()
+    source_id, found = chain.chain_id, list[TrustPolicy]()
     by_chain: dict[int, list[Address]] = {}
     for consumer in consumers:
         by_chain.setdefault(consumer.chain_id or source_id, []).append(consumer.account)
-    destinations = {other.chain_id: other for other in payer.network.chains}
+    destinations = {other.chain_id: other for other in network.chains}
     for chain_id in by_chain.keys() - {source_id, *destinations}:
         print_note(
             f"! Chain {chain_id} is not in `chains`, so its consumers' trust policies were not checked."
         )
     async with AsyncExitStack() as stack:
-        found += await _policies_on(payer, name, by_chain.get(source_id, ()))
+        found += await _policies_on(chain, name, by_chain.get(source_id, ()))
         for chain_id, other in destinations.items():
             if chain_id not in by_chain and not project_policies(chain_id):
                 continue
             remote = await stack.enter_async_context(
                 open_remote_deliveries(other.to_chain_config(), monotonic=True)
             )
-            there = create_payer(payer.sender.account, remote.chain, payer.network, other)
             try:
                 await remote.read_config()
-                found += await _policies_on(there, name, by_chain.get(chain_id, ()))
+                found += await _policies_on(remote.chain, name, by_chain.get(chain_id, ()))
             except ChainError as error:
-                if is_strict and await _has_guard(payer):
+                if is_strict and await _has_guard(chain, network):
                     error.detail += (
                         " Its trust policies cannot be read. Pass --skip-policies to register anyway."
                     )
@@ -72,13 +86,12 @@ async def open_policies(
         yield found
 
 
-async def _policies_on(payer: Payer, name: str, consumers: Iterable[Address]) -> list[FoundPolicy]:
-    chain = payer.chain
+async def _policies_on(chain: EvmChain, name: str, consumers: Iterable[Address]) -> list[TrustPolicy]:
     candidates = [await policy_of(chain, consumer) for consumer in dict.fromkeys(consumers)]
     candidates += [await policy_at(chain, address) for address in project_policies(chain.chain_id).values()]
     policies = {policy.address: policy for policy in candidates if policy is not None}
     return [
-        FoundPolicy(policy, payer)
+        policy
         for policy in policies.values()
         if await policy.read_one("workflowNameHash") == keccak(name.encode())
     ]
@@ -93,9 +106,6 @@ def project_policies(chain_id: int) -> dict[str, Address]:
     return {name: address for name, address in read_addresses(folder, chain_id).items() if name in names}
 
 
-async def _has_guard(payer: Payer) -> bool:
-    deliveries = payer.network.chain.deliveries
-    return (
-        deliveries is not None
-        and await read_guard_address(payer.chain, Address.parse(deliveries)) is not None
-    )
+async def _has_guard(chain: EvmChain, network: NetworkConfig) -> bool:
+    deliveries = network.chain.deliveries
+    return deliveries is not None and await read_guard_address(chain, Address.parse(deliveries)) is not None

@@ -1,36 +1,69 @@
 """Lists a new schedule in the trust policies that name their own starters."""
 
+from hourglass.chain.client import EvmChain
+from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer, mark_last_call_rerun_safe
-from hourglass.cli.policy.finding import open_policies
+from hourglass.cli.policy.finding import consumers_in, find_policies, open_policies
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.workflow.definition import Consumer, RegisteredWorkflow
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 
 
 async def allow_in_policies(payer: Payer, workflow: RegisteredWorkflow, starter: Address) -> None:
     """Allow a starter in each policy that the account owns, and print the command for the owners of the others."""
-    consumers = await _registered_consumers(payer, workflow)
+    consumers = await _registered_consumers(payer.chain, payer.network, workflow)
     async with open_policies(payer, workflow.definition.name, consumers, is_strict=False) as policies:
         for found in policies:
             policy = found.policy
-            if not await policy.read_one("listsStarters") or await policy.read_one("isStarter", starter):
+            if await _allows(policy, starter):
                 continue
-            if (owner := await policy.read_one("owner")) == payer.address:
+            if await policy.read_one("owner") == payer.address:
                 await found.payer.send(policy.build_call("allowStarter", str(starter), True))
                 mark_last_call_rerun_safe()
                 continue
-            chain = "" if policy.chain is payer.chain else f" --chain {policy.chain.chain_id}"
+            remedy = await _describe_remedy(policy, starter, payer.chain)
             print_note(
-                f"! The consumers of policy {policy} reject this schedule's executions until {owner} runs "
-                f"`hourglass policy allow-starter {policy.address} {starter}{chain}`."
+                f"! The consumers of policy {policy} reject this schedule's executions until {remedy}."
             )
 
 
-async def _registered_consumers(payer: Payer, workflow: RegisteredWorkflow) -> list[Consumer]:
-    deliveries = await open_deliveries(payer.chain, payer.network.chain)
-    reports = await open_reports(payer.chain, payer.network.chain)
+async def explain_unlisted_starter(
+    chain: EvmChain,
+    network: NetworkConfig,
+    creator: Address,
+    definition: WorkflowDefinition,
+    starter: Address,
+) -> str:
+    """Return a sentence for each of the workflow's policies that rejects the starter, or "" if none does."""
+    consumers = consumers_in(definition)
+    if (workflow := await chain.latest_workflow(creator, definition.name)) is not None:
+        consumers += await _registered_consumers(chain, network, workflow)
+    async with find_policies(chain, network, definition.name, consumers, is_strict=False) as policies:
+        sentences = [
+            f"The consumers of policy {policy} reject it until {await _describe_remedy(policy, starter, chain)}."
+            for policy in policies
+            if not await _allows(policy, starter)
+        ]
+    return " ".join(sentences)
+
+
+async def _allows(policy: TrustPolicy, starter: Address) -> bool:
+    return not await policy.read_one("listsStarters") or bool(await policy.read_one("isStarter", starter))
+
+
+async def _describe_remedy(policy: TrustPolicy, starter: Address, source: EvmChain) -> str:
+    option = "" if policy.chain is source else f" --chain {policy.chain.chain_id}"
+    return f"{await policy.read_one('owner')} runs `hourglass policy allow-starter {policy.address} {starter}{option}`"
+
+
+async def _registered_consumers(
+    chain: EvmChain, network: NetworkConfig, workflow: RegisteredWorkflow
+) -> list[Consumer]:
+    deliveries = await open_deliveries(chain, network.chain)
+    reports = await open_reports(chain, network.chain)
     found = []
     for index in map(PhaseIndex, range(len(workflow.definition.phases))):
         if deliveries is not None:
@@ -38,6 +71,6 @@ async def _registered_consumers(payer: Payer, workflow: RegisteredWorkflow) -> l
         if reports is not None:
             found += [
                 await reports.get_consumer(workflow.workflow_id, index, ChainId(other.chain_id))
-                for other in payer.network.chains
+                for other in network.chains
             ]
     return [consumer for consumer in found if consumer is not None]

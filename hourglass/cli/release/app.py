@@ -122,6 +122,13 @@ async def publish(
             help="Also create the declared schedules that do not exist yet, each with this much ether."
         ),
     ] = None,
+    renewal_deposit: Annotated[
+        str | None,
+        typer.Option(
+            help="With --deposit: if streams get new schedules, also add this much ether, in total, to the account "
+            "that replaces executions whose operator table is rejected."
+        ),
+    ] = None,
     wait: WaitOption = True,
     timeout_s: TimeoutOption = 600.0,
     force: ForceOption = False,
@@ -151,7 +158,13 @@ async def publish(
         _switch_options(wait, timeout_s, force, skip_policies, trigger_source, max_fee),
     )
     switch = await publish_project(
-        await context.payer(), folder, options, project=project, mirrors=mirror or (), deposit=deposit
+        await context.payer(),
+        folder,
+        options,
+        project=project,
+        mirrors=mirror or (),
+        deposit=deposit,
+        renewal_deposit=renewal_deposit,
     )
     show_switch(switch, output)
     raise typer.Exit(switch.exit_code(options))

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore
+from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.releases import (
     MAX_ANNOUNCEMENTS,
     MAX_MIRROR_BYTES,
@@ -32,6 +33,7 @@ from hourglass.cli.release.schedule_checks import check_schedules
 from hourglass.cli.release.switching import Switch, SwitchOptions, switch_to
 from hourglass.cli.schedule.account import open_schedule_account
 from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules, parse_limits
+from hourglass.cli.schedule.renewals import require_renewals
 from hourglass.cli.workflow.network_checks import PlannedRegistration
 from hourglass.cli.workflow.review import offline_findings, print_warnings
 from hourglass.errors import BusError, ConfigError
@@ -55,6 +57,7 @@ async def publish_project(
     project: str | None = None,
     mirrors: Sequence[str] = (),
     deposit: str | None = None,
+    renewal_deposit: str | None = None,
 ) -> Switch:
     """Publish the project in this folder. Steps that an earlier run completed are skipped.
 
@@ -66,6 +69,7 @@ async def publish_project(
             name of the first workflow.
         mirrors: HTTPS URLs of the bundle. If empty, an existing announcement keeps its mirrors.
         deposit: The ether for each schedule that the workflows declare, or None to create no schedules.
+        renewal_deposit: The ether for the renewal account, which is paid once, with a stream's new schedule.
 
     Raises:
         ConfigError: An option or setting is invalid, the state machine would reject a workflow, or a scheduled stream
@@ -77,6 +81,7 @@ async def publish_project(
     """
     check_mirrors(mirrors)
     limits = None if deposit is None else parse_limits(payer.network, deposit, None, None)
+    renewal_wei = ETHER.parse_amount(renewal_deposit or "0", "--renewal-deposit")
     releases = await require_releases(payer.chain, payer.network.chain)
     bundle, workflows = build_project(folder), load_workflows(folder)
     if not workflows:
@@ -98,6 +103,18 @@ async def publish_project(
         f"{len(bundle.data):,} bytes. Published files are public."
     )
     definitions = [await _review(payer, workflow, bundle.digest, options) for workflow in workflows]
+    streams = {
+        workflow.name
+        for workflow, definition in zip(workflows, definitions, strict=True)
+        if workflow.schedules and definition.has_only_streams
+    }
+    if renewal_wei:
+        require_renewals(payer.chain, payer.network)
+        if limits is None or not streams:
+            raise invalid_config_error(
+                "--renewal-deposit needs --deposit, and a workflow that declares a schedule and has only streams: "
+                "remove the option, or use `hourglass schedule renewals --deposit ETHER`."
+            )
     for workflow, definition in zip(workflows, definitions, strict=True):
         declared = WorkflowStartRules.from_workflow(workflow)
         await check_schedules(
@@ -113,7 +130,11 @@ async def publish_project(
             creator = ScheduleCreator(
                 await open_schedule_account(payer), payer.address, workflow.name, *limits
             )
+            if workflow.name in streams:
+                creator.renewal_deposit_wei = renewal_wei
             switch.schedules += await creator.create(starts)
+            if workflow.name in streams:
+                renewal_wei = creator.renewal_deposit_wei
     return switch
 
 

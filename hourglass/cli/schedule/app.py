@@ -114,8 +114,8 @@ async def create(
     renewal_deposit: Annotated[
         str | None,
         typer.Option(
-            help="For a stream: the ether to add to the account that replaces executions whose operator table is "
-            "rejected. Default: a fifth of --deposit. With 0, nothing is added."
+            help="For a stream: also add this much ether to the account that replaces executions whose operator "
+            "table is rejected."
         ),
     ] = None,
     output: Output = Format.table,
@@ -144,9 +144,7 @@ async def create(
         starts = WorkflowStartRules((timed_schedule,))
     account = await open_schedule_account(await context.payer())
     terms = parse_limits(network, deposit, per_day, max_gas_price)
-    renewal_wei = (
-        None if renewal_deposit is None else ETHER.parse_amount(renewal_deposit, "--renewal-deposit")
-    )
+    renewal_wei = ETHER.parse_amount(renewal_deposit or "0", "--renewal-deposit")
     schedule_creator = ScheduleCreator(account, context.address(creator), name, *terms, renewal_wei)
     print_rows(output, "", await schedule_creator.create(starts, again))
 

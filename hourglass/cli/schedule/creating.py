@@ -18,7 +18,7 @@ from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name
 from hourglass.cli.policy.starters import allow_in_policies
 from hourglass.cli.schedule.account import ScheduleAccount
 from hourglass.cli.schedule.funding import print_funding_warnings
-from hourglass.cli.schedule.renewals import DEPOSIT_DIVISOR, cover_scheduled_streams
+from hourglass.cli.schedule.renewals import cover_scheduled_streams, require_renewals
 from hourglass.cli.schedule.rows import schedule_row
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
@@ -69,7 +69,7 @@ class _PlannedSchedule:
     """A name for the schedule's trigger, to show to the user if no name can be read from the chain."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class ScheduleCreator:
     """Creates schedules that execute one workflow and are paid for by one account."""
 
@@ -80,8 +80,8 @@ class ScheduleCreator:
     limits: SpendingLimits
     deposit_wei: int
     """The deposit of each schedule."""
-    renewal_deposit_wei: int | None = None
-    """The deposit that each timed schedule of a stream adds to the renewal account, or None for the default."""
+    renewal_deposit_wei: int = 0
+    """The deposit that the renewal account gets if a stream gets a new timed schedule. Zero once it is paid."""
 
     async def _latest_workflow(self) -> RegisteredWorkflow:
         """Return the workflow's latest version. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
@@ -99,14 +99,34 @@ class ScheduleCreator:
         workflow = await self._latest_workflow()
         await self._require_minimum_value_support(starts.events)
         planned = await self._plan_schedules(starts, () if again else await self.active_schedules())
-        await self._check_funds(workflow, [plan for plan in planned if plan.existing is None])
+        new = [plan for plan in planned if plan.existing is None]
+        renewal_wei = await self._plan_renewal_deposit(
+            workflow, any(plan.schedule is not None for plan in new)
+        )
+        await self._check_funds(workflow, new, renewal_wei)
         rows = [await self._create(plan) for plan in planned]
-        if starts.times:
-            each = self.renewal_deposit_wei
-            each = self.deposit_wei // DEPOSIT_DIVISOR if each is None else each
-            new = sum(plan.existing is None and plan.schedule is not None for plan in planned)
-            await cover_scheduled_streams(self.account, workflow, each, new, self.limits.max_gas_price_wei)
+        if starts.times or renewal_wei:
+            await cover_scheduled_streams(self.account, workflow, renewal_wei, self.limits.max_gas_price_wei)
+            self.renewal_deposit_wei -= renewal_wei
         return rows
+
+    async def _plan_renewal_deposit(self, workflow: RegisteredWorkflow, has_new_schedule: bool) -> int:
+        """Return the wei for the renewal account. A second run pays only if the first did not create the account."""
+        if not self.renewal_deposit_wei:
+            return 0
+        if self.creator != self.account.address or not workflow.definition.has_only_streams:
+            raise invalid_config_error(
+                f"--renewal-deposit cannot cover {self.workflow}: a renewal account replaces only its owner's "
+                "workflows, and only if all their phases are streams. Remove the option."
+            )
+        account = await require_renewals(self.account.chain, self.account.network).account_of(self.creator)
+        if has_new_schedule or account is None:
+            return self.renewal_deposit_wei
+        print_note(
+            f"{self.workflow} gets no new timed schedule, so it adds no renewal deposit. To top the account up, run "
+            "`hourglass schedule renewals --deposit ETHER`."
+        )
+        return 0
 
     async def count_missing(self, starts: WorkflowStartRules, existing: Sequence[ScheduleOverview]) -> int:
         """Return how many of the declared schedules have no identical schedule in `existing`."""
@@ -153,7 +173,9 @@ class ScheduleCreator:
         fields = schedule_row(await schedules.get_overview(address))
         return fields | {"every": planned.name} if planned.name else fields
 
-    async def _check_funds(self, workflow: RegisteredWorkflow, new: Sequence[_PlannedSchedule]) -> None:
+    async def _check_funds(
+        self, workflow: RegisteredWorkflow, new: Sequence[_PlannedSchedule], renewal_wei: int
+    ) -> None:
         """Print the total deposit, and warn about limits that are too low.
 
         Raises ConfigError if the account cannot pay the deposits.
@@ -164,6 +186,7 @@ class ScheduleCreator:
             print_note(
                 f"{len(new)} schedules get {format_ether(self.deposit_wei)} each: {format_ether(total)}."
             )
+        total += renewal_wei
         if balance < total:
             detail = f"{payer} has {format_ether(balance)}, and the deposits are {format_ether(total)}."
             raise ConfigError(Reason.INSUFFICIENT_FUNDS, detail)

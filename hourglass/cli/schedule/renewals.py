@@ -10,7 +10,7 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import Payer, mark_last_call_rerun_safe
-from hourglass.cli.policy.starters import allow_in_policies
+from hourglass.cli.policy.starters import allow_in_policies, explain_unlisted_starter
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
@@ -26,10 +26,6 @@ from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ExecutionId
 
-DEPOSIT_DIVISOR = 5
-"""A stream's new schedule also gives the renewal account its deposit divided by this number. That pays for two starts,
-if the schedule's default daily limit pays for one.
-"""
 RENEWAL_GAS = 550_000
 """An estimate of the gas of one renewal."""
 
@@ -68,37 +64,21 @@ async def fund_renewals(payer: Payer, deposit_wei: int, limits: SpendingLimits) 
 
 
 async def cover_scheduled_streams(
-    payer: Payer, workflow: RegisteredWorkflow, deposit_wei: int, new_schedules: int, gas_price_wei: int
+    payer: Payer, workflow: RegisteredWorkflow, deposit_wei: int, gas_price_wei: int
 ) -> None:
-    """Fund renewals for a workflow that has got timed schedules, or print why its streams are not covered.
+    """Add a requested deposit to the renewal account, and warn if the workflow's streams are not covered.
 
-    Args:
-        payer: The schedules' owner.
-        workflow: The workflow's latest version.
-        deposit_wei: The renewal deposit for each new schedule.
-        new_schedules: The number of schedules that did not exist before.
-        gas_price_wei: The maximum gas price of a new renewal account.
+    `gas_price_wei` is the maximum gas price of a new renewal account.
     """
-    chain, renewals = payer.chain, open_renewals(payer.chain, payer.network.chain)
-    if not workflow.definition.has_only_streams or not await can_reject_tables(chain, payer.network):
-        return
-    if renewals is not None and payer.address == workflow.creator:
-        account = await renewals.account_of(payer.address)
-        total = deposit_wei * (new_schedules if account else max(1, new_schedules))
-        # An owner who has paused, ended or distrusted the account must undo that explicitly.
-        is_wanted = account is None or (not account.is_paused and account.limits.runs and account.is_trusted)
-        if total and is_wanted and await chain.balance(payer.address) > total:
-            print_note(
-                f"The renewal account gets {format_ether(total)} to replace streams on rejected tables."
-            )
-            limits = SpendingLimits(0, gas_price_wei) if account is None else account.limits
-            # A disabled table affects all streams on the same day.
-            account = await fund_renewals(
-                payer, total, replace(limits, per_day_wei=limits.per_day_wei + total)
-            )
-        if account is not None and not account.obstacle:
-            await allow_in_policies(payer, workflow, account.address)
-    if gap := await explain_missing_cover(chain, payer.network, workflow.creator, workflow.definition):
+    if deposit_wei:
+        account = await require_renewals(payer.chain, payer.network).account_of(payer.address)
+        limits = SpendingLimits(0, gas_price_wei) if account is None else account.limits
+        # A disabled table affects all streams on the same day.
+        limits = replace(limits, per_day_wei=limits.per_day_wei + deposit_wei)
+        account = await fund_renewals(payer, deposit_wei, limits)
+        print_note(f"The renewal account {account.address} gets {format_ether(deposit_wei)}.")
+        await allow_in_policies(payer, workflow, account.address)
+    if gap := await explain_missing_cover(payer.chain, payer.network, workflow.creator, workflow.definition):
         print_note(f"! {gap}")
 
 
@@ -110,7 +90,7 @@ async def can_reject_tables(chain: EvmChain, network: NetworkConfig) -> bool:
 async def explain_missing_cover(
     chain: EvmChain, network: NetworkConfig, creator: Address, definition: WorkflowDefinition
 ) -> str:
-    """Return why aggregators could not replace the workflow's streams, or "" if they can or never need to."""
+    """Return why a replacement of the workflow's streams would fail, or "" if it works or is never needed."""
     if not any(phase.is_stream for phase in definition.phases) or not await can_reject_tables(chain, network):
         return ""
     gap = f"If a chain disables or skips the operator table of {definition.name}, no replacement starts"
@@ -120,14 +100,17 @@ async def explain_missing_cover(
     if (renewals := open_renewals(chain, network.chain)) is None:
         return f"{gap}, because the network file lacks `chain.schedules` or `chain.deliveries`."
     if (account := await renewals.account_of(creator)) is None:
-        return f"{gap}. As {creator}, create the stream's schedule, or run {command}."
+        return f"{gap}. As {creator}, run {command}."
     if account.obstacle:
         remedy = f"`hourglass schedule resume {account.address}`" if account.is_paused else command
         return f"{gap}, because the renewal account {account.address} {account.obstacle}. Run {remedy}."
     shortfall = await _explain_shortfall(
         chain, account, await chain.latest_workflow(creator, definition.name)
     )
-    return shortfall and f"{gap}, because the renewal account {account.address} {shortfall}."
+    if shortfall:
+        return f"{gap}, because the renewal account {account.address} {shortfall}."
+    unlisted = await explain_unlisted_starter(chain, network, creator, definition, account.address)
+    return unlisted and f"A replacement of {definition.name} would not reach every feed. {unlisted}"
 
 
 async def _explain_shortfall(

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
@@ -13,7 +14,7 @@ import pytest
 import yaml
 from consumer_contracts import deploy
 from effort import PATIENCE
-from transported_tables import WHICH, Member, Transported, keys, operator
+from transported_tables import GAS, WHICH, Member, Transported, keys, operator
 from typer.testing import CliRunner
 
 from aggregator import node as aggregator_node
@@ -41,12 +42,13 @@ from hourglass.extensions.schedules.jobs import renewals as renewal_job
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import build_phase_definition
+from hourglass.testing.deployment import LOCAL_AVS, DeploymentScript
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.memory_settings import aggregator_settings
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.identifiers import ExecutionId
+from hourglass.workflow.identifiers import ExecutionId, OperatorSetId
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import encode_continuous_metadata
 
@@ -57,6 +59,7 @@ PRICE = build_phase_definition(
 )
 TICKER = WorkflowDefinition("ticker", (PRICE,))
 MIXED = WorkflowDefinition("ticker", (PRICE, build_phase_definition("pay", operator_set=1)))
+CREATE = "schedule create ticker --every 7d --overlap start --deposit 5"
 ALICE, BOB, STRANGER, AGGREGATORS = 0, 1, 2, (3, 4)
 
 
@@ -93,7 +96,8 @@ class World:
         network.write_text(yaml.safe_dump(self.network | {"key": {"file": str(key)}}))
         words = *line.split(), "--network", str(network), "-o", "json"
         ran = await asyncio.to_thread(CliRunner().invoke, app, words, catch_exceptions=False)
-        return json.loads(ran.stdout), " ".join(ran.stderr.split())
+        # The runner also captures the log lines of aggregators in this process.
+        return json.loads(re.sub(r"(?m)^\d{4}-\d\d-\d\d .*$", "", ran.stdout)), " ".join(ran.stderr.split())
 
     async def renewal_account(self, who: int) -> RenewalAccount:
         return await self.renewals.account_of(self.account(who).address)
@@ -170,19 +174,24 @@ async def until(condition: Any) -> None:
             await asyncio.sleep(0.05)
 
 
-@pytest.mark.soak
-async def test_aggregators_replace_each_rejected_stream_once(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def replacements(node: aggregator_node.AggregatorNode, account: RenewalAccount) -> list[Any]:
+    return [one for one in node.source.history.executions.values() if one.initiator == account.address]
+
+
+@pytest.fixture
+def fast_checks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stream_tables, "CHECK_INTERVAL_S", 0.3)
     monkeypatch.setattr(renewal_job, "SCAN_INTERVAL_S", 0.1)
     monkeypatch.setattr(renewal_job, "TABLE_POLL_S", 0.2)
+
+
+@pytest.mark.soak
+@pytest.mark.usefixtures("fast_checks")
+async def test_aggregators_replace_each_rejected_stream_once(tmp_path: Path) -> None:
     async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
         source, destination = world.source, world.destination
         for _ in range(2):  # The second run adds nothing.
-            (row,), _ = await world.run(
-                ALICE, "schedule create ticker --every 7d --overlap start --deposit 5"
-            )
+            (row,), _ = await world.run(ALICE, f"{CREATE} --renewal-deposit 1")
         alice = await world.renewal_account(ALICE)
         assert (alice.balance_wei, alice.limits.per_day_wei, alice.obstacle) == (10**18, 10**18, "")
         await world.run(ALICE, f"schedule run-now {row['schedule']}")
@@ -196,8 +205,7 @@ async def test_aggregators_replace_each_rejected_stream_once(
             other = await start_aggregator(world, AGGREGATORS[1], stack)
 
             def payloads_of(account: RenewalAccount) -> list[bytes]:
-                executions = other.source.history.executions.values()
-                return [one.payload for one in executions if one.initiator == account.address]
+                return [one.payload for one in replacements(other, account)]
 
             def rejections() -> list[list[int]]:
                 return [one["rejected_on"] for one in other.report.streams() if one["rejected_on"]]
@@ -231,6 +239,11 @@ async def test_aggregators_replace_each_rejected_stream_once(
 async def test_a_renewal_account_pays_once_for_each_stream_and_table(tmp_path: Path) -> None:
     async with two_chains(tmp_path) as world:
         source, hostile = world.source, AGGREGATORS[0]
+        before = await world.home.balance(world.account(ALICE).address)
+        _, notes = await world.run(ALICE, CREATE)
+        paid = before - await world.home.balance(world.account(ALICE).address)
+        assert (round(paid / 10**18, 1), await world.renewal_account(ALICE)) == (5, None)
+        assert "`hourglass schedule renewals ticker --deposit ETHER`" in notes
         await world.run(ALICE, "schedule renewals --deposit 1")
         account = await world.renewal_account(ALICE)
 
@@ -294,7 +307,7 @@ async def test_an_upgrade_ends_a_replacement(tmp_path: Path, monkeypatch: pytest
 
     monkeypatch.setattr(StreamMover, "_live_payloads", all_are_live)
     async with two_chains(tmp_path) as world:
-        (row,), _ = await world.run(ALICE, "schedule create ticker --every 7d --overlap start --deposit 5")
+        (row,), _ = await world.run(ALICE, f"{CREATE} --renewal-deposit 1")
         started, _ = await world.run(ALICE, f"schedule run-now {row['schedule']}")
         original, account = bytes.fromhex(started["execution"][2:]), await world.renewal_account(ALICE)
 
@@ -315,3 +328,81 @@ async def test_an_upgrade_ends_a_replacement(tmp_path: Path, monkeypatch: pytest
         (new,) = {one.new for one in moved}
         assert str((await world.home.execution(new)).initiator) == row["schedule"]
         assert await renew(new), "the account also covers the new version"
+
+
+@pytest.mark.soak
+@pytest.mark.usefixtures("fast_checks")
+async def test_both_operator_sets_of_a_workflow_are_replaced(tmp_path: Path) -> None:
+    async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
+        source, sets = world.source, [(str(LOCAL_AVS), number) for number in (1, 2)]
+        members = [Member(operator(number), (10,), key) for number, key in keys(2).items()]
+        script = await DeploymentScript.for_account(source.anvil, world.account(ALICE))
+        script.call("LocalCore", source.core, GAS, "setMembers", sets[1], [str(m.operator) for m in members])
+        for one in members:
+            script.call("LocalCore", source.core, GAS, "setMember", sets[1], *one.as_call())
+        await script.run()
+        (info,) = await world.home.view(
+            load_contract("LocalCore"), source.core, "calculateOperatorTable", OperatorSetId(LOCAL_AVS, 2)
+        )
+
+        def plain(value: Any) -> Any:
+            if isinstance(value, list):
+                return list(map(plain, value))
+            return tuple(map(plain, value)) if isinstance(value, tuple) else value
+
+        async def store(which: Any, at: int, block: int) -> None:
+            # As on EigenLayer: one root, and one transaction for each set.
+            data = load_contract("TransportedTables").encode_call("store", which, plain(info), at, block, 0)
+            await world.send(ALICE, CallContract(source.verifier, data))
+
+        async def new_root() -> tuple[int, int]:
+            await source.anvil.increase_time(10)
+            await source.anvil.mine()
+            head = await world.home.head()
+            return head.timestamp, head.number
+
+        first = await new_root()
+        for which in sets:
+            await store(which, *first)
+        rate = build_phase_definition(
+            "rate", kind=PhaseType.CONTINUOUS, operator_set=2, metadata=LATEST, timeout_s=3_600
+        )
+        await world.send(ALICE, RegisterWorkflow(WorkflowDefinition("ticker", (PRICE, rate))))
+        await world.run(ALICE, "schedule renewals --deposit 1")
+        account, original = await world.renewal_account(ALICE), await world.execute(ALICE, ALICE, b"")
+        node = await start_aggregator(world, AGGREGATORS[0], stack)
+        await until(lambda: len(node.report.streams()) == 2)
+        await source.disable(first[0])
+        second = await new_root()
+        await store(sets[0], *second)
+        await until(lambda: replacements(node, account))
+        await store(sets[1], *second)
+
+        await until(lambda: len(node.report.streams()) == 6)
+        await until(
+            lambda: all(world.home.chain_id not in one["rejected_on"] for one in node.report.streams())
+        )
+        assert len(replacements(node, account)) == 2
+        answer = await world.renewals.prepare_renewal(account, original, world.account(3).address)
+        assert "NoNewerTable" in answer.detail
+
+
+@pytest.mark.soak
+@pytest.mark.usefixtures("fast_checks")
+async def test_an_old_version_does_not_hide_the_rejection_of_the_latest(tmp_path: Path) -> None:
+    async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
+        await world.run(ALICE, "schedule renewals --deposit 1")
+        account = await world.renewal_account(ALICE)
+        await world.execute(ALICE, ALICE, b"")
+        await world.send(ALICE, RegisterWorkflow(TICKER))
+        bad = await world.transport(world.source, world.destination)
+        await world.execute(ALICE, ALICE, b"")
+        node = await start_aggregator(world, AGGREGATORS[0], stack)
+        await until(lambda: len(node.report.streams()) == 2)
+        await world.source.disable(bad)
+        await world.transport(world.source, world.destination)
+        await until(lambda: replacements(node, account))
+        (replacement,) = replacements(node, account)
+        assert (await world.home.workflow(replacement.workflow_id)).version == 2
+        assert await node.streams.is_renewal_account(world.account(ALICE).address, replacement.initiator)
+        assert not await node.streams.is_renewal_account(world.account(BOB).address, replacement.initiator)
