@@ -28,6 +28,7 @@ from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.monitoring.metrics import CONTENT_TYPE, MetricsExporter
 from hourglass.monitoring.readiness import CachedResult, readiness_report
+from hourglass.monitoring.request_limits import LimitedConnection, release_answered
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import redact_json
 
@@ -137,6 +138,7 @@ class Listener:
 @asynccontextmanager
 async def serve_application(application: web.Application, listener: Listener) -> AsyncIterator[int]:
     """Serve for the duration of the context, and yield the port. Raises ConfigError if the address cannot be bound."""
+    application.middlewares.insert(0, release_answered)
     # aiohttp would inflate a compressed body on the event loop, even if no handler reads it.
     runner = web.AppRunner(
         application,
@@ -205,7 +207,7 @@ def _accept_connection(runner: web.AppRunner, listener: Listener) -> asyncio.Bas
     for oldest in islice(unprotected, max(0, len(connections) - listener.max_connections + 1)):
         if oldest.transport is not None:
             oldest.transport.abort()
-    return server()
+    return LimitedConnection(server())
 
 
 def _build_routes(
