@@ -8,6 +8,7 @@
 """
 
 from collections.abc import Callable, Container, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import assert_never
 
@@ -211,3 +212,16 @@ def signers_of(certificate: AnyCertificate, table: AnyTable) -> frozenset[Addres
 def decode_certificate(table: AnyTable, data: bytes) -> AnyCertificate:
     """Decode an ABI-encoded certificate for the table's curve. Raises ValueError."""
     return Certificate.decode(data) if isinstance(table, OperatorTable) else EcdsaCertificate.decode(data)
+
+
+def is_canonical_certificate(data: bytes) -> bool:
+    """Return True if the data is the standard ABI encoding of a certificate of either curve.
+
+    Check this before passing on untrusted bytes. The decoders accept padding, which costs the sender gas, and moved
+    offsets, which feeds reject.
+    """
+    for kind in (Certificate, EcdsaCertificate):
+        with suppress(ValueError):
+            if kind.decode(data).encode() == data:
+                return True
+    return False

@@ -147,6 +147,9 @@ class StreamProof:
         """Raise RefusedError(CERTIFICATE_REJECTED) unless a quorum of this table's stake has signed the value."""
         try:
             certificate = decode_certificate(table, self.certificate)
+            # Readers pass these bytes on. Padding would cost them gas, and feeds reject moved offsets.
+            if certificate.encode() != self.certificate:
+                raise ValueError("the data is not a canonical ABI encoding")
             weights = verify_certificate_for_curve(certificate, table, backend)
         except ValueError as error:
             raise RefusedError(

@@ -334,6 +334,7 @@ class Client:
         keys: Sequence[str] | None = None,
         chain: int | None = None,
         version: int | None = None,
+        max_age: float | None = None,
     ) -> AsyncGenerator[Streamed[dict[str, int]], None]: ...
 
     @overload
@@ -346,6 +347,7 @@ class Client:
         creator: str | None = None,
         chain: int | None = None,
         version: int | None = None,
+        max_age: float | None = None,
     ) -> AsyncGenerator[Streamed[T], None]: ...
 
     async def stream(
@@ -358,6 +360,7 @@ class Client:
         keys: Sequence[str] | None = None,
         chain: int | None = None,
         version: int | None = None,
+        max_age: float | None = None,
     ) -> AsyncGenerator[Streamed[Any], None]:
         """Yield the values of a stream (a phase with `keep="latest"`) as aggregators publish them.
 
@@ -377,13 +380,15 @@ class Client:
                 the one whose operator table that chain accepts. The client does not verify this choice. An aggregator
                 that does not follow the chain serves nothing, and the client logs a warning.
             version: The only workflow version to read. By default, the client follows the creator's upgrades.
+            max_age: The age in seconds above which a value is skipped, by both this machine's clock and the latest
+                block. Defaults to the stream's interval plus 60 s. `math.inf` accepts any age.
 
         Yields:
             Each verified value with its timestamp and proof.
 
         Raises:
             ConfigError: The client has no `aggregators`, the phase is not a stream, the payload exceeds 4,000 bytes,
-                `keys`, `chain` or `version` is invalid, or the workflow does not match the registered version.
+                another argument is invalid, or the workflow does not match the registered version.
             ValueError: A value does not have the phase's type, for example because a later version changed the type.
 
         Example:
@@ -396,7 +401,14 @@ class Client:
         index = resolve_phase_index(workflow, phase)
         chosen, follow = chosen_keys(registered.definition.phases[index], keys), version is None
         proofs = verified_proofs(
-            self._connection, registered, index, payload_bytes(payload), follow, keys=chosen, chain=chain
+            self._connection,
+            registered,
+            index,
+            payload_bytes(payload),
+            follow,
+            keys=chosen,
+            chain=chain,
+            max_age=max_age,
         )
         async with aclosing(proofs) as proven:
             async for proof in proven:

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from hourglass.certificate.certification import is_canonical_certificate
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
 from hourglass.extensions.delivery.status_client import fetch_report
@@ -24,7 +25,9 @@ def fetch_signed_report(
     for url in aggregators:
         response = fetch_report(url, chain_id, arguments, token)
         if not isinstance(response, str):
-            return SignedReport(*response)
+            if is_canonical_certificate((signed := SignedReport(*response)).certificate):
+                return signed
+            response = "the certificate is not a canonical ABI encoding"
         errors.append(f"{url}: {response}")
     detail = "; ".join(errors) or "The `aggregators` list is empty."
     raise ConfigError(Reason.CALL_REFUSED, f"No aggregator returned a signed report. {detail}")

@@ -53,6 +53,8 @@ SSE_NO_VALUE_PREFIX = b": waiting: "
 """The prefix of the comment in which an aggregator explains why it has no value."""
 MAX_FUTURE_SKEW_S = 60
 """The maximum number of seconds that a value's timestamp may be in the future. `StreamFeed` uses the same limit."""
+MAX_DELAY_S = 60
+"""By default, a value may be older than the stream's interval by this many seconds."""
 ATTEMPT_CACHE_SIZE = 64
 """The number of phase attempts whose signing parameters are cached."""
 VERSION_POLL_S = 1.0
@@ -105,6 +107,8 @@ class StreamVerifier:
     registered: RegisteredWorkflow
     phase_index: PhaseIndex
     payload: bytes
+    max_age_s: float | None = None
+    """The maximum age of a value. None means the stream's interval plus `MAX_DELAY_S`."""
     _views: BoundedCache[tuple[ExecutionId, Attempt], PhaseView] = field(
         default_factory=lambda: BoundedCache(ATTEMPT_CACHE_SIZE)
     )
@@ -132,6 +136,23 @@ class StreamVerifier:
             detail = f"The value's operator table holds {total:,} stake, and the phase requires {required:,}."
             raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)
         await self._check_time(proof.signed.time, view)
+        await self._check_age(proof.signed.time)
+
+    async def _check_age(self, signed_at: ChainTime) -> None:
+        """Reject an old value. Otherwise the fastest aggregator could choose a reader's first value from the past.
+
+        The value must be too old by both this machine's clock and the latest block, because either may be ahead: a
+        clock can be wrong, and a local chain's time can be moved forward.
+        """
+        if (limit := self.max_age_s) is None:
+            metadata = self.registered.definition.phases[self.phase_index].metadata
+            limit = decode_continuous_metadata(metadata).interval_s + MAX_DELAY_S
+        if time.time() > signed_at + limit and (await self.chain.head()).timestamp > signed_at + limit:
+            detail = (
+                f"The value of {signed_at} is more than {limit:,.0f} s old. The stream may have stopped. To accept "
+                "older values, set --max-age, or `max_age` in Python."
+            )
+            raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)
 
     async def _check_time(self, signed_at: ChainTime, view: PhaseView) -> None:
         """Reject a value whose timestamp is after the attempt's deadline, or in the future.
@@ -251,6 +272,7 @@ async def verified_proofs(
     *,
     keys: Mapping[bytes, str] | None = None,
     chain: int | None = None,
+    max_age: float | None = None,
 ) -> AsyncGenerator[StreamProof, None]:
     """Yield the verified proof of each new value, indefinitely. A slow consumer skips to the latest value.
 
@@ -259,7 +281,7 @@ async def verified_proofs(
     no aggregator, the phase is not a stream, or the payload is too long.
 
     A keyed stream's proof covers `keys`, which come from `chosen_keys`. Without them, it has the whole tree instead.
-    With `chain`, aggregators prefer the execution whose operator table that chain accepts.
+    With `chain`, aggregators prefer the execution whose operator table that chain accepts. `max_age` is in seconds.
     """
     # Imported lazily: aiohttp takes about 0.1 s to import, and most programs use no streams.
     import aiohttp
@@ -273,6 +295,9 @@ async def verified_proofs(
         raise ConfigError(Reason.INVALID_CONFIG, detail)
     if chain is not None and (type(chain) is not int or chain < 1):
         raise ConfigError(Reason.INVALID_CONFIG, f"`chain` must be a chain ID, such as 8453, not {chain!r}.")
+    if max_age is not None and not (type(max_age) in (int, float) and max_age > 0):
+        detail = f"`max_age` must be a positive number of seconds, not {max_age!r}."
+        raise ConfigError(Reason.INVALID_CONFIG, detail)
     if not urls:
         raise ConfigError(Reason.INVALID_CONFIG, "Streams need at least one URL in `aggregators`.")
     token, latest = connection.sources.token, _LatestValue(registered.version)
@@ -286,7 +311,7 @@ async def verified_proofs(
         auto_decompress=False,
         cookie_jar=aiohttp.DummyCookieJar(),
     ) as session:
-        readers = _Readers(connection, session, definition.name, payload, latest, keys, chain)
+        readers = _Readers(connection, session, definition.name, payload, latest, keys, chain, max_age)
         readers.read(registered)
         if follow:
             readers.start(readers.follow_versions(registered))
@@ -313,6 +338,7 @@ class _Readers:
     latest: _LatestValue
     keys: Mapping[bytes, str] | None = None
     chain_id: int | None = None
+    max_age_s: float | None = None
     _tasks: set["asyncio.Task[None]"] = field(default_factory=set)
     _by_version: dict[int, list["asyncio.Task[None]"]] = field(default_factory=dict)
     _held: dict[object, StreamProof] = field(default_factory=dict)
@@ -332,7 +358,9 @@ class _Readers:
         """Subscribe to this version on every aggregator, if it has the stream."""
         for index, phase in enumerate(registered.definition.phases):
             if phase.name == self.phase_name and phase.is_stream:
-                checks = StreamVerifier(self.connection.chain, registered, PhaseIndex(index), self.payload)
+                checks = StreamVerifier(
+                    self.connection.chain, registered, PhaseIndex(index), self.payload, self.max_age_s
+                )
                 self._by_version[registered.version] = [
                     self.start(self._read_aggregator(url, checks))
                     for url in self.connection.sources.aggregators

@@ -25,6 +25,8 @@ from hourglass.workflow.identifiers import Address
 
 MAX_UPDATE_GAS = 5_000_000
 """The most gas that an update of several keys uses. Further keys go into another transaction."""
+MAX_OTHER_STREAM_REJECTIONS = 3
+"""The number of values that a feed may reject as another stream's, without accepting any, before the command ends."""
 
 
 @dataclass(slots=True)
@@ -42,6 +44,8 @@ class FeedUpdater:
     """The keys to update in a keyed feed, by ID. Empty for a feed of single values."""
     _stored: dict[bytes, TimedPrice] = field(default_factory=dict)
     _last_error: str = ""
+    _other_stream_rejections: int = 0
+    _has_updated: bool = False
 
     @property
     def _deploy_command(self) -> str:
@@ -92,7 +96,7 @@ class FeedUpdater:
                 )
             self._last_error = ""
         except ChainError as error:
-            if isinstance(error, RevertedError) and error.error_name == "OtherStream":
+            if self._record_failure(error):
                 raise invalid_config_error(
                     f"The feed {self.feed} is for another workflow, creator, phase or operator set. See its stream "
                     f"with `hourglass consumer`, or deploy a feed with `{self._deploy_command}`."
@@ -104,6 +108,13 @@ class FeedUpdater:
             self._last_error = message
         return replace(proof, keyed=tuple(one for part in sent for one in part.keyed)) if sent else None
 
+    def _record_failure(self, error: ChainError) -> bool:
+        """Record a failed update. Return True if the feed must be for another stream."""
+        if self._has_updated or not isinstance(error, RevertedError) or error.error_name != "OtherStream":
+            return False
+        self._other_stream_rejections += 1
+        return self.is_single_run or self._other_stream_rejections >= MAX_OTHER_STREAM_REJECTIONS
+
     async def _send(self, proof: StreamProof, ids: list[bytes]) -> StreamProof:
         """Submit as many of the IDs as fit in one transaction, and return their proof."""
         if self.keys:
@@ -112,4 +123,5 @@ class FeedUpdater:
             )
         await self.payer.send(build_update_call(self.feed, proof), "Updating the feed")
         self._stored |= prices_in(proof)
+        self._has_updated = True
         return proof

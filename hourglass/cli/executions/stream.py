@@ -81,6 +81,12 @@ async def stream(
     heartbeat: Annotated[
         str, typer.Option(help="Update the feed when its price is older than this, such as 30s or 1h.")
     ] = "1h",
+    max_age: Annotated[
+        str | None,
+        typer.Option(
+            help="Skip values older than this, such as 10s or 7d. Default: the stream's interval plus 60s."
+        ),
+    ] = None,
     output: Output = Format.table,
 ) -> None:
     """Print each new value of a `keep="latest"` phase until Ctrl-C.
@@ -95,6 +101,7 @@ async def stream(
     With --feed, the command also keeps that contract up to date, for readers that do not submit prices themselves.
     """
     set_up_lazy_logs(logging.WARNING)
+    max_age_s = None if max_age is None else parse_duration_option(max_age, "--max-age")
     network, chain = context.network, await context.chain()
     registered = await context.workflow(workflow, creator)
     index = select_stream_phase(registered.definition, phase)
@@ -123,7 +130,13 @@ async def stream(
     async def follow() -> None:
         is_name = workflow == registered.definition.name
         proofs = verified_proofs(
-            connection, registered, index, parse_payload(payload), follow=is_name, keys=keys
+            connection,
+            registered,
+            index,
+            parse_payload(payload),
+            follow=is_name,
+            keys=keys,
+            max_age=max_age_s,
         )
         async with aclosing(proofs) as proven:
             async for proof in proven:

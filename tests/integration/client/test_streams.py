@@ -1,8 +1,9 @@
 """A client follows a stream, whatever aggregators tell it: only what operators have signed counts."""
 
 import json
+import math
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, aclosing, asynccontextmanager
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
 from typing import Any
@@ -342,3 +343,60 @@ async def test_the_api_refuses_keys_that_it_cannot_prove(proof: StreamProof, key
                 f"{url}/streams/0x{WORKFLOW.workflow_id.hex()}/{route}", params=query
             ) as answer:
                 assert answer.status == 400
+
+
+@pytest.mark.parametrize(
+    "change",
+    [lambda data: (64).to_bytes(32, "big") + bytes(32) + data[32:], lambda data: data + bytes(32)],
+    ids=["moved", "padded"],
+)
+async def test_reader_passes_on_only_the_canonical_encoding(change: Any) -> None:
+    honest = proof_at(1)
+    changed = replace(honest, certificate=change(honest.certificate))
+    with pytest.raises(RefusedError, match="not a canonical"):
+        await checks_of().check(changed)
+    # With a moved offset, the whole proof reads as one of another format.
+    with pytest.raises((ValueError, RefusedError), match=r"canonical|workflow's definition"):
+        await checks_of().check(StreamProof.decode(change(honest.encode())))
+    async with listening(liar(keyed_event(changed))) as lies, telling(honest) as (_, tells):
+        assert await followed(lies, tells) == [honest]
+
+
+def set_clocks(monkeypatch: pytest.MonkeyPatch, local_s: int, chain_s: int) -> None:
+    async def head(_: object) -> Any:
+        return SimpleNamespace(timestamp=samples.STARTED_AT + chain_s)
+
+    clock = SimpleNamespace(time=lambda: samples.STARTED_AT + local_s, thread_time=lambda: 0.0)
+    monkeypatch.setattr("hourglass.client.streaming.time", clock)
+    monkeypatch.setattr(OneExecution, "head", head)
+
+
+async def test_a_faster_aggregator_cannot_choose_an_old_first_value(monkeypatch: pytest.MonkeyPatch) -> None:
+    set_clocks(monkeypatch, 300, 300)
+    async with listening(liar(keyed_event(proof_at(1)))) as lies, telling(proof_at(300)) as (_, tells):
+        assert await followed(lies, tells) == [proof_at(300)]
+
+
+@pytest.mark.parametrize(
+    ("interval", "local", "chain", "max_age", "is_accepted"),
+    [
+        (1, 61, 61, None, True),
+        (1, 62, 62, None, False),
+        (3_600, 3_660, 3_660, None, True),
+        (3_600, 3_661, 3_661, None, False),
+        (1, 86_400, 0, None, True),
+        (1, 0, 86_400, None, True),
+        (1, 6, 6, 5, False),
+        (1, 86_400, 86_400, math.inf, True),
+    ],
+)
+async def test_a_value_is_too_old_only_by_both_clocks(
+    monkeypatch: pytest.MonkeyPatch, interval: int, local: int, chain: int, max_age: Any, is_accepted: bool
+) -> None:
+    set_clocks(monkeypatch, 1 + local, 1 + chain)
+    phase = samples.streaming()
+    phase = replace(phase, metadata=interval.to_bytes(32, "big") + phase.metadata[32:])
+    checks = checks_of(replace(WORKFLOW, definition=WorkflowDefinition("ticker", (phase,))))
+    checks.max_age_s = max_age
+    with nullcontext() if is_accepted else pytest.raises(RefusedError, match="s old"):
+        await checks.check(proof_at(1))

@@ -1,6 +1,7 @@
 """What differs between the curves, told apart in one place: both make certificates that their verifier accepts."""
 
 from collections.abc import Callable
+from typing import Any, cast
 
 import pytest
 import samples
@@ -23,6 +24,7 @@ from hourglass.certificate.digests import ecdsa_domain_separator
 from hourglass.certificate.ecdsa import address_of, sign_digest
 from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperator, EcdsaOperatorTable
 from hourglass.certificate.operator_table import CurveType
+from hourglass.client import reports
 from hourglass.errors import PointError, RefusedError
 from hourglass.workflow.identifiers import Address, MessageHash, StakeWeight
 
@@ -144,3 +146,17 @@ def test_the_verifier_s_address_is_in_what_is_signed() -> None:
         samples.TABLE, MESSAGE, read(samples.TABLE, {0: by_bls(0)}), samples.BACKEND, entropy
     )
     assert isinstance(made, Certificate)
+
+
+@pytest.mark.parametrize(("table", "by"), CURVES)
+def test_a_report_is_passed_on_only_with_a_canonical_certificate(
+    table: AnyTable, by: Callable[[int], bytes], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    signatures = read(table, {n: by(n) for n in range(4)})
+    made = certify_or_find_bad_signers(table, MESSAGE, signatures, samples.BACKEND, entropy)
+    assert not isinstance(made, BadSignatures)
+    honest = made.encode()
+    moved = (64).to_bytes(32, "big") + bytes(32) + honest[32:]
+    served = {"padded": honest + bytes(32), "moved": moved, "empty": b"", "honest": honest}
+    monkeypatch.setattr(reports, "fetch_report", lambda url, *_: (b"report", served[url]))
+    assert reports.fetch_signed_report(list(served), "", 1, cast("Any", None)).certificate == honest

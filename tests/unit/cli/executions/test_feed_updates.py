@@ -83,4 +83,20 @@ async def test_a_failure_that_no_later_value_can_repair_ends_the_command() -> No
         await FeedUpdater(payer, FEED, RULE, is_single_run=True).update_if_due(proof(1, 1))
     chain.failure = RevertedError(Reason.CALL_REFUSED, "OtherStream", "OtherStream(…)")
     with pytest.raises(ConfigError, match="is for another workflow"):
-        await FeedUpdater(payer, FEED, RULE).update_if_due(proof(1, 1))
+        await FeedUpdater(payer, FEED, RULE, is_single_run=True).update_if_due(proof(1, 1))
+    updates = FeedUpdater(payer, FEED, RULE)
+    for time in (1, 2):
+        assert not await updates.update_if_due(proof(1, time))
+    with pytest.raises(ConfigError, match="is for another workflow"):
+        await updates.update_if_due(proof(1, 3))
+
+
+async def test_rejected_updates_do_not_end_a_command_that_has_updated_the_feed() -> None:
+    chain = FeedChain()
+    updates = FeedUpdater(cast("Any", SimpleNamespace(chain=chain, send=chain.send)), FEED, RULE)
+    assert await updates.update_if_due(proof(1, 1))
+    chain.failure = RevertedError(Reason.CALL_REFUSED, "OtherStream", "OtherStream(…)")
+    for time in range(2, 9):
+        assert not await updates.update_if_due(proof(2, time))
+    chain.failure = None
+    assert await updates.update_if_due(proof(2, 9))
