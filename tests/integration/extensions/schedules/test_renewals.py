@@ -30,11 +30,17 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.sending import create_payer
+from hourglass.cli.policy import finding
 from hourglass.cli.release.handover import StreamMover
 from hourglass.common.keccak import keccak
-from hourglass.errors import RevertedError
+from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
+from hourglass.extensions.delivery.contracts.trust_policy import (
+    PolicyAccounts,
+    PolicyRules,
+    policy_creation_code,
+)
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount, Renewals, open_renewals
@@ -406,3 +412,62 @@ async def test_an_old_version_does_not_hide_the_rejection_of_the_latest(tmp_path
         assert (await world.home.workflow(replacement.workflow_id)).version == 2
         assert await node.streams.is_renewal_account(world.account(ALICE).address, replacement.initiator)
         assert not await node.streams.is_renewal_account(world.account(BOB).address, replacement.initiator)
+
+
+PROJECT = """
+from hourglass import Context, Workflow
+
+first, second = Workflow("first"), Workflow("second")
+for workflow in (first, second):
+    workflow.every("@daily", overlap="start")
+
+    @workflow.continuous(operator_set=1, threshold="66.67%", timeout="1d2m", interval="1s", keep="latest")
+    async def price(ctx: Context) -> int:
+        return 1
+"""
+
+
+@pytest.mark.soak
+async def test_a_release_pays_the_renewal_deposit_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (project := tmp_path / "project").mkdir()
+    (project / "w.py").write_text(PROJECT)
+    (project / "hourglass.yaml").write_text("workflows: [w.py:first, w.py:second]")
+    monkeypatch.chdir(project)
+    async with two_chains(tmp_path) as world:
+        world.network["chain"]["releases"] = str(await deploy(world.home, world.account(ALICE), "Releases"))
+        # No agent runs, so nothing requests the mirror.
+        mirror = world.source.anvil.rpc_url.replace("http", "https")
+        publish = f"release publish --force --mirror {mirror} --renewal-deposit 1"
+        with pytest.raises(ConfigError, match="needs --deposit"):
+            await world.run(ALICE, publish)
+        before = await world.home.balance(world.account(ALICE).address)
+        for _ in range(2):
+            _, notes = await world.run(ALICE, f"{publish} --deposit 5")
+            assert "no replacement starts" not in notes
+        assert round((before - await world.home.balance(world.account(ALICE).address)) / 10**18, 1) == 11
+        assert (await world.renewal_account(ALICE)).balance_wei == 10**18
+
+
+@pytest.mark.soak
+async def test_a_policy_that_does_not_list_the_account_is_reported(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with two_chains(tmp_path) as world:
+        alice, bob = world.account(ALICE), world.account(BOB).address
+        guard = await deploy(world.home, alice, "Guard", str(bob), str(alice.address))
+        ticker = await world.home.latest_workflow(alice.address, "ticker")
+        rules = PolicyRules(
+            ticker.avs, (ticker.operator_set(0),), PRICE.consensus_threshold, 0, 3_600, 86_400, False
+        )
+        code = policy_creation_code(PolicyAccounts(guard, bob, alice.address, [alice.address]), rules, TICKER)
+        await deploy_if_missing(world.home, TransactionSender(world.home, alice), code)
+        policies = {world.home.chain_id: {"Policy": (policy := compute_create2_address(code))}}
+        monkeypatch.setattr(finding, "project_policies", lambda chain_id: policies.get(chain_id, {}))
+        _, notes = await world.run(ALICE, "schedule renewals ticker --deposit 1")
+        remedy = f"policy allow-starter {policy} {(await world.renewal_account(ALICE)).address}"
+        assert remedy in notes
+        assert remedy in json.dumps((await world.run(ALICE, "doctor contracts"))[0])
+        await world.run(BOB, remedy)
+        assert "allow-starter" not in json.dumps((await world.run(ALICE, "doctor contracts"))[0])
