@@ -235,10 +235,14 @@ class PythonProcess:
         self.kill()
         for supervisor in self._supervisors:
             supervisor.cancel()
-        await self.process.wait()
-        if not self.requests.is_closing():
-            self.requests.transport.abort()
-        self.responses_transport.close()
+        try:
+            await self.process.wait()
+        finally:
+            if not self.requests.is_closing():
+                self.requests.transport.abort()
+            self.responses_transport.close()
+            # A shutdown can cancel the first wait, and the killed process must still be reaped.
+            await self.process.wait()
         await finish_log(self.output)
         # The dispatcher normally does this, but it is cancelled if the performer closes while calls are running.
         for future in self.pending.values():

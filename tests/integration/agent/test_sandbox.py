@@ -28,6 +28,7 @@ from agent.config import AgentConfig
 from agent.performers.opening import open_performer
 from agent.performers.port import PerformerCall
 from agent.performers.python import PythonPerformer
+from agent.performers.python_process import start_process
 from agent.sandbox.config import SandboxLimits
 from agent.sandbox.confinement import MAX_ABI, PACKAGE, Confinement, protected_paths, runtime_paths
 from agent.sandbox.output import DROPPED
@@ -525,6 +526,19 @@ async def test_stopping_a_starting_release_kills_its_process(
     job = asyncio.create_task(run())
     await asyncio.wait({job})
     assert await asyncio.wait_for(spawned[0].wait(), TIMEOUT_S) == -9
+
+
+async def test_cancelled_close_still_releases_the_process_and_its_pipes() -> None:
+    async with asyncio.TaskGroup() as tasks:
+        worker = await start_process([str(HOSTILE)], {}, tasks)
+        closing = tasks.create_task(worker.close())
+        await asyncio.sleep(0)
+        closing.cancel()
+        await asyncio.wait({closing})
+        assert closing.cancelled()
+        assert worker.process.returncode == -9
+        assert worker.requests.is_closing()
+        assert worker.responses_transport.is_closing()
 
 
 async def test_huge_pages_are_disabled(start: Start) -> None:
