@@ -55,6 +55,8 @@ EXPORTED = (
     "RemoteFixedCall",
     "RemotePriceFeed",
     "RemoteWorkflowStarter",
+    "RenewalAccount",
+    "Renewals",
     "Reports",
     "Schedules",
     "StreamFeeVault",

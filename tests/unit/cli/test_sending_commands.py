@@ -96,4 +96,5 @@ def test_every_command_that_sends_a_transaction_accepts_safe() -> None:
 def test_every_command_that_finds_a_workflow_by_name_accepts_creator() -> None:
     finders, missing = lacking("--creator", FINDS_WORKFLOW)
     assert {"logs", "stream", "operator score", "workflow execute"} <= finders
-    assert missing == set()
+    # A renewal account covers only its owner's workflows.
+    assert missing == {"schedule renewals"}

@@ -43,7 +43,7 @@ def compiled_errors() -> Iterator[tuple[str, str]]:
 
 
 def test_every_generated_page_is_current(generator: Any) -> None:
-    assert len(generator.PAGES) == 34
+    assert len(generator.PAGES) == 35
     stale = [page for page, write in generator.PAGES.items() if (DOCS / page).read_text("utf-8") != write()]
     assert stale == [], "run `make docs`"
 
