@@ -6,7 +6,7 @@ The port has its own connection limit, so readers cannot displace health probes,
 import resource
 import socket
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 from aiohttp import web
 
@@ -54,18 +54,17 @@ async def serve_public_streams(
         return web.json_response({"error": "This port serves only GET /streams/…"}, status=404)
 
     @web.middleware
-    async def refuse_bodies(request: web.Request, handler: RequestHandler) -> web.StreamResponse:
+    async def refuse_others(request: web.Request, handler: RequestHandler) -> web.StreamResponse:
         if not request.body_exists:
-            return await handler(request)
+            return await (handler if request.match_info.http_exception is None else not_found)(request)
         # No turn is awaited, because the body would be parsed in the meantime.
         response = web.json_response({"error": "This port accepts no request body."}, status=413)
         response.force_close()
         return response
 
-    application = web.Application(middlewares=[refuse_bodies])
+    application = web.Application(middlewares=[refuse_others])
     for path, handler in routes.handlers():
         application.add_routes([web.get(path, handler, allow_head=False), web.options(path, preflight)])
-    application.router.add_route("*", "/{other:.*}", not_found)
     application.on_response_prepare.append(_prepare_response)
     listener = Listener(
         "public_streams",
@@ -74,6 +73,7 @@ async def serve_public_streams(
         routes.subscribers,
         linger_s=0,
         accept_pause_s=ACCEPT_PAUSE_S,
+        cancels_handlers=True,
     )
     async with serve_application(application, listener) as port:
         try:
@@ -88,7 +88,8 @@ async def _prepare_response(request: web.Request, response: web.StreamResponse) 
     response.headers["X-Content-Type-Options"] = "nosniff"
     response.headers.setdefault("Cache-Control", "no-store")
     if (connection := request.get_extra_info("socket")) is not None:
-        connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
+        with suppress(OSError):  # The connection may have just been closed.
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
 
 
 def _allow_open_files(needed: int) -> None:

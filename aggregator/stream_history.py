@@ -157,11 +157,11 @@ class StreamHistory:
             fields = self._unpack(retained).to_json(None if keys is None else keys.split(","))
             encoded = json.dumps({"version": retained.value.proof.version} | fields).encode()
             self._encoded[retained.serial, keys] = encoded
-            self._encoded_size += len(encoded) + len(keys or "")
+            self._encoded_size += _entry_size(keys, encoded)
             # With few readers, the number of entries keeps the cache far below its memory limit.
             while self._encoded_size > MAX_ENCODED_BYTES or len(self._encoded) > MAX_STREAMS:
                 (_, old_keys), old = self._encoded.popitem(last=False)
-                self._encoded_size -= len(old) + len(old_keys or "")
+                self._encoded_size -= _entry_size(old_keys, old)
         return encoded
 
     def _unpack(self, retained: Retained) -> ProvenStreamValue:
@@ -217,3 +217,8 @@ class StreamHistory:
         del series.values[part]
         series.size -= freed
         self.size -= freed
+
+
+def _entry_size(keys: str | None, encoded: bytes) -> int:
+    # One emoji makes Python store every character of a string in four bytes.
+    return len(encoded) + 4 * len(keys or "")

@@ -6,7 +6,7 @@ event loop, and take at most half of the loop's time.
 
 import asyncio
 import time
-from collections import deque
+from collections import OrderedDict
 from functools import partial
 
 from aggregator.stream_history import RETENTION_S, StreamAddress, StreamHistory
@@ -24,7 +24,8 @@ class StreamReaders:
         self.history = StreamHistory(retention_s, is_rejected=streams.tables.is_rejected)
         self.has_proofs = streams.get_execution_number is not None
         self.closed = False
-        self._queue: deque[asyncio.Future[None]] = deque()
+        self._queue: OrderedDict[asyncio.Future[None], None] = OrderedDict()
+        """At most one turn for each waiting task. A cancelled task removes its turn."""
         self._waiting: dict[StreamAddress, dict[asyncio.Future[None], None]] = {}
         self._is_granting = False
         self.tables = streams.tables
@@ -38,7 +39,10 @@ class StreamReaders:
         """Wait for a turn, which lasts until the caller's next suspension."""
         turn = asyncio.get_running_loop().create_future()
         self._enqueue(turn)
-        await turn
+        try:
+            await turn
+        finally:
+            self._queue.pop(turn, None)
 
     async def wait_for_value(self, address: StreamAddress, timeout_s: float) -> None:
         """Wait until the stream has a new value, the timeout passes or the node stops, and then for a turn."""
@@ -51,6 +55,7 @@ class StreamReaders:
             await turn
         finally:
             timer.cancel()
+            self._queue.pop(turn, None)
             del waiting[turn]
             if not waiting and self._waiting.get(address) is waiting:
                 del self._waiting[address]
@@ -68,7 +73,7 @@ class StreamReaders:
             self._enqueue(*self._waiting.pop(address, ()))
 
     def _enqueue(self, *turns: "asyncio.Future[None]") -> None:
-        self._queue.extend(turns)
+        self._queue.update(dict.fromkeys(turns))
         if self._queue and not self._is_granting:
             self._is_granting = True
             asyncio.get_running_loop().call_soon(self._grant, None)
@@ -79,7 +84,7 @@ class StreamReaders:
             loop.call_later(now - slice_start, self._grant, None)
             return
         while self._queue:
-            turn = self._queue.popleft()
+            turn, _ = self._queue.popitem(last=False)
             if not turn.done():
                 turn.set_result(None)
                 loop.call_soon(self._grant, now if slice_start is None else slice_start)

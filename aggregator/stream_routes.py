@@ -140,6 +140,8 @@ class StreamRoutes:
 
     async def _select(self, request: web.Request) -> _Selection:
         await self.readers.take_turn()
+        if request.transport is None:  # The status API does not cancel the handler of a closed connection.
+            raise web.HTTPRequestTimeout
         path, query = request.match_info, request.query
         try:
             payload = bytes.fromhex(query.get("payload", "").removeprefix("0x"))

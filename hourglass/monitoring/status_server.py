@@ -11,6 +11,8 @@ import asyncio
 import json
 import logging
 import socket
+import time
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
@@ -28,7 +30,13 @@ from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.monitoring.metrics import CONTENT_TYPE, MetricsExporter
 from hourglass.monitoring.readiness import CachedResult, readiness_report
-from hourglass.monitoring.request_limits import LimitedConnection, release_answered
+from hourglass.monitoring.request_limits import (
+    MAX_TARGET_BYTES,
+    LimitedConnection,
+    create_request,
+    refuse_complex_targets,
+    release_answered,
+)
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import redact_json
 
@@ -47,18 +55,27 @@ PACED_BACKLOG = 4_096
 
 SHUTDOWN_TIMEOUT_S = 1.0
 """How long a stopping node waits for open requests. Otherwise a slow client could delay shutdown by a minute."""
-
-
-def _is_server_error(record: logging.LogRecord) -> bool:
-    """Return False for log records about malformed requests, so that they are not logged.
-
-    Such requests are the client's fault, and may contain the client's secrets.
-    """
-    return record.exc_info is None or not isinstance(record.exc_info[1], HttpProcessingError)
-
+MAX_LOGS_PER_MINUTE = 10
+"""The number of failed requests that one server logs in a minute."""
 
 log = logging.getLogger(__name__)
-log.addFilter(_is_server_error)
+
+
+class _RequestLog(logging.LoggerAdapter[logging.Logger]):
+    """The log of one server, which clients cannot flood."""
+
+    def __init__(self) -> None:
+        super().__init__(log)
+        self._times: deque[float] = deque(maxlen=MAX_LOGS_PER_MINUTE)
+
+    def log(self, level: int, msg: object, *args: object, **kwargs: Any) -> None:
+        # A malformed request is the client's fault, and may contain the client's secrets.
+        if not self.isEnabledFor(level) or isinstance(kwargs.get("exc_info"), HttpProcessingError):
+            return
+        now = time.monotonic()
+        if len(self._times) < MAX_LOGS_PER_MINUTE or now >= self._times[0] + 60:
+            self._times.append(now)
+            super().log(level, msg, *args, **kwargs)
 
 
 def reject_dns_rebinding(handler: RequestHandler) -> RequestHandler:
@@ -133,6 +150,11 @@ class Listener:
     """The time for which an unread request body is discarded after the response, before the connection is closed."""
     accept_pause_s: float = 0.0
     """The pause after each accepted connection. With 0, the event loop accepts all waiting connections at once."""
+    cancels_handlers: bool = False
+    """If true, a handler ends with its connection, so that `max_connections` also limits the requests in progress.
+
+    The status API's handlers must finish, because they fill shared caches and accept approvals.
+    """
 
 
 @asynccontextmanager
@@ -143,16 +165,21 @@ async def serve_application(application: web.Application, listener: Listener) ->
     runner = web.AppRunner(
         application,
         access_log=None,
-        logger=log,
+        logger=_RequestLog(),
+        handler_cancellation=listener.cancels_handlers,
+        max_line_size=MAX_TARGET_BYTES,
         shutdown_timeout=SHUTDOWN_TIMEOUT_S,
         auto_decompress=False,
         lingering_time=listener.linger_s,
     )
     await runner.setup()
+    assert runner.server is not None
+    runner.server.request_factory = partial(create_request, runner.server.request_factory)
+    runner.server.request_handler = partial(refuse_complex_targets, runner.server.request_handler)
     async with AsyncExitStack() as stack:
         stack.push_async_callback(runner.cleanup)
         loop, host, port = asyncio.get_running_loop(), listener.address.host, listener.address.port
-        protocol, pause_s = partial(_accept_connection, runner, listener), listener.accept_pause_s
+        protocol, pause_s = partial(_accept_connection, runner, listener, {}), listener.accept_pause_s
         try:
             listening = await loop.create_server(protocol, host, port, start_serving=not pause_s)
             stack.callback(listening.close)
@@ -194,7 +221,9 @@ async def _redact_secrets(request: web.Request, handler: RequestHandler) -> web.
     return response
 
 
-def _accept_connection(runner: web.AppRunner, listener: Listener) -> asyncio.BaseProtocol:
+def _accept_connection(
+    runner: web.AppRunner, listener: Listener, transports: dict[object, asyncio.Transport]
+) -> asyncio.BaseProtocol:
     """Accept a connection.
 
     If too many connections are open, close the oldest, so that health probes can still connect.
@@ -202,12 +231,11 @@ def _accept_connection(runner: web.AppRunner, listener: Listener) -> asyncio.Bas
     server = runner.server
     if server is None:  # the server is shutting down
         return asyncio.Protocol()
-    connections = server.connections
-    unprotected = (connection for connection in connections if connection not in listener.protected)
-    for oldest in islice(unprotected, max(0, len(connections) - listener.max_connections + 1)):
-        if oldest.transport is not None:
-            oldest.transport.abort()
-    return LimitedConnection(server())
+    # aiohttp forgets the transport of a connection that it closes, although unsent data keeps the socket open.
+    unprotected = (transport for http, transport in transports.items() if http not in listener.protected)
+    for oldest in list(islice(unprotected, max(0, len(transports) - listener.max_connections + 1))):
+        oldest.abort()
+    return LimitedConnection(server(), transports)
 
 
 def _build_routes(

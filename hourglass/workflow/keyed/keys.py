@@ -17,7 +17,7 @@ MAX_KEYS = 2_000
 MAX_KEY_BYTES = 48
 """The maximum length of a key in UTF-8, unless the key is an ID. With this limit, a whole tick fits in one response."""
 MAX_PROVEN_KEYS = 100
-"""The maximum number of keys in one proof. Readers list them in a URL, which servers limit to 8,190 bytes."""
+"""The maximum number of keys in one proof. Readers list them in a URL, whose length is limited."""
 LENGTH_BYTES = 4
 """The size of the length that precedes an encoded key list."""
 CACHED_KEY_LISTS = 64

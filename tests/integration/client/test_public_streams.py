@@ -1,6 +1,7 @@
 """The public port of streams, read over HTTP as browsers and CDNs read it."""
 
 import asyncio
+import gc
 import gzip
 import json
 import resource
@@ -30,7 +31,7 @@ from hourglass.errors import ConfigError
 from hourglass.monitoring import status_server
 from hourglass.workflow.identifiers import OperatorSetId
 from hourglass.workflow.keyed.tree import KeyedTree
-from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.streams import MAX_STREAM_PAYLOAD_BYTES, StreamFormat, StreamValue
 
 CREATOR, START = samples.MACHINE, 1_700_000_000
 NAMED = f"/streams/{CREATOR}/perps"
@@ -53,6 +54,7 @@ class Served:
     session: ClientSession
     port: int
     stack: AsyncExitStack
+    readers: StreamReaders
 
     def publish(self, *seconds: int, **more: Any) -> None:
         for second in seconds:
@@ -71,12 +73,13 @@ async def serving(**settings: Any) -> AsyncIterator[Served]:
         PublicStreamsConfig(port=0, **settings),
         Streams(None, lambda _: 1, StreamTables(dict.fromkeys((1, 8_453)))),
     )
+    readers = StreamReaders(streams, config.retention_s)
     async with (
-        serve_public_streams(StreamReaders(streams, config.retention_s), config) as port,
+        serve_public_streams(readers, config) as port,
         ClientSession(f"http://127.0.0.1:{port}", connector=TCPConnector(limit=0)) as session,
         AsyncExitStack() as stack,
     ):
-        yield Served(streams, session, port, stack)
+        yield Served(streams, session, port, stack, readers)
 
 
 async def seconds_of(response: ClientResponse, count: int) -> list[int]:
@@ -320,3 +323,87 @@ async def test_a_proof_that_the_readers_chain_rejects_is_withheld() -> None:
         publish(2, new)
         assert await seconds_of(events, 1) == [2]
         assert (await served.json(f"{NAMED}/latest?chain=8453"))["time"] == START + 2
+
+
+async def test_closed_connections_leave_no_work_behind() -> None:
+    async def until(queued: int, waiting: int) -> None:
+        async with asyncio.timeout(10):
+            while (len(served.readers._queue), len(served.readers._waiting)) != (queued, waiting):
+                await asyncio.sleep(0.01)
+
+    async with serving() as served:
+        subscribers = [await served.get(f"{NAMED}/events?phase={number}") for number in range(5)]
+        await until(0, 5)
+        served.readers._is_granting = True  # No turn comes, as if other readers took them all.
+        writers = [(await asyncio.open_connection("127.0.0.1", served.port))[1] for _ in range(20)]
+        for writer in writers:
+            writer.write(f"GET {NAMED}/latest HTTP/1.1\r\nHost: a\r\n\r\n".encode() * 3)
+        await until(20, 5)
+        for connection in (*writers, *subscribers):
+            connection.close()
+        await until(0, 0)
+
+
+@pytest.mark.soak
+async def test_impatient_clients_do_not_delay_a_later_reader() -> None:
+    async with serving(max_readers=10) as served:
+        served.publish(*range(60), keys=2_000)
+        held, peak = [], 0
+        for number in range(1_000):
+            _, writer = await asyncio.open_connection("127.0.0.1", served.port)
+            writer.write(
+                f"GET {NAMED}/at/{START + number % 60}?keys=K{number} HTTP/1.1\r\nHost: a\r\n\r\n".encode()
+            )
+            held.append(writer)
+            if len(held) > 5:
+                held.pop(0).close()
+            await asyncio.sleep(0.005)
+            peak = max(peak, len(served.readers._queue))
+        for writer in held:
+            writer.close()
+        assert peak <= 20
+        assert (await asyncio.wait_for(served.get(f"{NAMED}/latest?keys=K1"), 15)).status == 200
+
+
+async def test_documented_limits_fit_in_a_request() -> None:
+    names = ["株" * 15 + chr(0x4E00 + number) for number in range(100)]
+    payload, (key, value) = bytes(MAX_STREAM_PAYLOAD_BYTES), tick(1)
+    proof = replace(value.proof, tree=KeyedTree.from_mapping(dict.fromkeys(names, (1, 0))))
+    async with serving() as served:
+        served.streams.certified.emit((*key[:2], keccak(payload)), replace(value, proof=proof))
+        answer = await served.json(f"{NAMED}/latest?keys={'%2C'.join(names)}&payload=0x{payload.hex()}")
+        assert sorted(answer["values"]) == names
+
+
+async def test_a_url_with_too_many_parts_is_refused() -> None:
+    async with serving() as served:
+        for path in ("/a" * 33, f"{NAMED}/events?" + "&".join(["a=b"] * 33)):
+            assert (await served.get(path)).status == 414
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        b"GET / HTTP/1.1\r\nExpect: \xff",
+        b"GET http://[ HTTP/1.1",
+        b"GET http://a:b/ HTTP/1.1",
+        b"GET http://a:99999/ HTTP/1.1",
+        b"GET http://xn--a/ HTTP/1.1",
+        b"GET http://\xff/ HTTP/1.1",
+        b"CONNECT a:b HTTP/1.1",
+        b"CONNECT [ HTTP/1.1",
+        b"OPTIONS * HTTP/1.1",
+        f"GET {NAMED}/latest?keys=%ff,".encode() + b"\xff HTTP/1.1",
+    ],
+)
+async def test_malformed_requests_cannot_flood_the_log(
+    start: bytes, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with serving() as served:
+        for _ in range(2 * status_server.MAX_LOGS_PER_MINUTE):
+            reader, writer = await asyncio.open_connection("127.0.0.1", served.port)
+            writer.write(start + b"\r\nHost: a\r\nConnection: close\r\n\r\n")
+            await asyncio.wait_for(reader.read(), 5)
+            writer.close()
+    gc.collect(1)  # A task's unhandled exception is logged when the task is freed.
+    assert len(caplog.records) <= status_server.MAX_LOGS_PER_MINUTE

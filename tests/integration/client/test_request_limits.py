@@ -4,6 +4,7 @@ import asyncio
 import tracemalloc
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from unittest.mock import Mock
 
 import pytest
 from aiohttp import web
@@ -76,3 +77,38 @@ async def test_answered_requests_do_not_count_against_a_connection() -> None:
                 await reader.readuntil(b"404: Not Found")
         writer.write(EVENTS + b"\r\n")
         assert b"200 OK" in await reader.readuntil(b"data:")
+
+
+def test_headers_without_spaces_earn_no_extra_room() -> None:
+    http, request = Mock(), START + SMALL_HEADERS + b"\r\n"
+    connection = request_limits.LimitedConnection(http, {})
+    connection.connection_made(Mock())
+    connection.data_received(request)
+    for _ in range(20):
+        connection.data_received(request)
+        connection.release(Mock(content=Mock(total_bytes=0)))
+    assert connection._unanswered == request
+
+
+async def test_a_closing_connection_with_unsent_data_makes_room() -> None:
+    transports = asyncio.Queue[asyncio.Transport]()
+
+    async def stall(request: web.Request) -> web.Response:
+        request.transport.write(bytes(2**24))
+        transports.put_nowait(request.transport)
+        request.protocol.force_close()  # aiohttp does this when a connection has been idle for an hour.
+        return web.Response()
+
+    application = web.Application()
+    application.add_routes([web.get("/", stall)])
+    async with serve_application(application, Listener("api", ApiConfig(port=0), 1)) as port:
+        _, first = await asyncio.open_connection("127.0.0.1", port)
+        first.write(START + b"\r\n")
+        stalled = await transports.get()
+        assert stalled.get_write_buffer_size()
+        reader, second = await asyncio.open_connection("127.0.0.1", port)
+        second.write(EVENTS + b"\r\n")
+        await reader.readline()
+        assert not stalled.get_write_buffer_size()
+        for writer in (first, second):
+            writer.transport.abort()
