@@ -378,7 +378,7 @@ class Client:
                 verifies all keys, but its proofs cover none.
             chain: The ID of the chain on which you submit the proofs. Of overlapping executions, aggregators then serve
                 the one whose operator table that chain accepts. The client does not verify this choice. An aggregator
-                that does not follow the chain serves nothing, and the client logs a warning.
+                that does not follow the chain serves its default values, and the client logs a warning.
             version: The only workflow version to read. By default, the client follows the creator's upgrades.
             max_age: The age in seconds above which a value is skipped, by both this machine's clock and the latest
                 block. Defaults to the stream's interval plus 60 s. `math.inf` accepts any age.

@@ -19,6 +19,7 @@ from hourglass.bls.signatures import default_backend
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.client import EvmChain
 from hourglass.chain.port import PhaseView
+from hourglass.chain.tables.acceptance import TableChecker, TableId
 from hourglass.client.connection import Connection
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
@@ -57,6 +58,8 @@ MAX_DELAY_S = 60
 """By default, a value may be older than the stream's interval by this many seconds."""
 ATTEMPT_CACHE_SIZE = 64
 """The number of phase attempts whose signing parameters are cached."""
+TABLE_RECHECK_S = 30.0
+"""The time after which a reader checks again that an operator table is not disabled."""
 VERSION_POLL_S = 1.0
 """The minimum time between checks for a new version of the workflow."""
 MAX_PENDING_VERSIONS = 3
@@ -112,6 +115,11 @@ class StreamVerifier:
     _views: BoundedCache[tuple[ExecutionId, Attempt], PhaseView] = field(
         default_factory=lambda: BoundedCache(ATTEMPT_CACHE_SIZE)
     )
+    _tables: TableChecker = field(default_factory=TableChecker)
+    _verdicts: BoundedCache[TableId, tuple[float, bool | None]] = field(
+        default_factory=lambda: BoundedCache(ATTEMPT_CACHE_SIZE)
+    )
+    """For each table, the event loop time at which the source chain's verdict expires, and that verdict."""
 
     async def check(self, proof: StreamProof) -> None:
         """Verify a proof. Raises RefusedError(CERTIFICATE_REJECTED) if it is invalid, or ChainError if a read fails."""
@@ -137,6 +145,21 @@ class StreamVerifier:
             raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)
         await self._check_time(proof.signed.time, view)
         await self._check_age(proof.signed.time)
+        await self._check_table(TableId(view.operator_set, view.reference_timestamp))
+
+    async def _check_table(self, table: TableId) -> None:
+        """Reject a table that has been disabled since it was cached. Its signers could otherwise forge values."""
+        now = asyncio.get_running_loop().time()
+        expiry, verdict = self._verdicts.get(table, (now, None))
+        if now >= expiry:
+            verdict = await self._tables.accepts(self.chain, table)
+            self._verdicts[table] = now + TABLE_RECHECK_S, verdict
+        if verdict is False:
+            detail = (
+                f"The value's operator table ({table.timestamp}) is disabled or missing. Values resume when an "
+                "execution runs under a newer table."
+            )
+            raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)
 
     async def _check_age(self, signed_at: ChainTime) -> None:
         """Reject an old value. Otherwise the fastest aggregator could choose a reader's first value from the past.
@@ -281,7 +304,8 @@ async def verified_proofs(
     no aggregator, the phase is not a stream, or the payload is too long.
 
     A keyed stream's proof covers `keys`, which come from `chosen_keys`. Without them, it has the whole tree instead.
-    With `chain`, aggregators prefer the execution whose operator table that chain accepts. `max_age` is in seconds.
+    With `chain`, aggregators prefer the execution whose operator table that chain accepts. One that does not
+    follow the chain is asked for its default values. `max_age` is in seconds.
     """
     # Imported lazily: aiohttp takes about 0.1 s to import, and most programs use no streams.
     import aiohttp
@@ -392,8 +416,8 @@ class _Readers:
         query = {"phase": self.phase_name, "payload": "0x" + self.payload.hex()}
         if self.keys is not None:
             query["keys"] = ",".join(self.keys.values())
-        if self.chain_id is not None:
-            query["chain"] = str(self.chain_id)
+        preferred = query if self.chain_id is None else query | {"chain": str(self.chain_id)}
+        is_chain_refused = False
         interval_s = decode_continuous_metadata(
             registered.definition.phases[checks.phase_index].metadata
         ).interval_s
@@ -406,10 +430,12 @@ class _Readers:
                 last_error = error
 
         while True:
+            params, is_chain_refused = query if is_chain_refused else preferred, False
             try:
                 # A redirect would let the aggregator send this process's requests to any address.
-                async with self.session.get(url, params=query, allow_redirects=False) as response:
+                async with self.session.get(url, params=params, allow_redirects=False) as response:
                     if response.status != HTTPStatus.OK:
+                        is_chain_refused = response.status == HTTPStatus.BAD_REQUEST and "chain" in params
                         raise ValueError(await _explain_status(response))
                     explained_at = None
                     async for line in response.content:

@@ -25,6 +25,8 @@ from hourglass.workflow.identifiers import Address
 
 MAX_UPDATE_GAS = 5_000_000
 """The most gas that an update of several keys uses. Further keys go into another transaction."""
+REREAD_INTERVAL_S = 60
+"""The time after which the feed is read again, because a guard's resume or a reorg can remove its prices."""
 MAX_OTHER_STREAM_REJECTIONS = 3
 """The number of values that a feed may reject as another stream's, without accepting any, before the command ends."""
 
@@ -43,6 +45,8 @@ class FeedUpdater:
     keys: Mapping[bytes, str] = field(default_factory=dict)
     """The keys to update in a keyed feed, by ID. Empty for a feed of single values."""
     _stored: dict[bytes, TimedPrice] = field(default_factory=dict)
+    _stored_until: int = 0
+    """The stream time at which `_stored` expires."""
     _last_error: str = ""
     _other_stream_rejections: int = 0
     _has_updated: bool = False
@@ -79,6 +83,8 @@ class FeedUpdater:
         is a single run, and ConfigError if the feed can never accept this stream's values.
         """
         new, sent = prices_in(proof), list[StreamProof]()
+        if proof.signed.time >= self._stored_until:
+            self._stored, self._stored_until = {}, proof.signed.time + REREAD_INTERVAL_S
         if not self.rule.due_keys(new, self._stored):
             return None
         try:

@@ -136,6 +136,7 @@ async def stream(
             parse_payload(payload),
             follow=is_name,
             keys=keys,
+            chain=None if updates is None else updates.payer.chain.chain_id,
             max_age=max_age_s,
         )
         async with aclosing(proofs) as proven:

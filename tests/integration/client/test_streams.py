@@ -1,5 +1,6 @@
 """A client follows a stream, whatever aggregators tell it: only what operators have signed counts."""
 
+import asyncio
 import json
 import math
 from collections.abc import AsyncIterator
@@ -7,10 +8,13 @@ from contextlib import AsyncExitStack, aclosing, asynccontextmanager, nullcontex
 from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 import samples
 from aiohttp import ClientSession, web
+from stream_feeds import FeedChain
+from typer.testing import CliRunner
 from web_server import listening
 
 from aggregator.attempt.events import Decision
@@ -24,6 +28,8 @@ from hourglass.certificate.digests import certificate_digest, workflow_id
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.chain.transactions.measured_gas import NON_SIGNER_LIMIT
+from hourglass.cli.app import app
+from hourglass.cli.common.context import Context
 from hourglass.client.connection import Connection
 from hourglass.client.streaming import Streamed, StreamVerifier, chosen_keys, decode_streamed, verified_proofs
 from hourglass.errors import ConfigError, RefusedError
@@ -100,6 +106,12 @@ class OneExecution:
 
     async def head(self) -> Any:
         return SimpleNamespace(timestamp=samples.STARTED_AT)
+
+
+@pytest.fixture(autouse=True)
+def accepted_tables(monkeypatch: pytest.MonkeyPatch) -> None:
+    """`OneExecution` has no verifier contract. test_renewals.py disables a table on a real chain."""
+    monkeypatch.setattr("hourglass.client.streaming.TableChecker.accepts", AsyncMock(return_value=True))
 
 
 async def number_of(_: ExecutionId) -> int:
@@ -201,6 +213,58 @@ async def test_client_names_the_chain_that_its_proofs_are_for() -> None:
         for invalid in ("base", 0, True):
             with pytest.raises(ConfigError, match="must be a chain ID"):
                 await followed(url, chain=invalid)
+
+
+async def test_an_aggregator_that_does_not_follow_the_chain_serves_its_default_values() -> None:
+    async with telling(proof_at(1)) as (_, url):
+        assert await followed(url, chain=8453) == [proof_at(1)]
+
+
+async def run_stream(monkeypatch: pytest.MonkeyPatch, url: str, options: str) -> Any:
+    """Run `hourglass stream` against `OneExecution` and one aggregator."""
+    monkeypatch.setattr(
+        Context, "network", SimpleNamespace(chain=OneExecution(), aggregators=(url,), names={})
+    )
+    monkeypatch.setattr(Context, "chain", AsyncMock(return_value=OneExecution()))
+    monkeypatch.setattr(Context, "workflow", AsyncMock(return_value=WORKFLOW))
+    monkeypatch.setattr("hourglass.cli.executions.stream.read_access_token", lambda _: None)
+    # Only the main thread can handle signals.
+    monkeypatch.setattr(
+        "hourglass.cli.executions.stream.run_until_signal", lambda work: asyncio.wait_for(work, 30)
+    )
+    line = f"stream 0x{WORKFLOW.workflow_id.hex()} --input 0x{PAYLOAD.hex()} --once -o json {options}"
+    return await asyncio.to_thread(CliRunner().invoke, app, line.split(), catch_exceptions=False)
+
+
+@pytest.mark.parametrize(("options", "second"), [("", 270), ("--max-age 5m", 1), ("--max-age 10s", 300)])
+async def test_stream_command_skips_values_older_than_max_age(
+    monkeypatch: pytest.MonkeyPatch, options: str, second: int
+) -> None:
+    proofs = [proof_at(1), proof_at(270), proof_at(300)]
+
+    async def answer(_: web.Request) -> web.Response:
+        return web.Response(body=b"data: " + keyed_event(proofs.pop(0)) + b"\n\n")
+
+    set_clocks(monkeypatch, 300, 300)
+    async with listening(web.get("/streams/{workflow}/events", answer)) as url:
+        ran = await run_stream(monkeypatch, url, options)
+        assert json.loads(ran.stdout)["time"] == samples.STARTED_AT + second
+        with pytest.raises(ConfigError, match="--max-age 'soon'"):
+            await run_stream(monkeypatch, url, "--max-age soon")
+
+
+async def test_stream_command_names_the_feeds_chain(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def answer(request: web.Request) -> web.Response:
+        proof = proof_at(2 if request.query.get("chain") == "8453" else 1)
+        return web.Response(body=b"data: " + keyed_event(proof) + b"\n\n")
+
+    chain = FeedChain(chain_id=8_453, payload=PAYLOAD)
+    monkeypatch.setattr(
+        Context, "payer", AsyncMock(return_value=SimpleNamespace(chain=chain, send=chain.send))
+    )
+    async with listening(web.get("/streams/{workflow}/events", answer)) as url:
+        ran = await run_stream(monkeypatch, url, f"--feed {ANYBODY} --chain 8453")
+    assert (json.loads(ran.stdout)["time"], len(chain.sent)) == (samples.STARTED_AT + 2, 1)
 
 
 def checks_of(workflow: RegisteredWorkflow = WORKFLOW) -> StreamVerifier:

@@ -19,6 +19,10 @@ from typer.testing import CliRunner
 
 from aggregator import node as aggregator_node
 from aggregator import stream_tables
+from hourglass.bls.signatures import default_backend, sign
+from hourglass.certificate.certificates import certify
+from hourglass.certificate.digests import certificate_digest
+from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
@@ -32,8 +36,9 @@ from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.sending import create_payer
 from hourglass.cli.policy import finding
 from hourglass.cli.release.handover import StreamMover
+from hourglass.client import streaming
 from hourglass.common.keccak import keccak
-from hourglass.errors import ConfigError, RevertedError
+from hourglass.errors import ConfigError, RefusedError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.trust_policy import (
@@ -57,6 +62,7 @@ from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId, OperatorSetId
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import encode_continuous_metadata
+from hourglass.workflow.streams import StreamValue
 
 DESTINATION = 8_453
 LATEST = encode_continuous_metadata(1, 0, "stake_weighted_median", keeps_latest=True)
@@ -471,3 +477,28 @@ async def test_a_policy_that_does_not_list_the_account_is_reported(
         assert remedy in json.dumps((await world.run(ALICE, "doctor contracts"))[0])
         await world.run(BOB, remedy)
         assert "allow-starter" not in json.dumps((await world.run(ALICE, "doctor contracts"))[0])
+
+
+async def test_python_reader_rejects_a_disabled_table(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(streaming, "TABLE_RECHECK_S", 0.2)
+    async with two_chains(tmp_path) as world:
+        chain, creator, backend = world.home, world.account(ALICE).address, default_backend()
+        view = await chain.phase(await world.execute(ALICE, ALICE, b""), 0)
+        table = await chain.operator_table(view.operator_set, view.reference_timestamp)
+        source = StreamSource(
+            chain.chain_id, chain.state_machine, creator, "ticker", 0, b"", view.operator_set
+        )
+        value = StreamValue((await chain.head()).timestamp, 1, bytes(32))
+        proof = StreamProof(1, 1, creator, view.attempt, 1, 0, value, b"")
+        about = proof.message_hash(source)
+        digest = certificate_digest(view.reference_timestamp, about)
+        by = {operator(number): sign(key, digest, backend) for number, key in keys(2).items()}
+        proof = replace(proof, certificate=certify(table, about, by, backend).encode())
+        reader = streaming.StreamVerifier(chain, await chain.latest_workflow(creator, "ticker"), 0, b"")
+        await reader.check(proof)
+        await world.source.disable(view.reference_timestamp)
+        await asyncio.sleep(streaming.TABLE_RECHECK_S)
+        with pytest.raises(RefusedError, match="is disabled"):
+            await reader.check(proof)

@@ -10,7 +10,7 @@ from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.cli.executions.feed_updates import FeedUpdater
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.feed_updates import TimedPrice, UpdateRule
+from hourglass.workflow.feed_updates import NO_PRICE, TimedPrice, UpdateRule
 from hourglass.workflow.identifiers import Address, BasisPoints
 from hourglass.workflow.streams import StreamValue
 
@@ -100,3 +100,13 @@ async def test_rejected_updates_do_not_end_a_command_that_has_updated_the_feed()
         assert not await updates.update_if_due(proof(2, time))
     chain.failure = None
     assert await updates.update_if_due(proof(2, 9))
+
+
+async def test_feed_is_refilled_after_a_guard_resume() -> None:
+    chain = FeedChain()
+    updates = FeedUpdater(cast("Any", SimpleNamespace(chain=chain, send=chain.send)), FEED, RULE)
+    assert await updates.update_if_due(proof(100, 1_000))
+    chain.latest = TimedPrice(100, 1_000)
+    assert not await updates.update_if_due(proof(100, 1_060))
+    chain.latest = NO_PRICE
+    assert [time for time in range(1_061, 1_150) if await updates.update_if_due(proof(100, time))] == [1_120]
