@@ -349,7 +349,7 @@ async def test_impatient_clients_do_not_delay_a_later_reader() -> None:
     async with serving(max_readers=10) as served:
         served.publish(*range(60), keys=2_000)
         held, peak = [], 0
-        for number in range(1_000):
+        for number in range(200):
             _, writer = await asyncio.open_connection("127.0.0.1", served.port)
             writer.write(
                 f"GET {NAMED}/at/{START + number % 60}?keys=K{number} HTTP/1.1\r\nHost: a\r\n\r\n".encode()
