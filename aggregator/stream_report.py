@@ -57,7 +57,8 @@ def stream_statuses(
             )
             key = execution.workflow_id, terms.slot.phase_index, terms.payload
             table = TableId(terms.operator_set, terms.started.reference_timestamp)
-            overlapping.setdefault(key, []).append((found[-1], table))
+            if execution.execution_id not in tables.revoked:
+                overlapping.setdefault(key, []).append((found[-1], table))
     for executions in overlapping.values():
         chains = tables.chains_rejecting({table for _, table in executions})
         for status, _ in executions:

@@ -12,7 +12,7 @@ from hourglass.chain.tables.acceptance import TableCheck, TableId, rank_verdicts
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import ChainId
+from hourglass.workflow.identifiers import ChainId, ExecutionId
 
 CHECK_INTERVAL_S = 5.0
 """Seconds between two checks of a table on one chain. Most checks take one request."""
@@ -44,6 +44,10 @@ class StreamTables:
 
     checks: Mapping[ChainId, TableCheck] = field(default_factory=dict)
     """The check of each chain, starting with the source chain. Without checks, all tables count as equal."""
+    revoked: frozenset[ExecutionId] = frozenset()
+    """Running executions whose starter the creator no longer trusts. Agents do not sign them, so their tables are no
+    substitute for a rejected one. The renewal job finds them.
+    """
     _tables: BoundedCache[TableId, _TrackedTable] = field(default_factory=lambda: BoundedCache(MAX_TABLES))
     _live_until: BoundedCache[Hashable, dict[Origin, int]] = field(
         default_factory=lambda: BoundedCache(MAX_STREAMS)

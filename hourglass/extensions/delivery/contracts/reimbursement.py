@@ -1,6 +1,9 @@
 """Routes feed updates and cross-chain deliveries through `GasDeposits` when the creator's deposit covers them."""
 
-from dataclasses import dataclass, field
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
 
 from hourglass.chain.calls import CallContract, FeeQuote
 from hourglass.chain.fees.gas_deposits import GasAccount, GasDeposits, GasTarget
@@ -14,6 +17,8 @@ COST_MARGIN_PERCENT = 25
 """The reserve that a deposit needs on top of a call's estimated cost, for a rising base fee and L1 data fees."""
 FORWARDING_GAS = 90_000
 """An allowance for the gas that `GasDeposits` adds to a forwarded call."""
+VALUE_GRACE_S = 30
+"""`GasDeposits.VALUE_GRACE`: a paid value may be signed this many seconds before the deposit's interval ends."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +57,24 @@ class Offer:
         if self.refusal or self.wait_s or not self.max_call_gas:
             return limit
         return min(limit, min(self.max_gas, self.max_call_gas) - FORWARDING_GAS)
+
+
+@dataclass(slots=True)
+class GasReservations:
+    """The gas of each sponsor's calls in flight, which neither an offer nor a simulation accounts for."""
+
+    _gas: Counter[Address] = field(default_factory=Counter)
+
+    @contextmanager
+    def reserve(self, sponsor: Address, offer: Offer, gas: int) -> Iterator[Offer]:
+        """Reserve gas for a forwarded call, and yield the part of the offer that the earlier calls leave."""
+        left = replace(offer, max_gas=max(0, offer.max_gas - self._gas[sponsor]))
+        reserved = Counter({sponsor: gas + FORWARDING_GAS})
+        self._gas += reserved
+        try:
+            yield left
+        finally:
+            self._gas -= reserved
 
 
 def evaluate_terms(

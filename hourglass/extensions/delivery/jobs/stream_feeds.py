@@ -26,7 +26,13 @@ from hourglass.chain.watcher import HeadAdvanced
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
-from hourglass.extensions.delivery.contracts.reimbursement import Offer, ReimbursedFeedUpdate, Reimbursements
+from hourglass.extensions.delivery.contracts.reimbursement import (
+    VALUE_GRACE_S,
+    GasReservations,
+    Offer,
+    ReimbursedFeedUpdate,
+    Reimbursements,
+)
 from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet
 from hourglass.extensions.delivery.contracts.stream_feed import (
     build_update_call,
@@ -75,19 +81,52 @@ class TrackedFeed:
     """The terms of the creator's gas deposit when the feed was last read."""
     paid_from: float = float("-inf")
     """The earliest time of the next attempt, if this node has to wait for the gas deposit to pay."""
+    previous: ProvenStreamValue | None = None
+    """The tick before `value`, if it has other keys. A late operator can cost a key every second tick."""
+    previous_until: float = float("-inf")
+    """The time at which `previous` becomes too old to send."""
+
+    def advance(self, value: ProvenStreamValue, now: float) -> None:
+        """Record the stream's next value."""
+        old, new = self.value.proof.tree, value.proof.tree
+        has_other_keys = old is not None and new is not None and old.keys.ids != new.keys.ids
+        self.previous = self.value if has_other_keys and self.value.table == value.table else None
+        self.previous_until = self.certified_at + VALUE_GRACE_S
+        self.value, self.certified_at = value, now
+        self.expire_previous(now)
+
+    def expire_previous(self, now: float) -> None:
+        """Forget the previous tick if it is too old to send."""
+        if now > self.previous_until:
+            self.previous = None
 
     @property
-    def proof(self) -> StreamProof:
-        """The latest value's proof. For a keyed stream, it covers the chosen keys that the tick has."""
-        proof, rule = self.value.proof, self.value.rule
-        return (
-            proof if proof.tree is None or rule is None else proof.with_keys(rule.select(proof.tree.keys.ids))
-        )
+    def prices(self) -> dict[bytes, TimedPrice]:
+        """The newest price of each chosen key in the last two ticks, ordered by ID on every aggregator."""
+        earlier = {} if self.previous is None else prices_in(_chosen_proof(self.previous))
+        return dict(sorted((earlier | prices_in(_chosen_proof(self.value))).items()))
 
     def due_keys(self, known: Mapping[bytes, TimedPrice] | None) -> list[bytes]:
         """Return the IDs to update in a feed that holds `known`, the oldest first."""
         rule = self.value.rule
-        return [] if rule is None or known is None else rule.due_keys(prices_in(self.proof), known)
+        return [] if rule is None or known is None else rule.due_keys(self.prices, known)
+
+    def sendable_keys(self) -> list[bytes]:
+        """Return the due IDs that the feed's bounds allow, the oldest first."""
+        return [id for id in self.due_keys(self.stored) if id not in self.out_of_bounds]
+
+    def choose_tick(self, due: list[bytes]) -> tuple[ProvenStreamValue, list[bytes]]:
+        """Return the newest tick that has the oldest due key, and the due keys that this tick can update."""
+        tree, rule = self.value.proof.tree, self.value.rule
+        if tree is None or rule is None:
+            return self.value, due
+        value = self.value if self.previous is None or due[0] in tree.keys.positions else self.previous
+        useful = set(rule.due_keys(prices_in(_chosen_proof(value)), self.stored or {}))
+        return value, [id for id in due if id in useful]
+
+    def can_wait_for_deposit(self, now: float) -> bool:
+        """Return True unless the latest value will be too old for the gas deposit when its interval ends."""
+        return self.paid_from <= max(now, self.certified_at + VALUE_GRACE_S)
 
     @property
     def needs_update(self) -> bool:
@@ -101,9 +140,8 @@ class TrackedFeed:
         if tree is None or rule is None or self.stored is None:
             return ""
         keys = tree.keys
-        if skipped := [
-            keys.names[keys.positions[id]] for id in self.due_keys(self.stored) if id in self.out_of_bounds
-        ]:
+        beyond = (id for id in self.due_keys(self.stored) if id in self.out_of_bounds)
+        if skipped := [keys.names[keys.positions[id]] for id in beyond if id in keys.positions]:
             more = ", …" if len(skipped) > MAX_NAMED_KEYS else ""
             return f"The feed's bounds do not allow the latest value of {', '.join(skipped[:MAX_NAMED_KEYS])}{more}."
         if (missing := len(rule.keys) - len(rule.select(keys.ids))) > 0:
@@ -138,6 +176,7 @@ class StreamFeedWork(Work[TrackedFeed]):
     """The allowlist of workflow creators whose feed updates this node pays for."""
     reimbursements: Reimbursements
     feeds: BoundedCache[StreamKey, TrackedFeed] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
+    _reservations: GasReservations = field(default_factory=GasReservations)
 
     def on_value_certified(self, key: StreamKey, value: ProvenStreamValue) -> None:
         """Record a stream's new certified value, and wake the job if an update may be due."""
@@ -149,10 +188,12 @@ class StreamFeedWork(Work[TrackedFeed]):
         tracked = self.feeds[key] = self.feeds.pop(
             key, TrackedFeed(key, value, now, RetryState(now, FEED_RETRY_POLICY))
         )
-        tracked.value, tracked.certified_at = value, now
-        is_wanted = tracked.needs_update and now >= tracked.paid_from
-        if not tracked.is_due and (is_wanted or now >= tracked.read_at + FEED_REFRESH_INTERVAL_S):
-            tracked.is_due, tracked.progress.since = True, now
+        tracked.advance(value, now)
+        if not tracked.is_due:
+            if tracked.can_wait_for_deposit(now) and tracked.needs_update:
+                tracked.is_due, tracked.progress.since = True, max(now, tracked.paid_from)
+            elif now >= tracked.read_at + FEED_REFRESH_INTERVAL_S:
+                tracked.is_due, tracked.progress.since = True, now
         if tracked.is_due:
             self.wakeup.set()
 
@@ -172,13 +213,18 @@ class StreamFeedWork(Work[TrackedFeed]):
         """Ignore new blocks. Only a new stream value can make an update due."""
 
     def pending_items(self) -> Iterable[TrackedFeed]:
-        """Return the feeds that may need their stream's latest value."""
+        """Return the feeds that may need their stream's latest value, starting with the one that is due the longest."""
         fresh = self.now - MAX_VALUE_AGE_S
-        return (
+        pending = (
             tracked
             for tracked in self.feeds.values()
             if tracked.progress.is_in_flight or (tracked.is_due and tracked.certified_at > fresh)
         )
+        return sorted(pending, key=lambda tracked: tracked.progress.since)
+
+    def fairness_group(self, tracked: TrackedFeed) -> Address:
+        """Group by creator, so that one creator's feeds cannot starve another's."""
+        return tracked.value.creator
 
     def earliest_start_time(self, tracked: TrackedFeed) -> float:
         """Return the time at which this node may update the feed, following the workflow's leader rotation."""
@@ -186,9 +232,10 @@ class StreamFeedWork(Work[TrackedFeed]):
 
     async def process_item(self, tracked: TrackedFeed) -> None:
         """Read the feed, and send the latest value if the feed still needs an update."""
-        before, is_partial = tracked.stored, False
+        before = tracked.stored
+        tracked.expire_previous(self.now)
         declined = await self._refresh_feed(tracked)
-        due = [id for id in tracked.due_keys(tracked.stored) if id not in tracked.out_of_bounds]
+        due = tracked.sendable_keys()
         if (
             tracked.consumer is not None
             and due
@@ -196,12 +243,17 @@ class StreamFeedWork(Work[TrackedFeed]):
             and self.now >= tracked.paid_from
             and not self.stopping.is_set()
         ):
-            declined, is_partial = await self._send_feed_update(tracked, tracked.consumer, due)
-        # The keys that did not fit follow at once, because the next tick may be far off.
-        tracked.is_due = is_partial
+            declined = await self._send_feed_update(tracked, tracked.consumer, due)
         if declined and declined != tracked.progress.error:
             log.warning("a feed is not updated", detail=declined, **self.log_fields(tracked))
-        tracked.progress.reset(self.now)
+        tracked.progress.reset(max(self.now, tracked.paid_from))
+        # The remaining keys follow as soon as the deposit pays, because the next tick may be far off.
+        tracked.is_due = (
+            not declined
+            and tracked.can_wait_for_deposit(self.now)
+            and self.earliest_start_time(tracked) < tracked.certified_at + MAX_VALUE_AGE_S
+            and bool(tracked.sendable_keys())
+        )
         if declined:
             tracked.progress.mark_terminal(WorkState.DECLINED, declined)
 
@@ -233,9 +285,9 @@ class StreamFeedWork(Work[TrackedFeed]):
                 tracked.paid_from = self.now + tracked.offer.wait_s
                 declined = _unpaid_text(tracked, tracked.offer.refusal)
         if tracked.consumer is not None and not declined:
-            found = await read_prices(self.chain, tracked.consumer.account, prices_in(tracked.proof))
+            found = await read_prices(self.chain, tracked.consumer.account, tracked.prices)
             if found.payload_hash == payload_hash:
-                # Only this tick's keys were read. The others would seem due when they return.
+                # Only the offered keys were read. The others would seem due when they return.
                 earlier = tracked.stored if tracked.consumer == last_consumer else None
                 known, tracked.out_of_bounds = {**(earlier or {}), **found.stored}, found.out_of_bounds
             else:
@@ -243,19 +295,20 @@ class StreamFeedWork(Work[TrackedFeed]):
         tracked.stored, tracked.read_at = known, self.now
         return declined
 
-    async def _send_feed_update(
-        self, tracked: TrackedFeed, feed: Consumer, due: list[bytes]
-    ) -> tuple[str, bool]:
+    async def _send_feed_update(self, tracked: TrackedFeed, feed: Consumer, due: list[bytes]) -> str:
         """Send the latest values of as many due keys as fit in one transaction.
 
-        Returns the reason why nobody would pay for it, or "" once it is mined, and whether further keys are waiting.
+        Returns the reason why nobody would pay for it, or "" once it is mined.
         """
+        value, due = tracked.choose_tick(due)
         # Certificate gas is allowed on top of `gas_limit`, because the creator cannot predict the number of
         # non-signers.
-        certificate_gas = tracked.value.certificate_gas
+        certificate_gas = value.certificate_gas
         limit, is_allowlisted = feed.gas_limit + certificate_gas, tracked.value.creator in self.creators
         wanted = limit if is_allowlisted else tracked.offer.fitting_gas(limit)
-        proof, gas = await fit_update(self.chain, self.sender, feed.account, tracked.proof, due, wanted)
+        proof, gas = await fit_update(
+            self.chain, self.sender, feed.account, _chosen_proof(value), due, wanted
+        )
         call = build_update_call(feed.account, proof)
         if gas > limit:
             detail = (
@@ -264,17 +317,18 @@ class StreamFeedWork(Work[TrackedFeed]):
             )
             raise ChainError(Reason.CONSUMER_FAILED, detail)
         paid = build_call("updateFeed", tracked.value.creator, feed.account, proof.encode())
-        if not (refusal := await self.reimbursements.refusal(tracked.offer, paid)):
-            call = ReimbursedFeedUpdate(paid.to, paid.data, is_allowlisted=is_allowlisted)
-        elif not is_allowlisted:
-            # Retry soon, because the cause may only be that another relayer was faster.
-            tracked.paid_from = self.now + FEED_RETRY_POLICY.initial_backoff_s
-            return _unpaid_text(tracked, refusal), False
-        receipt = await self.send(call)
+        with self._reservations.reserve(value.creator, tracked.offer, gas) as offer:
+            if not (refusal := await self.reimbursements.refusal(offer, paid)):
+                call = ReimbursedFeedUpdate(paid.to, paid.data, is_allowlisted=is_allowlisted)
+            elif not is_allowlisted:
+                # Retry soon, because the cause may only be that another relayer was faster.
+                tracked.paid_from = self.now + FEED_RETRY_POLICY.initial_backoff_s
+                return _unpaid_text(tracked, refusal)
+            receipt = await self.send(call)
         sent = prices_in(proof)
         tracked.stored = {**(tracked.stored or {}), **sent}
         log.info("updated a feed", gas_used=receipt.gas_used, values=len(sent), **self.log_fields(tracked))
-        return "", len(sent) < len(due)
+        return ""
 
     def log_fields(self, tracked: TrackedFeed) -> dict[str, object]:
         """Return the log fields that identify the feed."""
@@ -310,6 +364,12 @@ class StreamFeedWork(Work[TrackedFeed]):
             if self.now <= tracked.certified_at + tracked.value.interval_s + MAX_VALUE_AGE_S
         )
         return Counter(tracked.state for tracked in running if tracked.consumer is not None)
+
+
+def _chosen_proof(value: ProvenStreamValue) -> StreamProof:
+    """Return a value's proof. For a keyed stream, it covers the chosen keys that the tick has."""
+    proof, rule = value.proof, value.rule
+    return proof if proof.tree is None or rule is None else proof.with_keys(rule.select(proof.tree.keys.ids))
 
 
 def _unpaid_text(tracked: TrackedFeed, refusal: str) -> str:

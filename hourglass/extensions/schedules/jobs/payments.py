@@ -113,6 +113,10 @@ class PaymentWork(Work[PendingPayment]):
         """Return all outstanding payments."""
         return self.owed.values()
 
+    def fairness_group(self, payment: PendingPayment) -> Address:
+        """Group by schedule, so that one schedule's payments cannot delay another's."""
+        return payment.begun.schedule
+
     async def process_item(self, payment: PendingPayment) -> None:
         """Claim a payment. Retry later if the execution has no result yet or the schedule cannot pay."""
         ready = await self.schedules.prepare_payment(payment.begun, self.turns.me)

@@ -30,6 +30,8 @@ SCAN_INTERVAL_S = 2.0
 """Seconds between two comparisons of the running streams with the tables' verdicts."""
 TABLE_POLL_S = 5.0
 """Seconds between two reads of an operator set's latest table, while one of its streams is rejected."""
+SPONSOR_POLL_S = 30.0
+"""Seconds between two checks that the creator still authorizes an execution, while its stream has a rejected table."""
 RETRY_POLICY = RetryPolicy(initial_backoff_s=5.0, max_backoff_s=60.0, max_local_backoff_s=30.0)
 REVERT_BACKOFF_S = 600.0
 """The pause after a renewal has reverted on-chain, which a creator can cause in order to waste the node's gas."""
@@ -62,6 +64,7 @@ class DueRenewal:
     table: TableId
     executions: list[_Running]
     progress: RetryState
+    is_sent_here: bool = False
 
 
 @dataclass(eq=False, kw_only=True)
@@ -79,6 +82,8 @@ class RenewalWork(Work[DueRenewal]):
     due: dict[tuple[Stream, TableId], DueRenewal] = field(default_factory=dict)
     _known: dict[OpenAttempt, _Running | None] = field(default_factory=dict)
     _latest: dict[OperatorSetId, tuple[float, TableId]] = field(default_factory=dict)
+    _sponsored: dict[ExecutionId, tuple[float, bool]] = field(default_factory=dict)
+    """The time of an execution's next check, and the result of the last."""
     _paused_until: dict[Address, float] = field(default_factory=dict)
 
     # ── Finding rejected streams ──────────────────────────────────────────────────────────────────────
@@ -91,14 +96,45 @@ class RenewalWork(Work[DueRenewal]):
         while True:
             await asyncio.sleep(SCAN_INTERVAL_S)
             due = {key: item for key, item in self.due.items() if item.progress.is_in_flight}
-            for stream, executions in (await self._list_streams()).items():
+            for stream, executions in (await self._drop_revoked(await self._list_streams())).items():
                 if (table := await self._find_better_table(stream, executions)) is not None:
                     fresh = DueRenewal(stream, table, executions, RetryState(self.now, RETRY_POLICY))
                     due[stream, table] = item = self.due.get((stream, table), fresh)
                     item.executions = executions
+            self._extend_turns(due)
             self.due = due
             if due:
                 self.wakeup.set()
+
+    def _extend_turns(self, due: dict[tuple[Stream, TableId], DueRenewal]) -> None:
+        """Give another aggregator a new turn after each renewal, because it sends a creator's one at a time."""
+        served = {
+            old.stream.creator for key, old in self.due.items() if key not in due and not old.is_sent_here
+        }
+        for item in due.values():
+            if item.stream.creator in served:
+                item.progress.since = self.now
+
+    async def _drop_revoked(self, streams: dict[Stream, list[_Running]]) -> dict[Stream, list[_Running]]:
+        """Leave out the executions that the creator no longer authorizes, in streams that have a rejected table."""
+        checked: dict[ExecutionId, tuple[float, bool]] = {}
+        for executions in streams.values():
+            if not any(self.tables.chains_rejecting({one.table}) for one in executions):
+                continue
+            for execution_id in {one.execution_id for one in executions}:
+                check_at, is_sponsored = self._sponsored.get(execution_id, (self.now, True))
+                if self.now >= check_at:
+                    with suppress(ChainError):  # The next scan reads it again.
+                        is_sponsored = await self.source.causes.is_sponsored(execution_id)
+                        check_at = self.now + SPONSOR_POLL_S
+                checked[execution_id] = check_at, is_sponsored
+        self._sponsored = checked
+        self.tables.revoked = frozenset(id for id, (_, is_sponsored) in checked.items() if not is_sponsored)
+        return {
+            stream: served
+            for stream, executions in streams.items()
+            if (served := [one for one in executions if one.execution_id not in self.tables.revoked])
+        }
 
     async def _list_streams(self) -> dict[Stream, list[_Running]]:
         attempts, streams = list(self.phases.attempts.values()), dict[Stream, list[_Running]]()
@@ -172,6 +208,10 @@ class RenewalWork(Work[DueRenewal]):
         """Group by creator, so that one creator cannot starve another."""
         return item.stream.creator
 
+    def group_concurrency_limit(self, item: DueRenewal) -> float:
+        """Allow one renewal per creator, because a simulation does not see what those in flight will spend."""
+        return 1
+
     async def process_item(self, item: DueRenewal) -> None:
         """Simulate the renewal, and send it if the simulation succeeds."""
         ready = await self._prepare(item)
@@ -191,6 +231,7 @@ class RenewalWork(Work[DueRenewal]):
             if error.was_mined and error.error_name != "NoNewerTable":
                 self._paused_until[item.stream.creator] = self.now + REVERT_BACKOFF_S
             raise
+        item.is_sent_here = True
         item.progress.mark_done(self.now)
         log.info("renewed a stream", gas_used=receipt.gas_used, **self.log_fields(item))
 
@@ -207,8 +248,9 @@ class RenewalWork(Work[DueRenewal]):
         originals = [running for running in item.executions if running.initiator != account.address]
         if not originals:
             return StartRejection(Reason.NOT_DUE, "Only a replacement is left of the stream.")
-        # The contract compares the latest table with the named execution's.
-        original = max(reversed(originals), key=lambda running: running.table.timestamp)
+        # The contract requires a table newer than the named execution's. An old version may already have the latest.
+        outdated = [running for running in originals if running.table.timestamp < item.table.timestamp]
+        original = max(reversed(outdated or originals), key=lambda one: (one.version, one.table.timestamp))
         return await self.renewals.prepare_renewal(account, original.execution_id, self.turns.me)
 
     def log_fields(self, item: DueRenewal) -> dict[str, object]:

@@ -19,6 +19,7 @@ from typer.testing import CliRunner
 
 from aggregator import node as aggregator_node
 from aggregator import stream_tables
+from aggregator.leader_rotation import LeaderRotation
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import certificate_digest
@@ -195,6 +196,7 @@ def fast_checks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stream_tables, "CHECK_INTERVAL_S", 0.3)
     monkeypatch.setattr(renewal_job, "SCAN_INTERVAL_S", 0.1)
     monkeypatch.setattr(renewal_job, "TABLE_POLL_S", 0.2)
+    monkeypatch.setattr(renewal_job, "SPONSOR_POLL_S", 0.5)
 
 
 @pytest.mark.soak
@@ -418,6 +420,119 @@ async def test_an_old_version_does_not_hide_the_rejection_of_the_latest(tmp_path
         assert (await world.home.workflow(replacement.workflow_id)).version == 2
         assert await node.streams.is_renewal_account(world.account(ALICE).address, replacement.initiator)
         assert not await node.streams.is_renewal_account(world.account(BOB).address, replacement.initiator)
+
+
+@pytest.mark.soak
+@pytest.mark.usefixtures("fast_checks")
+async def test_an_old_version_under_the_latest_table_does_not_block_the_replacement(tmp_path: Path) -> None:
+    async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
+        await world.run(ALICE, "schedule renewals --deposit 1")
+        account = await world.renewal_account(ALICE)
+        old = await world.home.latest_workflow(world.account(ALICE).address, "ticker")
+        await world.send(ALICE, RegisterWorkflow(TICKER))
+        bad = await world.transport(world.source, world.destination)
+        await world.execute(ALICE, ALICE, b"")
+        await world.transport(world.source, world.destination)
+        await world.send(ALICE, ExecuteWorkflow(old.workflow_id, b""))
+        node = await start_aggregator(world, AGGREGATORS[0], stack)
+        await until(lambda: len(node.report.streams()) == 2)
+        await world.source.disable(bad)
+        await until(lambda: replacements(node, account))
+        (replacement,) = replacements(node, account)
+        assert (await world.home.workflow(replacement.workflow_id)).version == 2
+
+
+@pytest.mark.soak
+@pytest.mark.usefixtures("fast_checks")
+async def test_a_revoked_starters_execution_hides_no_rejection(tmp_path: Path) -> None:
+    async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
+
+        async def trust(is_trusted: bool) -> None:
+            starter = str(world.account(STRANGER).address)
+            data = load_contract("Deliveries").encode_call("setStarter", starter, is_trusted)
+            await world.send(ALICE, CallContract(world.renewals.deliveries, data))
+
+        def warns() -> bool:
+            return Reason.STREAM_TABLE_REJECTED in {warning.reason for warning in node.report.warnings()}
+
+        await trust(True)
+        bad = await world.transport(world.source, world.destination)
+        await world.execute(ALICE, ALICE, b"")
+        await world.transport(world.source, world.destination)
+        await world.execute(STRANGER, ALICE, b"")
+        node = await start_aggregator(world, AGGREGATORS[0], stack)
+        await until(lambda: len(node.report.streams()) == 2)
+        await world.source.disable(bad)
+        await asyncio.sleep(1)
+        assert not warns(), "a trusted starter's execution is a substitute"
+        await trust(False)
+        await until(warns)
+        await world.run(ALICE, "schedule renewals --deposit 1")
+        account = await world.renewal_account(ALICE)
+        await until(lambda: len(replacements(node, account)) == 1 and not warns())
+
+
+@pytest.mark.soak
+@pytest.mark.usefixtures("fast_checks")
+async def test_a_small_daily_limit_causes_no_batch_of_reverts(tmp_path: Path) -> None:
+    async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
+        await world.run(ALICE, "schedule renewals --deposit 1")
+        account, anvil = await world.renewal_account(ALICE), world.source.anvil
+        bad = await world.transport(world.source, world.destination)
+        for number in range(8):
+            await world.execute(ALICE, ALICE, bytes([number]))
+        await world.transport(world.source, world.destination)
+        limits = replace(account.limits, per_day_wei=700_000 * 6 * 10**9)
+        await world.send(
+            ALICE, EvmSchedules.build_owner_call(account.address, "setLimits", limits.as_tuple())
+        )
+        node = await start_aggregator(world, AGGREGATORS[0], stack)
+        await until(lambda: len(node.report.streams()) == 8)
+        await anvil.request("anvil_setNextBlockBaseFeePerGas", hex(6 * 10**9))
+        await world.source.disable(bad)
+        await anvil.request("evm_setAutomine", False)
+        first = (await world.home.head()).number
+        for _ in range(3):
+            await asyncio.sleep(4)
+            await anvil.mine()
+        await anvil.request("evm_setAutomine", True)
+        statuses = [
+            int(receipt["status"], 16)
+            for number in range(first, first + 4)
+            for receipt in await anvil.request("eth_getBlockReceipts", hex(number)) or ()
+            if receipt["to"].lower() == str(account.address).lower()
+        ]
+        assert 1 in statuses
+        assert statuses.count(0) <= 1
+
+
+@pytest.mark.soak
+@pytest.mark.usefixtures("fast_checks")
+async def test_a_backup_does_not_race_a_leader_that_renews_one_stream_after_another(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(LeaderRotation, "leader_turn_s", 4.0)
+    async with two_chains(tmp_path) as world, AsyncExitStack() as stack:
+        await world.run(ALICE, "schedule renewals --deposit 1")
+        account, anvil = await world.renewal_account(ALICE), world.source.anvil
+        bad = await world.transport(world.source, world.destination)
+        for number in range(8):
+            await world.execute(ALICE, ALICE, bytes([number]))
+        await world.transport(world.source, world.destination)
+        nodes = [await start_aggregator(world, who, stack) for who in AGGREGATORS]
+        await until(lambda: all(len(node.report.streams()) == 8 for node in nodes))
+        await world.source.disable(bad)
+        await anvil.request("evm_setAutomine", False)
+        senders: list[str] = []
+        async with asyncio.timeout(30 * PATIENCE):
+            while len(replacements(nodes[0], account)) < 8:
+                await asyncio.sleep(1)
+                await anvil.mine()
+                senders += [
+                    one["from"] for one in await anvil.request("eth_getBlockReceipts", "latest") or ()
+                ]
+        await anvil.request("evm_setAutomine", True)
+        assert (len(senders), len(set(senders))) == (8, 1)
 
 
 PROJECT = """

@@ -2,8 +2,9 @@
 
 import asyncio
 import random
+from collections import Counter
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -53,6 +54,10 @@ class Scene:
     updates: list[tuple[int, str]] = field(default_factory=list)
     """The sender's turn and the keys of each transaction."""
     second: int = 0
+    deposit_interval_s: int = 0
+    paid_at: int = 0
+    zero: float = 0.0
+    """The event loop time at which the chain's time is 0."""
 
     def __post_init__(self) -> None:
         self.works = [self._work(turn) for turn in range(2)]
@@ -61,7 +66,14 @@ class Scene:
         return None
 
     async def offer(self, *_: object) -> Offer:
-        return self.terms
+        if not self.deposit_interval_s or not self.stored:
+            return self.terms
+        paid_at = max(self.paid_at, *(time for _, time in self.stored.values()))
+        return replace(self.terms, wait_s=max(0, paid_at + self.deposit_interval_s - self.chain_time))
+
+    @property
+    def chain_time(self) -> int:
+        return int(asyncio.get_running_loop().time() - self.zero + 1e-6)
 
     async def refusal(self, *_: object) -> str:
         return ""
@@ -87,6 +99,8 @@ class Scene:
         async def send(call: Any) -> Any:
             proof = proof_in(call)
             assert all(one.root == proof.signed.value for one in proof.keyed)
+            due_at = self.paid_at + self.deposit_interval_s if self.stored else 0
+            self.paid_at = max(due_at, proof.signed.time)
             self.stored |= {NAMES[one.id]: (one.value, proof.signed.time) for one in proof.keyed}
             self.updates.append((turn, "".join(sorted(NAMES[one.id] for one in proof.keyed))))
             return SimpleNamespace(gas_used=0)
@@ -106,6 +120,7 @@ class Scene:
         tree = KeyedTree.from_mapping({key: (value, 0) for key, value in values.items()})
         for _ in range(ticks):
             self.second += interval_s
+            self.zero = asyncio.get_running_loop().time() - self.second
             signed = StreamValue(self.second, self.second, tree.root, bytes(32), StreamFormat.KEYED)
             proof = StreamProof(1, 1, CREATOR, 1, self.second, 0, signed, b"", tree=tree)
             for work in self.works:
@@ -224,6 +239,79 @@ def test_a_key_that_cannot_be_updated_is_reported_and_holds_up_no_other(
     assert scene.updates == [(0, "b")]
     assert status["state"] == "failing"
     assert words in status["error"]
+
+
+@pytest.mark.parametrize("parity", [0, 1])
+@pytest.mark.parametrize("turn", [0, 1])
+def test_a_key_that_every_second_tick_lacks_is_pushed(turn: int, parity: int) -> None:
+    """The leader's deposit interval, and the backup's turn, always end on a tick of the same parity."""
+    scene = Scene(deposit_interval_s=0 if turn else 10)
+    scene.stored = {"a": (1_000, 1), "b": (1_000, 1)}
+    scene.second = scene.paid_at = 1
+    del scene.works[1 - turn]
+
+    async def story() -> None:
+        for tick in range(40):
+            moving = {"a": 1_000 if turn else 1_000 + 20 * tick}
+            await scene.stream(moving | ({"b": 2_000} if tick % 2 == parity else {}))
+
+    scene.play(story)
+    assert scene.stored["b"][0] == 2_000
+    assert turn or scene.stored["a"][1] >= scene.second - 12
+
+
+@pytest.mark.parametrize(("deposit_interval_s", "sizes"), [(10, [3, 3, 1]), (20, [3, 3]), (40, [3])])
+@pytest.mark.parametrize("turn", [0, 1])
+def test_remaining_keys_follow_after_the_deposits_interval(
+    turn: int, deposit_interval_s: int, sizes: list[int]
+) -> None:
+    scene = Scene(deposit_interval_s=deposit_interval_s)
+    del scene.works[:turn]
+    scene.play(lambda: scene.stream(CALM, interval_s=300))
+    assert [(sender, len(keys)) for sender, keys in scene.updates] == [(turn, size) for size in sizes]
+
+
+def push_many_feeds(scene: Scene, creators: list[Address], seconds: int) -> list[tuple[int, int]]:
+    """Run one always-due feed for each creator, with 4 s blocks. Return the block and the feed of each update."""
+    del scene.works[1:]
+    work, sent = scene.works[0], list[tuple[int, int]]()
+    work.turns.allowlist = (work.turns.me,)
+
+    async def send(call: Any) -> Any:
+        await asyncio.sleep(4 - (work.now - scene.zero - 0.9) % 4)
+        sent.append((scene.chain_time // 4, proof_in(call).version))
+        return SimpleNamespace(gas_used=0)
+
+    async def story() -> None:
+        work.send, scene.zero = send, work.now - 1
+        for second in range(1, seconds + 1):
+            tree = KeyedTree.from_mapping({"a": (1_000 + 100 * second, 0)})
+            signed = StreamValue(second, second, tree.root, bytes(32), StreamFormat.KEYED)
+            for number, creator in enumerate(creators):
+                proof = StreamProof(number, 1, creator, 1, second, 0, signed, b"", tree=tree)
+                value = ProvenStreamValue(samples.EXECUTION, "p", proof, creator, 1, RULE)
+                work.on_value_certified((bytes([number]) * 32, *STREAM[1:]), value)
+            await asyncio.sleep(1)
+
+    scene.play(story)
+    return sent
+
+
+def test_one_creators_feeds_starve_neither_anothers_nor_each_other() -> None:
+    sent = push_many_feeds(Scene(), [CREATOR] * 40 + [Address(b"\11" * 20)], 16)
+    assert {feed for _, feed in sent} == set(range(41))
+    assert {block for block, feed in sent if feed == 40} == {1, 2, 3, 4}
+
+
+def test_updates_in_flight_do_not_exceed_the_deposit() -> None:
+    gas = BASE_GAS + KEY_GAS + FORWARDING_GAS
+
+    class Simulating(Scene):
+        async def refusal(self, *arguments: Any) -> str:
+            return "Too small." if arguments[0].max_gas < gas else ""
+
+    sent = push_many_feeds(Simulating(terms=Offer("", 0, 2 * gas, gas)), [CREATOR] * 8, 12)
+    assert max(Counter(block for block, _ in sent).values()) == 2
 
 
 def define(returns: Any, **options: Any) -> Workflow:
