@@ -67,7 +67,9 @@ async def test_values_go_on_through_crashes_and_a_contract_takes_them(
         update = CallContract(feed, contract.encode_call("update", seen[-1].proof))
         await TransactionSender(play.chain, play.admin).send(update)
         _, answer, _, updated_at, _ = await play.chain.view(contract, feed, "latestRoundData")
-        assert (answer, updated_at) == (seen[-1].value, seen[-1].time.timestamp())
+        assert answer == seen[-1].value
+        # The feed caps the time at the block's, which can be a second behind the clock.
+        assert seen[-1].time.timestamp() - updated_at in (0, 1)
         shown = await command("stream", "ticker", "--once", "-o", "json")
         assert json.loads(shown)["time"] >= updated_at
         assert not await command("stream", "ticker", "--once", "--feed", str(feed)), "its price is new enough"
