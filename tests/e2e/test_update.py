@@ -46,7 +46,8 @@ COMMANDS = [
 ]
 RELEASES = {
     "0.5.0": "570094b8e84fd0cfd7e8edc466650ef6677e11f6",
-    "main": "babd88a97d3f0351b1c2a04281ed2b0ab3b6b959",
+    "babd88a9": "babd88a97d3f0351b1c2a04281ed2b0ab3b6b959",
+    "f1ac5e8d": "f1ac5e8d91b7ab2a3b2bed64d9f75ad76df3a56c",
 }
 PROGRAMS = {"hourglass": (sys.executable, "-m", "hourglass.cli"), "nats-server": (find_nats_server(),)}
 NODES = {
