@@ -96,10 +96,10 @@ class StreamTables:
     def is_preferred(self, stream: Hashable, origin: Origin, chain_id: ChainId | None = None) -> bool:
         """Return False if the stream also has current values from a more useful origin.
 
-        With `chain_id`, only that chain's verdicts matter. Otherwise the source chain matters most. With equal
-        verdicts, a replacement comes last.
+        With `chain_id`, that chain matters most, and then the source chain, on which readers check tables. Otherwise
+        the source chain matters most. With equal verdicts, a replacement comes last.
         """
-        chains = list(self.checks) if chain_id is None else [chain_id]
+        chains = list(self.checks) if chain_id is None else [chain_id, *list(self.checks)[:1]]
         live = self._live_until.get(stream, {})
         if len(live) < 2 or not chains:
             return True

@@ -141,6 +141,14 @@ async def test_a_chain_that_accepts_both_tables_keeps_the_original() -> None:
         assert await node.read("latest") == scheduled
 
 
+async def test_a_destination_gets_the_replacement_if_the_source_rejects_the_original() -> None:
+    """Readers check tables on the source chain, so they would refuse the original's values."""
+    async with serving({(SOURCE, OLD)}) as node:
+        for second in range(1, 4):
+            await node.publish(second, ORIGINAL, REPLACEMENT)
+        assert await node.read(f"latest?chain={DESTINATION}") == REPLACEMENT
+
+
 async def test_retained_proof_of_an_ended_execution_is_withheld(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stream_tables, "CHECK_INTERVAL_S", 0.05)
     async with serving(rejected := set()) as node:
