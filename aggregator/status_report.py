@@ -23,7 +23,7 @@ from aggregator.responses import ResponseRouter
 from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.sources.phases import PhaseSource
 from aggregator.status_types import AggregatorStatus, AttemptStatus, StreamStatus
-from aggregator.stream_report import OTHER, stream_metrics, stream_statuses, stream_warnings
+from aggregator.stream_report import stream_metrics, stream_statuses, stream_warnings
 from aggregator.streams import Streams
 from aggregator.work.phases import PhaseWork
 from hourglass.certificate.evidence import Equivocation
@@ -31,6 +31,7 @@ from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.chain.port import Block
 from hourglass.errors import HourglassError
 from hourglass.monitoring.event_loop import LoopThrottle
+from hourglass.monitoring.metrics import OTHER_LABEL
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
@@ -119,7 +120,7 @@ class NodeReport:
             return next(
                 iter(stream_warnings(one for one in self.streams() if one["workflow"] == value)), None
             )
-        if label != "operator" or value == OTHER:
+        if label != "operator" or value == OTHER_LABEL:
             return None
         for stream in self.streams():
             for absent in stream["health"]["absent"] if stream["health"]["tick"] else ():

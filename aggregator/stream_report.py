@@ -22,13 +22,12 @@ from aggregator.status_types import StreamStatus
 from aggregator.stream_tables import StreamTables
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.errors import HourglassError
+from hourglass.monitoring.metrics import bounded_label
 from hourglass.reasons import Reason
 from hourglass.records.stream_health import STOPPED_REASONS, describe_problems
 from hourglass.workflow.history import History
 
 MAX_WARNINGS = 20
-OTHER = "other"
-"""The label value that stands for all workflows or operators beyond the limit."""
 STATE_ORDER = ("stalled", "running", "not_started", "starting")
 """Streams that have had a value come first, so that streams which no quorum serves cannot crowd them out."""
 
@@ -86,25 +85,20 @@ def stream_metrics(streams: Sequence[StreamStatus]) -> Iterator[Family]:
     workflows, operators = set[str](), set[str]()
     for stream in streams:
         health = stream["health"]
+        counts = {
+            Reason.STREAM_TABLE_REJECTED: int(bool(stream["rejected_on"])),
+            Reason.KEY_STALE: health["stale_key_count"],
+        }
         if stopped := STOPPED_REASONS.get(health["state"]):
-            problems[_label(stream["workflow"], workflows, MAX_WORKFLOW_LABELS), stopped.code] += 1
-        if stream["rejected_on"]:
-            workflow = _label(stream["workflow"], workflows, MAX_WORKFLOW_LABELS)
-            problems[workflow, Reason.STREAM_TABLE_REJECTED.code] += 1
-        if stale := health["stale_key_count"]:
-            problems[_label(stream["workflow"], workflows, MAX_WORKFLOW_LABELS), Reason.KEY_STALE.code] += (
-                stale
-            )
+            counts[stopped] = 1
+        for reason, count in counts.items():
+            if count:
+                workflow = bounded_label(stream["workflow"], workflows, MAX_WORKFLOW_LABELS)
+                problems[workflow, reason.code] += count
         # An operator need not serve a stream that no quorum serves.
         for absent in health["absent"] if health["tick"] else ():
-            absences[_label(absent["operator"], operators, MAX_OPERATOR_LABELS),] += 1
+            absences[bounded_label(absent["operator"], operators, MAX_OPERATOR_LABELS),] += 1
     states = Counter(str(stream["health"]["state"]) for stream in streams)
     yield STREAMS.with_samples({(state,): states[state] for state in STATE_ORDER})
     yield STREAM_PROBLEMS.with_samples(problems)
     yield ABSENT_OPERATORS.with_samples(absences)
-
-
-def _label(value: str, used: set[str], limit: int) -> str:
-    if len(used) < limit:
-        used.add(value)
-    return value if value in used else OTHER

@@ -15,6 +15,7 @@ from agent.checks import ChainSnapshot
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import HourglassError
+from hourglass.monitoring.metrics import bounded_label
 from hourglass.reasons import UNINFORMATIVE_REASONS, Fault, Reason, reason_by_code
 from hourglass.workflow.identifiers import Tick
 from hourglass.workflow.series import TickSchedule
@@ -198,9 +199,6 @@ def describe_missed_ticks(streams: Sequence[AgentStream]) -> list[HourglassError
 
 def count_by_workflow(streams: Sequence[AgentStream]) -> Counter[tuple[str, ...]]:
     """Count the streams with a warning. Workflows beyond `MAX_WORKFLOW_LABELS` share the label `other`."""
-    counts: Counter[tuple[str, ...]] = Counter()
-    for stream in streams:
-        if stream["missing"]:
-            label = (stream["workflow"],)
-            counts[label if label in counts or len(counts) < MAX_WORKFLOW_LABELS else ("other",)] += 1
-    return counts
+    used = set[str]()
+    workflows = (stream["workflow"] for stream in streams if stream["missing"])
+    return Counter((bounded_label(workflow, used, MAX_WORKFLOW_LABELS),) for workflow in workflows)

@@ -23,6 +23,9 @@ from hourglass.monitoring.event_loop import EventLoopLag, LoopThrottle
 from hourglass.monitoring.readiness import NodeDependencies, Readiness
 from hourglass.reasons import Reason
 
+OTHER_LABEL = "other"
+"""The label value that stands for all workflows or operators beyond a metric's limit."""
+
 BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1_800)
 """The upper bounds of the histogram buckets, in seconds. They cover both quick signatures and the longest phases."""
 PROCESS = ProcessCollector(registry=None)
@@ -102,6 +105,13 @@ class Histogram:
             buckets = list(zip(limits, map(float, accumulate(found.counts)), strict=True))
             family.add_metric(labels, buckets, found.total_s)
         yield family
+
+
+def bounded_label(value: str, used: set[str], limit: int) -> str:
+    """Return `value` if it is among the first `limit` distinct values, which `used` collects, or else `OTHER_LABEL`."""
+    if len(used) < limit:
+        used.add(value)
+    return value if value in used else OTHER_LABEL
 
 
 def count_by_reason(metric: Metric, counts: Mapping[Reason, int]) -> Family:
