@@ -37,7 +37,7 @@ from agent.self_check.other_agents import DuplicateAgentDetector
 from hourglass.bus.connect_retries import wait_for_streams
 from hourglass.bus.port import Delivery, MetadataProvider
 from hourglass.certificate.operator_table import CurveType
-from hourglass.certificate.slots import ObservationSlot, Slot
+from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.endpoints.agreement import MAX_HEAD_AGE_S
 from hourglass.errors import DecodeError, HourglassError, SignerError
 from hourglass.monitoring.alerts.watch import send_alerts
@@ -287,7 +287,7 @@ class AgentNode:
             self._has_capacity.clear()
             await self._has_capacity.wait()
         slot = message.slot
-        duty = self.get_or_create_duty(slot.observation_slot if isinstance(slot, Slot) else slot)
+        duty = self.get_or_create_duty(slot.observation_slot)
         self._start_duty_task(duty, partial(duty.handle, message))
 
     def get_or_create_duty(self, slot: ObservationSlot) -> Duty:

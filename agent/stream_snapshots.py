@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field, replace
 
 from agent.checks import ChainSnapshot
-from hourglass.certificate.slots import ObservationSlot, Slot
+from hourglass.certificate.slots import ObservationSlot
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.workflow.identifiers import Tick
 from hourglass.workflow.tick_clock import LEAD_S
@@ -78,8 +78,7 @@ class StreamSnapshots:
 
     def ttl_s(self, response: Observation | Attestation | Refusal, size: int) -> int | None:
         """Return the time for which the bus should keep a response, or None for the usual time."""
-        slot = response.slot
-        known = self.get(slot.observation_slot if isinstance(slot, Slot) else slot)
+        known = self.get(response.slot.observation_slot)
         if known is None:
             return None
         interval_s, operators = known.snapshot.schedule.interval_s, len(known.snapshot.table.operators)

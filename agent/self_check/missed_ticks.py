@@ -139,7 +139,7 @@ class MissedTicks:
         """Record a response that the bus has accepted."""
         if isinstance(response, Refusal):
             return
-        slot = response.slot.observation_slot if isinstance(response, Attestation) else response.slot
+        slot = response.slot.observation_slot
         if (stream := self._find(slot)) is not None:
             ticks = stream.signed if isinstance(response, Attestation) else stream.observed
             stream.add(ticks, slot.tick, self.clock())

@@ -169,7 +169,7 @@ async def verify(
     message: Message, identity: Identity, io: PipelineIO, known: KnownTicks = lambda _scope: {}
 ) -> SigningPermit[ChainSnapshot] | SigningPermit[ReportSnapshot] | Rejection:
     """Verify a message against the chain. Return a capability to sign in its slot, or the reason for rejecting it."""
-    slot = message.slot.observation_slot if isinstance(message.slot, Slot) else message.slot
+    slot = message.slot.observation_slot
     if rejection := check_chain_and_contract(slot, identity) or _check_slot_kind(message):
         return rejection
     snapshot = await io.read_snapshot(slot, message)

@@ -93,6 +93,11 @@ class ObservationSlot(NamedTuple):
     tick: Tick
     kind: ContractKind = ContractKind.PHASE
 
+    @property
+    def observation_slot(self) -> "ObservationSlot":
+        """This slot itself, so that code can take a `Slot` or an `ObservationSlot`."""
+        return self
+
     def at_tick(self, tick: Tick) -> "ObservationSlot":
         """Return the slot of another tick in the same phase attempt. Tick 0 represents the whole phase."""
         return self if tick == self.tick else self._replace(tick=tick)

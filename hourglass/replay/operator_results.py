@@ -137,7 +137,7 @@ async def _run_duty(
     message: DutyRequest, attempt: RecordedAttempt, tools: ReplayTools, known_s: float
 ) -> bytes:
     terms = attempt.terms
-    slot = message.slot.observation_slot if isinstance(message.slot, Slot) else message.slot
+    slot = message.slot.observation_slot
     identity = Identity(terms.table.operators[0].address, slot.chain_id, slot.state_machine)
     decided_at = _plausible_signing_time(attempt, slot.tick)
     evidence = replace(_reconstruct_chain_state(attempt, tools.workflow, decided_at), open_for_s=known_s)

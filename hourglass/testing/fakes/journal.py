@@ -35,7 +35,7 @@ class MemoryJournal:
 
     def may_contain(self, slot: ObservationSlot | Slot) -> bool:
         """Return True if the journal may hold an attestation or an observation for the slot."""
-        slot = slot.observation_slot if isinstance(slot, Slot) else slot
+        slot = slot.observation_slot
         return slot in self._attestations or slot in self._observations
 
     def attestations(self, slot: ObservationSlot) -> tuple[Attestation, ...]:
@@ -72,7 +72,7 @@ class MemoryJournal:
         return self._observations.setdefault(observation.slot, observation)
 
     def _prune_old_ticks(self, slot: ObservationSlot | Slot) -> None:
-        observed = slot.observation_slot if isinstance(slot, Slot) else slot
+        observed = slot.observation_slot
         attempt = _attempt_key(slot)
         self._latest_ticks[attempt] = max(slot.tick, self._latest_ticks.get(attempt, Tick(0)))
         if slot.tick > RETAINED_TICKS:
