@@ -55,7 +55,7 @@ SSE_NO_VALUE_PREFIX = b": waiting: "
 MAX_FUTURE_SKEW_S = 60
 """The maximum number of seconds that a value's timestamp may be in the future. `StreamFeed` uses the same limit."""
 MAX_DELAY_S = 60
-"""By default, a value may be older than the stream's interval by this many seconds."""
+"""The seconds that a reader's default maximum age adds to the stream's interval."""
 ATTEMPT_CACHE_SIZE = 64
 """The number of phase attempts whose signing parameters are cached."""
 TABLE_RECHECK_S = 30.0

@@ -24,7 +24,7 @@ def reads_payload(workflow: Workflow) -> bool:
         for cell in function.__closure__ or ():
             with suppress(ValueError):  # The variable has no value yet.
                 found.append(cell.cell_contents)
-        waiting += [one for one in found if not _is_ours(one)]
+        waiting += [value for value in found if not _is_ours(value)]
     return False
 
 

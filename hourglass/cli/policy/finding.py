@@ -38,7 +38,8 @@ async def open_policies(
 ) -> AsyncIterator[list[FoundPolicy]]:
     """Yield the policies that `find_policies` finds, each with the command's account on its chain."""
     async with find_policies(payer.chain, payer.network, name, consumers, is_strict=is_strict) as policies:
-        payers, chains = {payer.chain.chain_id: payer}, {one.chain.chain_id: one.chain for one in policies}
+        payers = {payer.chain.chain_id: payer}
+        chains = {policy.chain.chain_id: policy.chain for policy in policies}
         for other in payer.network.chains:
             if (chain := chains.get(ChainId(other.chain_id))) is not None:
                 payers[chain.chain_id] = create_payer(payer.sender.account, chain, payer.network, other)

@@ -119,9 +119,9 @@ class RenewalWork(Work[DueRenewal]):
         """Leave out the executions that the creator no longer authorizes, in streams that have a rejected table."""
         checked: dict[ExecutionId, tuple[float, bool]] = {}
         for executions in streams.values():
-            if not any(self.tables.chains_rejecting({one.table}) for one in executions):
+            if not any(self.tables.chains_rejecting({running.table}) for running in executions):
                 continue
-            for execution_id in {one.execution_id for one in executions}:
+            for execution_id in {running.execution_id for running in executions}:
                 check_at, is_sponsored = self._sponsored.get(execution_id, (self.now, True))
                 if self.now >= check_at:
                     with suppress(ChainError):  # The next scan reads it again.
@@ -133,7 +133,11 @@ class RenewalWork(Work[DueRenewal]):
         return {
             stream: served
             for stream, executions in streams.items()
-            if (served := [one for one in executions if one.execution_id not in self.tables.revoked])
+            if (
+                served := [
+                    running for running in executions if running.execution_id not in self.tables.revoked
+                ]
+            )
         }
 
     async def _list_streams(self) -> dict[Stream, list[_Running]]:
@@ -178,7 +182,9 @@ class RenewalWork(Work[DueRenewal]):
         """Return the latest table, if the source chain and a chain that rejects the stream accept it."""
         # Feeds and readers never return to an older version, so its executions are no substitute.
         newest = max(running.version for running in executions)
-        rejecting = self.tables.chains_rejecting({one.table for one in executions if one.version == newest})
+        rejecting = self.tables.chains_rejecting(
+            {running.table for running in executions if running.version == newest}
+        )
         if not rejecting:
             return None
         read_at, table = self._latest.get(stream.operator_set, (-TABLE_POLL_S, None))
@@ -250,7 +256,9 @@ class RenewalWork(Work[DueRenewal]):
             return StartRejection(Reason.NOT_DUE, "Only a replacement is left of the stream.")
         # The contract requires a table newer than the named execution's. An old version may already have the latest.
         outdated = [running for running in originals if running.table.timestamp < item.table.timestamp]
-        original = max(reversed(outdated or originals), key=lambda one: (one.version, one.table.timestamp))
+        original = max(
+            reversed(outdated or originals), key=lambda running: (running.version, running.table.timestamp)
+        )
         return await self.renewals.prepare_renewal(account, original.execution_id, self.turns.me)
 
     def log_fields(self, item: DueRenewal) -> dict[str, object]:
