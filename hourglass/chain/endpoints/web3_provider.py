@@ -334,6 +334,15 @@ class _EventDrivenProvider(PersistentConnectionProvider):
             self._arrival.set()
             self._arrival = asyncio.Event()
 
+    def _raise_stray_errors_from_cache(self) -> None:
+        """Close the connection only for an error that names no request.
+
+        web3.py records a request after sending it, so it would also take a fast error response for a stray one.
+        """
+        responses = self._request_processor._request_response_cache._data.values()
+        if any(isinstance(response, dict) and response.get("id") is None for response in responses):
+            super()._raise_stray_errors_from_cache()
+
     async def _get_response_for_request_id(
         self,
         request_id: Any,

@@ -13,6 +13,7 @@ NAMES = {
     "_lock",
     "_message_listener_task",
     "_provider_specific_socket_reader",
+    "_raise_stray_errors_from_cache",
     "_request_processor",
     "_request_response_cache",
     "_request_session_manager",
