@@ -5,6 +5,7 @@ from typing import Annotated
 import typer
 
 from hourglass.chain.block_time import first_block_since
+from hourglass.chain.call_descriptions import describe_call
 from hourglass.chain.roles import role_holders
 from hourglass.chain.timelock import DONE, Operation, Timelock
 from hourglass.cli.admin.every_chain import Site, payer_on
@@ -13,7 +14,6 @@ from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, format_timestamp, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.sending import describe_call
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import WORD_BYTES, ChainTime
 

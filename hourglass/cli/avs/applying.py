@@ -11,6 +11,7 @@ from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.avs.next_calls import Turn, next_turn
 from hourglass.avs.record import record_path
 from hourglass.avs.steps import Plan, make_plan
+from hourglass.chain.call_descriptions import describe_call
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.safe import SafeCall
 from hourglass.chain.transactions.nonces import NonceTracker
@@ -21,7 +22,6 @@ from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.output import format_timestamp
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import describe_call
 from hourglass.cli.common.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.cli.safe.running import write_batch
 from hourglass.cli.safe.simulation import Batch, is_safe, verify_calls

@@ -5,22 +5,21 @@ If the command later fails, the user is shown which transactions were already mi
 """
 
 import logging
-from collections.abc import AsyncIterator, Iterable, Iterator
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from operator import attrgetter
-from typing import Any, NoReturn
+from typing import NoReturn
 
+from hourglass.chain.call_descriptions import describe_call
 from hourglass.chain.calldata import call_target, call_value_wei, encode_calldata
-from hourglass.chain.calls import Call, CallContract, Receipt, SigningAccount
+from hourglass.chain.calls import Call, Receipt, SigningAccount
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.create2 import FACTORY, compute_create2_address, deploy_if_missing
+from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.endpoints.advice import Advise, with_error_advice
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.fees.tokens import ERC20, ETHER
-from hourglass.chain.roles import role_name
+from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.safe import SafeCall
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
@@ -33,31 +32,8 @@ from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import WORD_BYTES, Address, TxHash
+from hourglass.workflow.identifiers import Address, TxHash
 
-KNOWN_CONTRACTS = (
-    "Deliveries",
-    "Reports",
-    "Releases",
-    "Schedules",
-    "TimedSchedule",
-    "Renewals",
-    "FeeVault",
-    "StreamMeter",
-    "ExecutionCover",
-    "CoverAccount",
-    "PriceFeed",
-    "StreamFeed",
-    "GasDeposits",
-    "LocalCore",
-    "LocalAllocationManager",
-    "LocalPermissionController",
-    "EquivocationJudge",
-    "Guard",
-    "TrustPolicy",
-    "TimelockController",
-)
-"""Contracts that commands call besides the state machine. Their ABIs are used to describe calls."""
 RERUN_SAFE_FUNCTIONS = frozenset(
     {
         *("registerWorkflow", "registerWorkflowWithOptions", "storeHashesOnly", "setConsumer", "setStarter"),
@@ -74,8 +50,6 @@ RESUMED_CALL = "(resumed)"
 
 In `mined_calls`, the marker is stored in place of the function name.
 """
-MAX_DISPLAYED_NUMBER = 2**128
-"""Numbers at or above this limit mean "unlimited" and are omitted from call descriptions."""
 ADD_TO_BATCH = "hourglass_addToBatch"
 """The request that adds a `SafeCall` to a batch. Only the connections of a command with `--safe` answer it."""
 
@@ -199,35 +173,6 @@ def create_sender(chain: EvmChain, network: NetworkConfig, account: SigningAccou
     return sender
 
 
-def describe_call(call: Call, chain: EvmChain) -> tuple[str, str]:
-    """Return the called function's name, and a description of the call with its recipient and value."""
-    to, wei, data = (
-        call_target(call, chain.state_machine),
-        call_value_wei(call),
-        encode_calldata(chain.machine, call),
-    )
-    ether = f", with {ETHER.format_amount(wei)}" if wei else ""
-    if to == FACTORY:
-        return (
-            "deploy",
-            f"deploy a contract to {compute_create2_address(data[WORD_BYTES:], data[:WORD_BYTES])}",
-        )
-    if not data:
-        return "", f"{ETHER.format_amount(wei)} to {to}"
-    for contract in (chain.machine, ERC20, *map(load_contract, KNOWN_CONTRACTS)):
-        with suppress(ValueError):
-            function, arguments = contract.decode_call(data)
-            shown = ", ".join(_format_arguments(arguments))
-            if function in ("scheduleBatch", "executeBatch"):
-                # Signers must see what the timelock will do.
-                inner = zip(arguments[0], arguments[2], arguments[1], strict=True)
-                shown = "; ".join(describe_call(CallContract(*parts), chain)[1] for parts in inner)
-            elif function in ("grantRole", "revokeRole"):
-                shown = f"{role_name(arguments[0])}, {shown}"
-            return function, f"{function}{f'({shown})' if shown else ''} of {to}{ether}"
-    return "", f"a call of {to}{ether}"
-
-
 def mark_last_call_rerun_safe() -> None:
     """Mark the last mined transaction as one that a second run of this command will not repeat.
 
@@ -248,20 +193,3 @@ def mined_calls_text() -> str:
         else "Running the command again would repeat these transactions."
     )
     return f"These transactions were already mined:\n{lines}\n→ {advice}"
-
-
-def _format_arguments(arguments: Iterable[Any]) -> Iterator[str]:
-    """Yield the call arguments that are worth showing to the user.
-
-    These are strings, addresses and numbers. Inside structs and lists, only strings and addresses are included.
-    """
-    for argument in arguments:
-        match argument:
-            case Address() | str() | bool():
-                yield str(argument)
-            case int() if argument < MAX_DISPLAYED_NUMBER:
-                yield str(argument)
-            case tuple() | list():
-                yield from (str(part) for part in argument if isinstance(part, Address | str))
-            case _:
-                pass

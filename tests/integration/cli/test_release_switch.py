@@ -15,13 +15,14 @@ from fee_vaults import open_vault
 from shared_chain import SharedChain
 from typer.testing import CliRunner
 
+from hourglass.chain.call_descriptions import describe_call
 from hourglass.chain.calls import Call, CallContract, Receipt
 from hourglass.chain.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.sending import Payer, describe_call, open_silent_payer
+from hourglass.cli.common.sending import Payer, open_silent_payer
 from hourglass.cli.release.handover import StreamMover
 from hourglass.cli.release.publishing import load_workflows, publish_project
 from hourglass.cli.release.rollback import roll_back
