@@ -1,9 +1,9 @@
 """Runs the hostile release against mocks, where pytest is not installed: `run_confined.py [SYSTEM_CALL ...]`.
 
-If system calls are named, the script first limits itself to them, as systemd's `SystemCallFilter` does.
+If system calls are named, the script first limits itself to them, as systemd's `SystemCallFilter` does. It runs
+on a node's event loop, because the loop determines the system calls that start a process.
 """
 
-import asyncio
 import ctypes
 import errno
 import json
@@ -18,6 +18,7 @@ from agent.performers.port import PerformerCall
 from agent.performers.python import PythonPerformer
 from agent.sandbox import seccomp
 from agent.sandbox.confinement import Confinement
+from hourglass.cli.common.signals import ShutdownRequest, run_node
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
 
@@ -31,7 +32,7 @@ def allow_only(names: list[str]) -> None:
     assert library.seccomp_load(context) == 0
 
 
-async def attempt_all(release: Path, mocks: dict[str, object]) -> dict[str, str]:
+async def attempt_all(release: Path, mocks: dict[str, object]) -> None:
     confinement = Confinement((release,), directory=release)
     async with PythonPerformer.start(
         ["workflow.py"], {}, confinement=confinement, release=bytes(32)
@@ -56,7 +57,9 @@ async def attempt_all(release: Path, mocks: dict[str, object]) -> dict[str, str]
             return await performer.perform(work, 60)
 
         await act("ordinary")
-        return dict(json.loads(await act("attempts", mocks)))
+        outcomes = json.loads(await act("attempts", mocks))
+    assert set(outcomes.values()) == {"PermissionError", "MemoryError"}, outcomes
+    sys.stdout.write("every attempt was denied\n")
 
 
 def main(folder: Path) -> None:
@@ -73,11 +76,8 @@ def main(folder: Path) -> None:
         socket.create_server(str(folder / "signer"), family=socket.AF_UNIX),
         subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process,
     ):
-        outcomes = asyncio.run(
-            attempt_all(release, mocks | {"port": server.getsockname()[1], "pid": process.pid})
-        )
-    assert set(outcomes.values()) == {"PermissionError", "MemoryError"}, outcomes
-    sys.stdout.write("every attempt was denied\n")
+        mocks |= {"port": server.getsockname()[1], "pid": process.pid}
+        run_node(attempt_all(release, mocks), ShutdownRequest())
 
 
 if __name__ == "__main__":
