@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from effort import PATIENCE
 
-from hourglass.testing.process_group import child_process_group
+from hourglass.runtime.process_group import child_process_group
 
 PATIENCE_S = 60.0 * PATIENCE
 READY = "hourglass doctor --config"

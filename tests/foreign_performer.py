@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from hourglass.testing.process_group import child_process_group
+from hourglass.runtime.process_group import child_process_group
 
 SERVER = Path(__file__).parent / "e2e" / "performers" / "foreign_performer.py"
 

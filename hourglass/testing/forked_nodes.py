@@ -12,8 +12,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import BinaryIO
 
+from hourglass.runtime.process_group import child_process_group
 from hourglass.testing.fork_server import NodeLaunch
-from hourglass.testing.process_group import child_process_group
 
 _LOCK = threading.Lock()
 

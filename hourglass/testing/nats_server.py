@@ -23,7 +23,7 @@ import yaml
 
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.testing.process_group import child_process_group, stop_process
+from hourglass.runtime.process_group import child_process_group, stop_process
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import agent_access, aggregator_access, observer_access
 from messages.subjects import agent_consumer_name, aggregator_consumer_name

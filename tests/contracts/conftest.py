@@ -10,7 +10,7 @@ from types import ModuleType
 
 import pytest
 
-from hourglass.testing.process_group import child_process_group
+from hourglass.runtime.process_group import child_process_group
 
 CONTRACTS = Path(__file__).parents[2] / "contracts"
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from effort import share
 
-from hourglass.testing.process_group import child_process_group
+from hourglass.runtime.process_group import child_process_group
 
 CONTRACTS = Path(__file__).parents[2] / "contracts"
 pytestmark = pytest.mark.timeout(400)  # The first build on a fresh machine, with the other tests beside it.

@@ -22,6 +22,7 @@ from network_driver import NetworkDriver
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
+from hourglass.runtime.process_group import child_process_group
 from hourglass.testing.local_network import (
     LocalNetwork,
     LocalNode,
@@ -30,7 +31,6 @@ from hourglass.testing.local_network import (
     start_local,
 )
 from hourglass.testing.node_processes import STOP_TIMEOUT_S
-from hourglass.testing.process_group import child_process_group
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.phases import PhaseType
 

@@ -14,7 +14,7 @@ import pytest
 from effort import PATIENCE
 from shell_completion import completed
 
-from hourglass.testing.process_group import child_process_group
+from hourglass.runtime.process_group import child_process_group
 
 PATIENCE_S = 60.0 * PATIENCE
 

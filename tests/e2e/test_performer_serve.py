@@ -21,7 +21,7 @@ from web_server import listening
 
 from agent.performers.grpc import EXECUTE_TASK
 from agent.performers.wire.performer_pb2 import TaskRequest
-from hourglass.testing.process_group import child_process_group
+from hourglass.runtime.process_group import child_process_group
 
 WIRE = load("performer_wire")
 PATHS, CASES = WIRE["grpc_paths"], {case["message"]: raw(case["encoded"]) for case in WIRE["cases"]}

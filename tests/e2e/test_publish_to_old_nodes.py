@@ -14,8 +14,8 @@ from commands import run
 from e2e.test_publish import accepting, author_on
 from e2e.test_update import unpack
 
+from hourglass.runtime.process_group import child_process_group
 from hourglass.testing.local_network import LocalNode, OperatorPlan
-from hourglass.testing.process_group import child_process_group
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(600)]
 

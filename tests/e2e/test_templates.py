@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from commands import PATIENCE_S, run
 
-from hourglass.testing.process_group import child_process_group
+from hourglass.runtime.process_group import child_process_group
 
 EFFECTS = {
     "price-oracle": ("Feed has acted on `update`", "Contracts now read from the feed"),

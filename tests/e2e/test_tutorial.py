@@ -18,7 +18,7 @@ from foundry import COMPILER, Author, forge
 from guides import BLOCK, ROOT, blocks
 from wheels import copied_source
 
-from hourglass.testing.process_group import child_process_group
+from hourglass.runtime.process_group import child_process_group
 
 TUTORIAL = "docs/tutorial.md"
 CHAINLINK = "docs/from-chainlink.md"

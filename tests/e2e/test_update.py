@@ -20,13 +20,13 @@ from local_network_driver import Witness
 
 from hourglass.bus.nats import NatsBus
 from hourglass.certificate.ecdsa import address_of
+from hourglass.chain.anvil.installation import find_anvil
 from hourglass.chain.calls import Account, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.testing.anvil import find_anvil
+from hourglass.runtime.process_group import child_process_group
 from hourglass.testing.nats_server import find_nats_server
-from hourglass.testing.process_group import child_process_group
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId

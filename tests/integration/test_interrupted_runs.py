@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from leftover_processes import until_gone
 
-from hourglass.testing.process_group import child_process_group
+from hourglass.runtime.process_group import child_process_group
 
 ROOT = Path(__file__).parents[2]
 ENDLESS = r"""

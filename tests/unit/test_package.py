@@ -14,8 +14,8 @@ from typer.testing import CliRunner
 from wheels import ROOT, built_wheel, copied_source, package_files
 
 import hourglass
+from hourglass.chain.anvil.installation import INTEGRITY, VERSION
 from hourglass.cli.app import app
-from hourglass.testing.anvil import INTEGRITY, VERSION
 
 
 def test_a_wheel_has_every_file_of_the_packages(tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ from agent.signer.client import RemoteSigner
 from agent.signer.config import RemoteSignerConfig
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
-from hourglass.testing.process_group import child_process_group
+from hourglass.runtime.process_group import child_process_group
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 

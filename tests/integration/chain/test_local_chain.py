@@ -10,6 +10,7 @@ import pytest
 from effort import PATIENCE
 
 from hourglass.bls.signatures import SecretKey
+from hourglass.chain.anvil.installation import find_anvil
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.encoding import compute_create_address
@@ -17,7 +18,7 @@ from hourglass.chain.transactions.storage_costs import StoragePrices
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.testing import deployment
-from hourglass.testing.anvil import Anvil, find_anvil
+from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import THIRD_PARTY, operator_registrations
 from hourglass.testing.deployment import DeploymentScript, OperatorRegistration, deploy_local
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp
@@ -67,7 +68,7 @@ def without_anvil(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.delenv("HOURGLASS_ANVIL", raising=False)
     monkeypatch.setenv("PATH", os.fspath(programs))
     monkeypatch.setenv("XDG_CACHE_HOME", os.fspath(tmp_path))
-    monkeypatch.setattr("hourglass.testing.anvil._find_in_node_modules", lambda: iter(()))
+    monkeypatch.setattr("hourglass.chain.anvil.installation._find_in_node_modules", lambda: iter(()))
     return programs
 
 

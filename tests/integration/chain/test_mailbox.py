@@ -14,6 +14,7 @@ from hourglass.certificate.certificates import certify
 from hourglass.certificate.certification import signers_of
 from hourglass.certificate.digests import task_message_hash
 from hourglass.certificate.operator_table import OperatorTable
+from hourglass.chain.anvil.installation import find_anvil
 from hourglass.chain.calls import CallContract, SubmitTaskResult
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
@@ -26,7 +27,7 @@ from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskVerified
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.testing.anvil import Anvil, find_anvil
+from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import OperatorRegistration, deploy_local
 from hourglass.testing.task_mailbox import TaskTerms, create_task, deploy_mailbox
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from hourglass.chain.anvil.installation import find_anvil
 from hourglass.cli.project.settings import find_project
 from hourglass.errors import ConfigError
 from hourglass.project.trusted_files import is_trusted, trust
 from hourglass.project.workflow_files import load_file
 from hourglass.reasons import Reason
-from hourglass.testing.anvil import find_anvil
 
 CODE = "from hourglass import contract_address\nvault = contract_address('Vault')\n"
 VAULT = "0x" + "22" * 20
