@@ -14,7 +14,7 @@ from functools import cached_property
 from typing import Protocol, TypeVar
 
 from hourglass.secrets.escapes import ALPHANUMERIC, MAX_ESCAPE_LENGTH, escape_tolerant_pattern
-from hourglass.secrets.oblivious import Haystack, Needle
+from hourglass.secrets.oblivious import Haystack, Needle, Prefilter
 from hourglass.secrets.unwrapping import UnwrappedText
 
 T = TypeVar("T")
@@ -90,6 +90,25 @@ class _SecretEncoding:
         return re.compile(escape_tolerant_pattern(self.text) if self.may_be_escaped else re.escape(self.text))
 
 
+class _Encodings:
+    """A fixed set of encodings, prepared for searches on first use."""
+
+    def __init__(self, forms: Iterable[_SecretEncoding] = ()) -> None:
+        self.forms = tuple(forms)
+
+    @cached_property
+    def prefilter(self) -> Prefilter:
+        return Prefilter(form.text for form in self.forms)
+
+    @cached_property
+    def blocking_results(self) -> "_Encodings":
+        return _Encodings(
+            form
+            for form in self.forms
+            if form.secret.blocks_results and len(form.secret.value) >= MIN_LENGTH_IN_RESULTS
+        )
+
+
 _Match = tuple[_SecretEncoding, tuple[int, int]]
 
 
@@ -102,23 +121,24 @@ class KnownSecrets:
 
     def __init__(self, budget: SearchBudget | None = None) -> None:
         self.budget = budget
-        self._forms: tuple[_SecretEncoding, ...] = ()
+        self._encodings = _Encodings()
         self._lock = threading.Lock()
 
     def register(self, source: str, secrets: Iterable[Secret]) -> None:
         """Replace the secrets registered for `source`. The source's name may appear in published messages."""
         forms = [form for secret in dict.fromkeys(secrets) for form in _secret_encodings(source, secret)]
         with self._lock:
-            self._forms = (*(form for form in self._forms if form.source != source), *forms)
+            kept = [form for form in self._encodings.forms if form.source != source]
+            self._encodings = _Encodings(kept + forms)
 
     def clear(self) -> None:
         """Forget all secrets."""
         with self._lock:
-            self._forms = ()
+            self._encodings = _Encodings()
 
     def find_secret_spans(self, text: str) -> list[tuple[int, int]]:
         """Return the start and end of each secret in the text, in order, with overlapping ones merged."""
-        found = [span for _, span in self._all_matches(text, self._forms)]
+        found = [span for _, span in self._all_matches(text, self._encodings)]
         merged: list[tuple[int, int]] = []
         for start, end in sorted(found):
             if merged and start < merged[-1][1]:
@@ -130,7 +150,7 @@ class KnownSecrets:
     def first_secret_start(self, text: str) -> Generator[None, None, int | None]:
         """Return the position of the first secret in the text, or None. Searches in short steps."""
         starts = []
-        for match in _matches(text, self._forms):
+        for match in _matches(text, self._encodings.forms):
             starts += [match[1][0]] if match else []
             yield
         return min(starts, default=None)
@@ -139,7 +159,7 @@ class KnownSecrets:
         """Search a long text for secrets, in short steps. Each step yields the positions of its matches, which may
         overlap.
         """
-        forms = [form for form in self._forms if len(form.text) <= len(text)]
+        forms = [form for form in self._encodings.forms if len(form.text) <= len(text)]
         for match in _matches(text, forms):
             yield [match[1]] if match else []
         if wrapped := [form for form in forms if form.is_wrapped]:
@@ -164,18 +184,16 @@ class KnownSecrets:
         return next(iter(leaked.values()), None)
 
     def _find_secrets(self, data: bytes) -> dict[Secret, str]:
-        forms = [
-            form
-            for form in self._forms
-            if form.secret.blocks_results and len(form.secret.value) >= MIN_LENGTH_IN_RESULTS
-        ]
-        return {form.secret: form.source for form, _ in self._all_matches(data.decode("latin-1"), forms)}
+        matches = self._all_matches(data.decode("latin-1"), self._encodings.blocking_results)
+        return {form.secret: form.source for form, _ in matches}
 
-    def _all_matches(self, text: str, forms: Sequence[_SecretEncoding]) -> list[_Match]:
-        if not forms:
+    def _all_matches(self, text: str, encodings: _Encodings) -> list[_Match]:
+        if not encodings.forms:
             return []
         with nullcontext() if self.budget is None else self.budget.charging():
-            return list(filter(None, _matches(text, forms)))
+            if encodings.prefilter.rules_out(text):
+                return []
+            return list(filter(None, _matches(text, encodings.forms)))
 
 
 KNOWN = KnownSecrets()

@@ -8,18 +8,17 @@ The work depends on the text alone, and on the secret's length and kinds of char
 lowest byte, so the caller confirms each position. By then, the text is known to contain the whole secret.
 """
 
+import os
 import re
 from collections import defaultdict
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from functools import cached_property, reduce
 from operator import and_
 
 from hourglass.secrets.escapes import MAX_BACKSLASH_RUN, escapes_in, spellings
 
-ALPHABETS = tuple(
-    re.compile(characters + b"*", re.DOTALL)
-    for characters in (rb"[0-9A-Fa-f]", rb'[^\0- ",\x7f-\xff]', rb"[ -~]", rb'[^ ",]', rb".")
-)
+CHARACTER_SETS = (rb"[0-9A-Fa-f]", rb'[^\0- ",\x7f-\xff]', rb"[ -~]", rb'[^ ",]', rb".")
+ALPHABETS = tuple(re.compile(characters + b"*", re.DOTALL) for characters in CHARACTER_SETS)
 """Fixed sets of characters, narrowest first. A needle needs a run of its alphabet, which most texts do not have.
 
 JSON has few long runs without spaces, quotes and commas, and binary data has few of printable characters. An alphabet
@@ -31,6 +30,9 @@ LITERAL_PIECE = re.compile(r"(.{1,256})()", re.DOTALL)
 ESCAPES_PER_STEP = 256
 PADDING = 64
 """Number of bits above the text that are always set, because Python shortens an integer that starts with zeros."""
+MAX_PREFILTERED_LENGTH = 512
+"""Maximum length of a text for `Prefilter`. Hashing every substring of a longer text can cost more than the search."""
+ESCAPE_START = re.compile(r"[%&\\]")
 
 
 class Needle:
@@ -38,12 +40,51 @@ class Needle:
 
     def __init__(self, text: str, may_be_escaped: bool = False) -> None:
         self.length = len(text)
-        self.alphabet = next(i for i, known in enumerate(ALPHABETS) if known.fullmatch(_low_bytes(text)))
+        self.alphabet = _narrowest_alphabet(_low_bytes(text))
         if may_be_escaped and not text.isascii():
             self.alphabet = len(ALPHABETS) - 1
         pieces = (PIECE if may_be_escaped else LITERAL_PIECE).findall(text)
         self.pieces: list[bytes | str] = [symbol or _low_bytes(word)[::-1] for word, symbol in pieces[::-1]]
         """The literal runs, as bytes, and the characters that may be escaped. All are in reverse order."""
+
+
+class Prefilter:
+    """Rules out all needles at once in a short ASCII text without escapes, such as most log lines.
+
+    Such a text can contain a needle only verbatim, except that `+` may stand for a space. The filter therefore looks up
+    each substring that has a needle's length and alphabet in a hash table. The hash is salted, so a near miss is no
+    more likely to collide with a needle than any other text, even if PYTHONHASHSEED is known.
+    """
+
+    def __init__(self, needles: Iterable[str]) -> None:
+        self._salt = os.urandom(16)
+        self._salted: set[bytes] = set()
+        lengths = defaultdict[int, set[int]](set)
+        for needle in needles:
+            data = needle.encode("utf-8", "replace")
+            if data.isascii() and not ESCAPE_START.search(needle):
+                data = data.replace(b" ", b"+")
+                self._salted.add(self._salt + data)
+                lengths[_narrowest_alphabet(data)].add(len(data))
+        self._runs = [
+            (re.compile(b"%b{%d,}" % (CHARACTER_SETS[alphabet], min(sizes)), re.DOTALL), sizes)
+            for alphabet, sizes in lengths.items()
+        ]
+
+    def rules_out(self, text: str) -> bool:
+        """Return True if no needle occurs in the text. False means that the text must be searched."""
+        if len(text) > MAX_PREFILTERED_LENGTH or not text.isascii() or ESCAPE_START.search(text):
+            return False
+        data, salt = text.encode().replace(b" ", b"+"), self._salt
+        return self._salted.isdisjoint(
+            [
+                salt + run[start : start + length]
+                for pattern, lengths in self._runs
+                for run in pattern.findall(data)
+                for length in lengths
+                for start in range(len(run) - length + 1)
+            ]
+        )
 
 
 class _Mismatches(dict[int, int]):
@@ -159,6 +200,10 @@ def replace_secret(text: str, secret: str, replacement: str) -> str:
                 kept.append(text[position:start])
                 position = start + len(secret)
         return replacement.join([*kept, text[position:]])
+
+
+def _narrowest_alphabet(data: bytes) -> int:
+    return next(index for index, alphabet in enumerate(ALPHABETS) if alphabet.fullmatch(data))
 
 
 def _low_bytes(text: str) -> bytes:

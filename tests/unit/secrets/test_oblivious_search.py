@@ -1,12 +1,15 @@
 """The work of searching for a secret does not depend on how much of it the text contains."""
 
+import base64
 import gc
+import json
 import random
 import re
 import sys
 from collections.abc import Callable
 from types import FrameType
 from typing import Any
+from urllib.parse import quote
 
 import pytest
 
@@ -15,7 +18,7 @@ from hourglass.errors import HandlerError
 from hourglass.runtime.cpu_budget import CpuBudget
 from hourglass.secrets.escapes import escape_tolerant_pattern
 from hourglass.secrets.known import KnownSecrets, Secret
-from hourglass.secrets.oblivious import replace_secret
+from hourglass.secrets.oblivious import Haystack, Prefilter, replace_secret
 from hourglass.secrets.redaction import check_result, shorten_untrusted
 
 PASSPHRASE = "correct-horse-battery-staple"
@@ -83,6 +86,55 @@ def test_search_finds_whatever_the_exact_pattern_matches() -> None:
         assert known.find_secret_spans(text) == ([match.span()] if match else []), (secret, text)
         found += match is not None
     assert found > 100
+
+
+def test_prefilter_changes_no_result_of_the_search(monkeypatch: pytest.MonkeyPatch) -> None:
+    chance = random.Random(3)
+    alphabets = (
+        "0123456789abcdef",
+        "abcXYZ019",
+        "abc +/-_=",
+        'ab1 ,"?',
+        "ab1%&\\",
+        "abc\n\t\0",
+        "abcé\ud800?",
+    )
+    cases = []
+    for _ in range(100):
+        value = "".join(chance.choices(chance.choice(alphabets), k=chance.choice((6, 8, 11, 32))))
+        data = value.encode("utf-8", "replace")
+        known = KnownSecrets()
+        known.register("key", [Secret(chance.choice((value, value, data)), is_literal=chance.random() < 0.2)])
+        known.register("other", [Secret(PASSPHRASE)])
+        forms = (value, data.decode(), value.replace(" ", "+"), value.replace("+", " "), json.dumps(value))
+        forms += (data.hex(), data.hex().upper(), base64.b64encode(b"x" + data).decode(), quote(data))
+        for form in (*forms, value[1:], value[:-1]):
+            before, after = ("".join(chance.choices('af0x +",', k=chance.randrange(4))) for _ in range(2))
+            cases.append((known, before + form + after))
+
+    def search_all() -> list[tuple[list[tuple[int, int]], str | None]]:
+        return [
+            (known.find_secret_spans(text), known.find_leaked_secret_source(text.encode("utf-8", "replace")))
+            for known, text in cases
+        ]
+
+    filtered = search_all()
+    monkeypatch.setattr(Prefilter, "rules_out", lambda *_: False)
+    assert filtered == search_all()
+    assert 500 < sum(bool(spans) for spans, _ in filtered) < len(cases) - 200
+
+
+def test_ordinary_log_line_needs_no_search_per_secret() -> None:
+    chance = random.Random(4)
+    known = KnownSecrets()
+    known.register(
+        "keys", [Secret(chance.randbytes(32)), Secret(chance.randbytes(32).hex()), Secret(PASSPHRASE)]
+    )
+    line = json.dumps({"event": "signed", "execution": chance.randbytes(32).hex(), "phase": 2})
+    events = trace_of(lambda: known.find_secret_spans(line))
+    functions = {event[0] for event in events if isinstance(event, tuple)}
+    assert Prefilter.rules_out.__name__ in functions
+    assert Haystack.find.__name__ not in functions
 
 
 def test_secret_is_found_at_any_position_of_binary_data() -> None:
