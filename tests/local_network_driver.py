@@ -11,7 +11,7 @@ from network_driver import NetworkDriver
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.client import EvmChain
-from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.testing.deployment import OperatorSetRef
 from hourglass.testing.local_network import LocalNetwork
 from hourglass.testing.node_processes import NodeProcess

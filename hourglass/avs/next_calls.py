@@ -7,7 +7,7 @@ from itertools import takewhile
 from hourglass.avs.changes import Change
 from hourglass.avs.deployment import Site
 from hourglass.avs.steps.ownership import proposers
-from hourglass.chain.timelock import UNSET, Timelock
+from hourglass.chain.timelock import Timelock
 from hourglass.workflow.identifiers import Address
 
 
@@ -30,14 +30,10 @@ async def next_turn(site: Site, changes: Sequence[Change]) -> Turn:
         return Turn(sender, same_sender)
     timelock, (owner, *_) = await Timelock.find(site.chain, site.timelock), await proposers(site)
     assert timelock is not None, "deployments precede the timelock's calls"
-    operation = await timelock.operation([change.call for change in same_sender])
-    if operation.ready_at > (await site.chain.head()).timestamp:
-        return Turn(owner, (), operation.ready_at)
-    name, delay_s = f"the timelock operation 0x{operation.id.hex()}", await timelock.delay_s()
-    schedule = Change(
-        site.chain_id, f"schedule {name}", timelock.build_schedule_call(operation, delay_s), owner
+    due = await timelock.next_calls([change.call for change in same_sender])
+    transactions = tuple(
+        Change(site.chain_id, f"{verb} the timelock operation 0x{due.operation.id.hex()}", call, owner)
+        for verb, call in (("schedule", due.schedule), ("execute", due.execute))
+        if call is not None
     )
-    execute = Change(site.chain_id, f"execute {name}", await timelock.build_execute_call(operation), owner)
-    if operation.ready_at != UNSET:
-        return Turn(owner, (execute,))
-    return Turn(owner, (schedule,) if delay_s else (schedule, execute))
+    return Turn(owner, transactions, 0 if transactions else due.operation.ready_at)

@@ -33,6 +33,17 @@ class Operation:
     predecessor: bytes = ZERO_WORD
 
 
+@dataclass(frozen=True, slots=True)
+class NextCalls:
+    """The calls that advance an operation now. Both are None while the operation waits for its delay."""
+
+    operation: Operation
+    schedule: CallContract | None
+    """The call that schedules the operation, unless it is scheduled."""
+    execute: CallContract | None
+    """The call that executes the operation, if it is due or the timelock has no delay. It follows `schedule`."""
+
+
 class Timelock(DeployedContract):
     """A deployed `TimelockController`."""
 
@@ -68,6 +79,16 @@ class Timelock(DeployedContract):
             if (ready_at := await self.read_one("getTimestamp", operation_id)) != DONE:
                 break
         return Operation(operation_id, tuple(calls), salt, ready_at)
+
+    async def next_calls(self, calls: Sequence[CallContract]) -> NextCalls:
+        """Return what must be sent now so that the timelock makes these calls."""
+        operation, schedule = await self.operation(calls), None
+        if operation.ready_at == UNSET:
+            delay_s = await self.delay_s()
+            schedule, is_due = self.build_schedule_call(operation, delay_s), delay_s == 0
+        else:
+            is_due = operation.ready_at <= (await self.chain.head()).timestamp
+        return NextCalls(operation, schedule, await self.build_execute_call(operation) if is_due else None)
 
     def build_schedule_call(self, operation: Operation, delay_s: int) -> CallContract:
         """Build the call that schedules an operation."""

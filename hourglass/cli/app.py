@@ -13,8 +13,8 @@ from hourglass import __version__
 from hourglass.cli.commands import RootGroup
 from hourglass.cli.common.exit_codes import Exit, exit_code
 from hourglass.cli.common.output import enable_ascii_fallback, print_error
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import HourglassError
+from hourglass.settings.usage_errors import invalid_config_error
 
 EXIT_INTERRUPTED = 130
 """The exit code that shells expect after Ctrl-C."""
@@ -61,13 +61,6 @@ def _unwrap_error(error: Exception) -> Exception:
     return error
 
 
-def _print_mined_calls() -> None:
-    """Print the transactions that were already mined, because a failed command may have spent money."""
-    sending = sys.modules.get("hourglass.cli.common.sending")
-    if sending is not None and (summary := sending.mined_calls_text()):
-        typer.echo(summary, err=True)
-
-
 def main() -> None:
     """Run the CLI. Failures are reported as error messages with a suggested fix instead of tracebacks."""
     # Skip garbage collection at exit, which takes about 0.2 s after large imports.
@@ -77,13 +70,13 @@ def main() -> None:
         app()
     except KeyboardInterrupt:
         typer.echo("Stopped.", err=True)
-        _print_mined_calls()
         sys.exit(EXIT_INTERRUPTED)
     except Exception as raised:
         error = _unwrap_error(raised)
         if isinstance(error, HourglassError):
             print_error(str(error))
-            _print_mined_calls()
+            for note in getattr(raised, "__notes__", ()):
+                typer.echo(note, err=True)
             sys.exit(exit_code(error))
         if isinstance(error, OSError) and error.errno in DISK_FULL_ERRNOS:
             print_error("The disk is full, so the output is incomplete. → Free some space.")

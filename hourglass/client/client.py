@@ -20,10 +20,10 @@ from hourglass.chain.endpoints.urls import is_http, mask_url
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.client import registration as registering
+from hourglass.client.accounts import resolve_account
 from hourglass.client.connection import Connection
 from hourglass.client.cursor import Cursor
 from hourglass.client.execution import Execution, resolve_phase_index, start
-from hourglass.client.payments import resolve_account
 from hourglass.client.registration import Registration
 from hourglass.client.reports import SignedReport, fetch_signed_report
 from hourglass.client.results import Result, cursor_at_head, follow_results

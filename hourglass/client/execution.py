@@ -14,8 +14,8 @@ from hourglass.chain.results import read_phase_result
 from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.client.connection import Connection
-from hourglass.client.payments import FeeCallback, ignore_fee, prepare_fee_payment
 from hourglass.errors import ChainError, ConfigError, ExecutionError
+from hourglass.operations.fees import FeeCallback, ignore_fee, prepare_fee_payment
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog
 from hourglass.records.explanation import Explanation, explain_execution

@@ -11,12 +11,12 @@ from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.chain.registration import register as register_next
 from hourglass.chain.registration import require_hash_storage, sync_hash_only_phases
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.client.payments import FeeCallback, ignore_fee, prepare_fee_payment
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumers import set_consumers
 from hourglass.extensions.delivery.contracts.remote_consumers import set_remote_consumers
 from hourglass.extensions.delivery.contracts.reports import EvmReports
+from hourglass.operations.fees import FeeCallback, ignore_fee, prepare_fee_payment
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition

@@ -16,7 +16,7 @@ from containers.hosts import AGGREGATORS, API_PORT, CHAIN_PORT, Hosts
 from network_driver import NetworkDriver
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.testing.anvil import DEFAULT_CHAIN_ID
 
 ROOT = Path(__file__).parents[2]

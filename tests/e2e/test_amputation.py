@@ -44,6 +44,7 @@ DELETED = (
     # The layers above the core, which import those two.
     "hourglass.cli",
     "hourglass.client",
+    "hourglass.operations",
     "hourglass.replay",
     "hourglass.templates",
     "hourglass.testing",

@@ -12,13 +12,14 @@ from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.cli.common.network import load_network, load_paying_account
-from hourglass.cli.common.sending import create_sender
+from hourglass.cli.common.sending import create_payer
 from hourglass.extensions.insurance.contract import (
     EvmCover,
     first_version_contract,
     second_version_contract,
     started_execution_id,
 )
+from hourglass.operations.progress import Progress
 
 pytestmark = pytest.mark.soak
 
@@ -37,7 +38,7 @@ async def sell_as_the_first_version(network: Path) -> str:
     config = load_network(network)
     account = load_paying_account(config)
     async with EvmChain.connect(config.chain) as chain:
-        sender = create_sender(chain, config, account)
+        sender = create_payer(account, chain, config, Progress()).sender
         code = first_version_contract().encode_creation_code(str(chain.state_machine))
         await deploy_if_missing(chain, sender, code)
         cover = EvmCover(chain, compute_create2_address(code), first_version_contract())
@@ -99,7 +100,7 @@ async def offer_in_the_second_version(network: Path) -> None:
     config = load_network(network)
     account = load_paying_account(config)
     async with EvmChain.connect(config.chain) as chain:
-        sender = create_sender(chain, config, account)
+        sender = create_payer(account, chain, config, Progress()).sender
         await deploy_if_missing(
             chain, sender, second_version_contract().encode_creation_code(str(chain.state_machine))
         )

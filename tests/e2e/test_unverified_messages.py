@@ -17,11 +17,11 @@ from hourglass.chain.registration import register
 from hourglass.chain.starting_event import find_starting_event
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.schedule.declared import start_declared_schedules
 from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import PhaseCompleted

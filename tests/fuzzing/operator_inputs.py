@@ -15,7 +15,6 @@ from pydantic import BaseModel
 
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.config.loading import check_settings, parse_raw_settings
 from hourglass.cli.config.raw_settings import RawSettings
 from hourglass.cli.devkit.call import parse_call
@@ -23,6 +22,7 @@ from hourglass.cli.devkit.context import read_context
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import Bn254Keystore, read_keystore, write_keystore
 from hourglass.keystores.ethereum import read_ethereum_keystore, write_ethereum_keystore
+from hourglass.operations.network_config import NetworkConfig
 
 FILE = Path("settings.yaml")
 PASSWORD = "pässword"

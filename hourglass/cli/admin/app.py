@@ -15,13 +15,13 @@ from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.timelocked import choose_owner, send_as_owner
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.deploy.other_chains import DELEGATION_PREFIX
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
+from hourglass.operations.payer import Payer
+from hourglass.operations.timelocked import choose_owner, send_as_owner
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
 
 app = typer.Typer()

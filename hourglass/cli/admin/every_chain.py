@@ -16,9 +16,10 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, print_error, print_rows
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer, create_payer
+from hourglass.cli.common.sending import create_payer
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
+from hourglass.operations.payer import Payer
 from hourglass.secrets.redaction import redact
 from hourglass.workflow.identifiers import Address
 
@@ -71,7 +72,7 @@ def payer_on(site: Site) -> Payer:
     """Return a payer for the command's account on a chain."""
     context = site.context
     other = None if site.is_source else context.destination_chain(site.chain.chain_id)
-    return create_payer(context.account, site.chain, context.network, other)
+    return create_payer(context.account, site.chain, context.network, context.progress, other)
 
 
 async def on_every_chain(

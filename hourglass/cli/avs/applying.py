@@ -19,14 +19,14 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.cli.avs.outputs import write_record
 from hourglass.cli.common.log_setup import set_up_lazy_logs
-from hourglass.cli.common.output import format_timestamp
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.cli.safe.running import write_batch
 from hourglass.cli.safe.simulation import Batch, is_safe, verify_calls
+from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.workflow.identifiers import Address
 
 

@@ -11,8 +11,8 @@ from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.doctor.results import Grade
+from hourglass.settings.usage_errors import invalid_config_error
 
 SUMMARIES = {
     Grade.A: "everything passes.",

@@ -13,12 +13,12 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.avs.outputs import network_settings
 from hourglass.cli.avs.role_checks import check_contract_roles, check_delays, check_eigenlayer_roles
 from hourglass.cli.avs.stake_checks import StakeChecks
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.doctor.account import LOW_BALANCE_WEI
 from hourglass.cli.doctor.contracts import CHECK_NAME, check_contracts
 from hourglass.cli.doctor.results import CheckResult, fails, passes, stops, unclear, warns
 from hourglass.errors import ConfigError, HourglassError
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.reasons import Reason
 
 APPLY_ADVICE = "Run `hourglass avs apply`."

@@ -8,8 +8,8 @@ import typer
 from hourglass.avs.config import AvsConfig
 from hourglass.avs.invitation import Invitation
 from hourglass.avs.record import Record, record_path
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.config.loading import load_settings
+from hourglass.settings.usage_errors import invalid_config_error
 
 DEFAULT_AVS_FILE = Path("avs.yaml")
 AvsFile = Annotated[Path, typer.Argument(metavar="[FILE]", help="The AVS file.")]

@@ -11,7 +11,7 @@ from hourglass.avs.networks import CHAIN_IDS
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 
 PLACEHOLDER = str(ZERO_ADDRESS)

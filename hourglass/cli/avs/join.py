@@ -15,8 +15,9 @@ from hourglass.cli.common.arguments import KeyPassword, parse_address_argument
 from hourglass.cli.common.confirmation import YesOption
 from hourglass.cli.common.context import SafeContext
 from hourglass.cli.common.output import Format, Output, print_wrapped, show_record
-from hourglass.cli.common.safe_mode import SafeFolderOption, SafeOption, is_for_safe
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.common.safe_mode import SafeFolderOption, SafeOption
+from hourglass.operations.safe_mode import is_for_safe
+from hourglass.settings.usage_errors import invalid_config_error
 
 MAX_INVITATION_BYTES = 2**20
 PERCENTAGE = re.compile(r"(\d{1,3}(?:\.\d{1,16})?) ?%")
@@ -106,7 +107,7 @@ async def join(
             "with `--admin SAFE` first, and then with `--safe SAFE` in its place."
         )
     sets = _choose_sets(invitation, operator_sets or home.joined_sets())
-    run = JoinRun(home, sets, choices, context.account if is_for_safe() else None, yes)
+    run = JoinRun(home, sets, choices, context.account if is_for_safe() else None, yes, context.progress)
     _show(output, await run.run(Given(rpc_url, stake_rpc_url, key, password_file)))
 
 

@@ -24,13 +24,15 @@ from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.account import load_account
 from hourglass.cli.avs.operator_folder import Given, OperatorFolder
 from hourglass.cli.common.confirmation import require_consent
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.output import sanitize_for_terminal
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer, create_payer, mark_last_call_rerun_safe
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.common.sending import create_payer
 from hourglass.errors import ChainError, HourglassError
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.payer import Payer
+from hourglass.operations.progress import Progress
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, OperatorSetId
 
 ROUNDS = 2
@@ -47,6 +49,7 @@ class JoinRun:
     choices: Choices
     safe: SigningAccount | None
     yes: bool
+    progress: Progress
     sent: list[str] = field(default_factory=list)
 
     async def run(self, given: Given) -> dict[str, Any]:
@@ -67,7 +70,7 @@ class JoinRun:
             assert config.operator_key is not None, "the keys were opened"
             account = self.safe or load_account(config.operator_key)
             waits = await self._send_missing(
-                joining, create_payer(account, core.chain, NetworkConfig(chain=stake))
+                joining, create_payer(account, core.chain, NetworkConfig(chain=stake), self.progress)
             )
             waits += await await_with_progress(
                 "Checking the tables and the bus", self._waits(joining, source, config)
@@ -142,7 +145,7 @@ class JoinRun:
             require_consent("Send these transactions?", self.yes)
             for step in calls:
                 await payer.send(step.call)
-                mark_last_call_rerun_safe()
+                payer.progress.mark_rerun_safe()
                 self.sent.append(step.description)
             calls, waits = await await_with_progress("Reading EigenLayer", joining.next_steps())
         return waits + [Wait("transaction", f"Still to do: {step.description}.") for step in calls]

@@ -15,12 +15,12 @@ from hourglass.avs.invitation import Invitation
 from hourglass.avs.networks import BUILT_IN
 from hourglass.bus.node_keys import new_seed
 from hourglass.cli.avs.outputs import write_text
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.config.loading import check_settings, load_settings, read_raw_settings
 from hourglass.cli.config.raw_settings import RawSettings
 from hourglass.cli.keys.app import DEFAULT_FORMAT
 from hourglass.cli.keys.files import KeyType, encrypt_keystore, new_key, write_private_file
 from hourglass.secrets.files import read_plaintext_secret
+from hourglass.settings.usage_errors import invalid_config_error
 
 HEADER = "# Written by `hourglass avs join`, which keeps your changes to the settings.\n"
 AGENT_CONTRACTS = {"state_machine", "deliveries", "schedules", "reports", "releases"}

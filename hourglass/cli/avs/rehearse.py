@@ -9,7 +9,7 @@ import typer
 from hourglass.cli.avs.init import Draft
 from hourglass.cli.common.screen import out, print_note
 from hourglass.cli.common.signals import run_until_signal
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
     from hourglass.testing.rehearsal import Rehearsal

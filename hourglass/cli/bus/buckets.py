@@ -16,8 +16,8 @@ from hourglass.cli.bus.saved_options import load_options
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.output import Format, Output, print_rows
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import BusError
+from hourglass.settings.usage_errors import invalid_config_error
 from messages.node_permissions import bucket_admin_name
 
 

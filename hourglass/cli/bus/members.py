@@ -11,9 +11,9 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.arguments import parse_address_argument, parse_operator_set
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import (
     agent_access,

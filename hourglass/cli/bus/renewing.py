@@ -17,11 +17,12 @@ from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.tls_certificates import expiry_of
 from hourglass.bus.topology import Server
 from hourglass.cli.bus.saved_options import load_options
-from hourglass.cli.common.output import Format, Output, format_timestamp, print_rows
+from hourglass.cli.common.output import Format, Output, print_rows
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 
 PID_FILE, SERVER_PROGRAM = "nats.pid", "nats-server"
 RELOAD_TIMEOUT_S, POLL_INTERVAL_S = 10.0, 0.1

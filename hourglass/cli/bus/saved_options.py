@@ -12,8 +12,8 @@ from pydantic import Field, ValidationError
 from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES, MIB
 from hourglass.bus.server_files import write_atomically
 from hourglass.bus.topology import ALL_INTERFACES, MONITOR_PORT, PORT, Leaf, Server, Topology
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.settings.types import StrictModel
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 
 FILE = "init.yaml"
 LOOPBACK, LISTEN_AUTO = "127.0.0.1", "by host"

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from hourglass.cli.common.arguments import parse_hex_option
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.abi import AbiType, encode, parse_type
 from hourglass.workflow.abi_signatures import parse_function_signature
 from hourglass.workflow.identifiers import WORD_BYTES, to_address

@@ -14,9 +14,9 @@ from hourglass.cli.common.completion import (
     execution_ids_from_logs,
     recent_starts_filter,
 )
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.errors import ChainError, ConfigError, DecodeError
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.durations import has_unit, whole_seconds
 from hourglass.workflow.identifiers import (
     WORD_BYTES,

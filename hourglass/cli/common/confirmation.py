@@ -7,7 +7,7 @@ import typer
 
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import print_error
-from hourglass.cli.common.safe_mode import is_for_safe
+from hourglass.operations.safe_mode import is_for_safe
 
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")]
 

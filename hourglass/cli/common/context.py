@@ -16,7 +16,7 @@ from hourglass.cli.common.arguments import KeyOption, KeyPassword, parse_address
 from hourglass.cli.common.network import NetworkOption, find_network, load_network, load_paying_account
 from hourglass.cli.common.output import Format
 from hourglass.cli.common.safe_mode import DEFAULT_SAFE_FOLDER, SafeFolderOption, SafeOption
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.settings.usage_errors import invalid_config_error
 
 # Import the chain client lazily, because shell completion loads this module and must stay fast.
 if TYPE_CHECKING:
@@ -24,9 +24,10 @@ if TYPE_CHECKING:
     from hourglass.chain.client import EvmChain
     from hourglass.chain.destination_config import OtherChainConfig
     from hourglass.chain.port import Chain
-    from hourglass.cli.common.network_config import NetworkConfig
-    from hourglass.cli.common.sending import Payer
+    from hourglass.cli.common.sending import CommandProgress
     from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
+    from hourglass.operations.network_config import NetworkConfig
+    from hourglass.operations.payer import Payer
     from hourglass.workflow.definition import RegisteredWorkflow
     from hourglass.workflow.identifiers import Address, WorkflowId
 
@@ -52,6 +53,7 @@ class Context:
         self._stack, self._key, self._password_file = stack, key, password_file
         self._safe = safe
         self._chain: EvmChain | None = None
+        self._progress: CommandProgress | None = None
 
     @cached_property
     def network_file_path(self) -> Path:
@@ -71,6 +73,19 @@ class Context:
 
             return SafeAccount(self._safe)
         return load_paying_account(self.network, self._key, self._password_file)
+
+    @property
+    def progress(self) -> "CommandProgress":
+        """The callbacks that print the progress of the command's operations."""
+        from hourglass.cli.common.sending import CommandProgress
+
+        self._progress = self._progress or CommandProgress()
+        return self._progress
+
+    def add_mined_calls(self, error: Exception) -> None:
+        """Add a note to the error that lists the mined transactions, because a failed command may have spent money."""
+        if self._progress is not None and (summary := self._progress.summary()):
+            error.add_note(summary)
 
     def address(self, named: str | None) -> "Address":
         """Parse the given address, or return the account's address if none is given. Raises ConfigError."""
@@ -121,10 +136,12 @@ class Context:
 
         if on_chain is None:
             account = self.account
-            return create_payer(account, await self.chain(), self.network)
+            return create_payer(account, await self.chain(), self.network, self.progress)
         remote = await self.connect_remote_deliveries(on_chain)
         await remote.read_config()
-        return create_payer(self.account, remote.chain, self.network, self.destination_chain(on_chain))
+        return create_payer(
+            self.account, remote.chain, self.network, self.progress, self.destination_chain(on_chain)
+        )
 
 
 class SafeContext(Context):
@@ -218,7 +235,11 @@ def wrap_command(command: Any) -> Any:
             # Commands take None for the source chain, and users may also name that chain by its ID.
             if given.get("on_chain") is not None and given["on_chain"] == context.network.chain.chain_id:
                 given = given | {"on_chain": None}
-            return await command(context, **given)
+            try:
+                return await command(context, **given)
+            except Exception as error:
+                context.add_mined_calls(error)
+                raise
 
     @wraps(command)
     def run(**given: Any) -> Any:

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.project.contract_addresses import CHAIN
 from hourglass.project.trusted_files import (
     is_owned_by_user,
@@ -15,11 +14,12 @@ from hourglass.project.trusted_files import (
     require_trusted_owner,
     untrusted_file_error,
 )
+from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
     from hourglass.chain.calls import SigningAccount
-    from hourglass.cli.common.network_config import NetworkConfig
     from hourglass.cli.config.raw_settings import RawSettings
+    from hourglass.operations.network_config import NetworkConfig
 
 NETWORK_ENV_VAR = "HOURGLASS_NETWORK"
 DEFAULT_NETWORK_FILE = Path(".hourglass/network.yaml")
@@ -91,8 +91,8 @@ def read_access_token(network: "NetworkConfig") -> str:
 
 
 def _load_file(path: Path, was_found: bool) -> "NetworkConfig":
-    from hourglass.cli.common.network_config import NetworkConfig
     from hourglass.cli.config.loading import check_settings, read_raw_settings
+    from hourglass.operations.network_config import NetworkConfig
 
     given = read_raw_settings(path)
     settings = check_settings(given, NetworkConfig)

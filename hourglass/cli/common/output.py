@@ -10,7 +10,6 @@ import os
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from datetime import UTC, datetime
 from enum import Enum
 from io import TextIOWrapper
 from itertools import zip_longest
@@ -180,11 +179,6 @@ def print_error(text: str, label: str = "Error:") -> None:
         else sanitize_for_terminal(message)
     )
     typer.echo(apply_style(label, fg="red") + message.removeprefix(label), err=True)
-
-
-def format_timestamp(seconds: int) -> str:
-    """Format a Unix timestamp as ISO 8601 in UTC."""
-    return datetime.fromtimestamp(seconds, UTC).isoformat().replace("+00:00", "Z")
 
 
 def has_terminal_width() -> bool:

@@ -9,7 +9,7 @@ from rich.segment import Segment
 from rich.text import Text
 
 from hourglass.cli.common.output import UNLIMITED_WIDTH, has_terminal_width, sanitize_for_terminal
-from hourglass.cli.common.safe_mode import is_simulated
+from hourglass.operations.safe_mode import is_simulated
 
 
 class Screen(Console):

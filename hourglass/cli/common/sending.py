@@ -6,32 +6,31 @@ If the command later fails, the user is shown which transactions were already mi
 
 import logging
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AbstractContextManager, asynccontextmanager
 from dataclasses import dataclass
-from operator import attrgetter
 from typing import NoReturn
 
 from hourglass.chain.call_descriptions import describe_call
 from hourglass.chain.calldata import call_target, call_value_wei, encode_calldata
 from hourglass.chain.calls import Call, Receipt, SigningAccount
 from hourglass.chain.client import EvmChain
-from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.destination_config import OtherChainConfig
-from hourglass.chain.endpoints.advice import Advise, with_error_advice
+from hourglass.chain.endpoints.advice import with_error_advice
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.safe import SafeCall
 from hourglass.chain.transactions.pricing import TransactionCause
-from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.view_calls import ContractCalls
 from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.network import load_paying_account
-from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.progress import show_progress, update_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import ConfigError
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.payer import Payer, ReportingSender
+from hourglass.operations.progress import Progress
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address, TxHash
 
 RERUN_SAFE_FUNCTIONS = frozenset(
@@ -45,34 +44,59 @@ RERUN_SAFE_FUNCTIONS = frozenset(
     }
 )
 """Names of the contract functions that a command does not call a second time when the user runs it again."""
-RESUMED_CALL = "(resumed)"
-"""A marker for a mined transaction that a second run of the command will not repeat.
-
-In `mined_calls`, the marker is stored in place of the function name.
-"""
 ADD_TO_BATCH = "hourglass_addToBatch"
 """The request that adds a `SafeCall` to a batch. Only the connections of a command with `--safe` answer it."""
 
-mined_calls: list[tuple[str, str]] = []
-"""The transactions mined during this command, as (function name, description)."""
+
+class TerminalProgress(Progress):
+    """Prints an operation's messages and spinners on standard error."""
+
+    def note(self, text: str) -> None:
+        """Print a message."""
+        print_note(text)
+
+    def step(self, label: str) -> AbstractContextManager[None]:
+        """Show a spinner during a step."""
+        return show_progress(label)
+
+    def advance(self, done: int, total: int) -> None:
+        """Show a percentage beside the spinner."""
+        update_progress(done, total)
 
 
-@dataclass(slots=True, kw_only=True)
-class VerboseSender(TransactionSender):
-    """A transaction sender that prints each call before sending it, and records the mined calls."""
+class CommandProgress(TerminalProgress):
+    """Also prints each call before it is sent, and keeps the mined calls for the summary after an error."""
 
-    advise: Advise = attrgetter("advice")
+    def __init__(self) -> None:
+        self._mined: list[tuple[str, bool]] = []
+        """Each call's description, and whether the command skips the call when it is run again."""
 
-    async def send(self, call: Call, cause: TransactionCause = TransactionCause.CREATOR) -> Receipt:
-        """Show the call, and send it as `TransactionSender` does."""
-        assert isinstance(self.chain, EvmChain)
-        function, text = describe_call(call, self.chain)
-        print_note(f"On chain {self.chain.chain_id}: {text}")
-        # `slots=True` recreates the class, which breaks `super()` without arguments.
-        with with_error_advice(self.advise):
-            receipt = await TransactionSender.send(self, call, cause)
-        mined_calls.append((function, f"{text} (transaction 0x{receipt.tx_hash.hex()})"))
-        return receipt
+    def sending(self, call: Call, chain: EvmChain) -> None:
+        """Print the call."""
+        print_note(f"On chain {chain.chain_id}: {describe_call(call, chain)[1]}")
+
+    def mined(self, call: Call, chain: EvmChain, receipt: Receipt) -> None:
+        """Keep the call."""
+        function, text = describe_call(call, chain)
+        self._mined.append(
+            (f"{text} (transaction 0x{receipt.tx_hash.hex()})", function in RERUN_SAFE_FUNCTIONS)
+        )
+
+    def mark_rerun_safe(self) -> None:
+        """Treat the last mined call like one of `RERUN_SAFE_FUNCTIONS`."""
+        self._mined[-1:] = [(text, True) for text, _ in self._mined[-1:]]
+
+    def summary(self) -> str:
+        """Summarize the transactions mined so far, for display after an error. Empty if there are none."""
+        if not self._mined:
+            return ""
+        lines = "\n".join(f"  {text}" for text, _ in self._mined)
+        advice = (
+            "Run the command again to resume from this point."
+            if all(is_rerun_safe for _, is_rerun_safe in self._mined)
+            else "Running the command again would repeat these transactions."
+        )
+        return f"These transactions were already mined:\n{lines}\n→ {advice}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +117,7 @@ class SafeAccount:
 
 
 @dataclass(slots=True, kw_only=True)
-class SafeSender(VerboseSender):
+class SafeSender(ReportingSender):
     """A transaction sender that simulates each call and adds it to the Safe's batch."""
 
     async def send(self, call: Call, cause: TransactionCause = TransactionCause.CREATOR) -> Receipt:
@@ -119,32 +143,19 @@ class SafeSender(VerboseSender):
         return receipt
 
 
-@dataclass(frozen=True, slots=True)
-class Payer:
-    """An account that pays for transactions on a network's chain."""
-
-    network: NetworkConfig
-    chain: EvmChain
-    sender: TransactionSender
-
-    @property
-    def address(self) -> Address:
-        """The account's address."""
-        return self.sender.account.address
-
-    async def send(self, call: Call, label: str = "Sending the transaction") -> Receipt:
-        """Send a transaction and wait until it is mined. Raises ChainError."""
-        return await await_with_progress(label, self.sender.send(call))
-
-    async def deploy(self, name: str, code: bytes) -> tuple[Address, int]:
-        """Deploy a contract unless it already exists. Return its address and the gas used.
-
-        Raises ConfigError or ChainError.
-        """
-        gas_used = await await_with_progress(
-            f"Deploying {name}", deploy_if_missing(self.chain, self.sender, code)
-        )
-        return compute_create2_address(code), gas_used
+def create_payer(
+    account: SigningAccount,
+    chain: EvmChain,
+    network: NetworkConfig,
+    progress: Progress,
+    other: OtherChainConfig | None = None,
+) -> Payer:
+    """Create a payer with the network's transaction limits, or with those of the destination chain `other`."""
+    set_up_lazy_logs(logging.ERROR)
+    if other is not None:
+        network = network.for_destination(other)
+    kind = SafeSender if isinstance(account, SafeAccount) else ReportingSender
+    return Payer(network, chain, kind.for_network(chain, network, account, progress))
 
 
 @asynccontextmanager
@@ -152,44 +163,4 @@ async def open_silent_payer(network: NetworkConfig) -> AsyncIterator[Payer]:
     """Yield a payer for the network file's account that does not print its calls. Raises ConfigError or ChainError."""
     account = load_paying_account(network)
     async with EvmChain.connect(network.chain, monotonic=True) as chain:
-        yield Payer(network, chain, TransactionSender.from_config(chain, account, network.chain))
-
-
-def create_payer(
-    account: SigningAccount, chain: EvmChain, network: NetworkConfig, other: OtherChainConfig | None = None
-) -> Payer:
-    """Create a payer with the network's transaction limits, or with those of the destination chain `other`."""
-    if other is not None:
-        network = network.model_copy(update={"chain": other.to_chain_config()})
-    return Payer(network, chain, create_sender(chain, network, account))
-
-
-def create_sender(chain: EvmChain, network: NetworkConfig, account: SigningAccount) -> VerboseSender:
-    """Create a sender that applies the network's transaction limits and prints each call before sending it."""
-    set_up_lazy_logs(logging.ERROR)
-    kind = SafeSender if isinstance(account, SafeAccount) else VerboseSender
-    sender = kind.from_config(chain, account, network.chain)
-    sender.advise = network.chain.advice_for
-    return sender
-
-
-def mark_last_call_rerun_safe() -> None:
-    """Mark the last mined transaction as one that a second run of this command will not repeat.
-
-    Use this for a contract function that is not in `RERUN_SAFE_FUNCTIONS`.
-    """
-    mined_calls[-1:] = [(RESUMED_CALL, text) for _, text in mined_calls[-1:]]
-
-
-def mined_calls_text() -> str:
-    """Summarize the transactions mined so far, for display after an error. Empty if there are none."""
-    if not mined_calls:
-        return ""
-    lines = "\n".join(f"  {text}" for _, text in mined_calls)
-    is_safe = all(function in {*RERUN_SAFE_FUNCTIONS, RESUMED_CALL} for function, _ in mined_calls)
-    advice = (
-        "Run the command again to resume from this point."
-        if is_safe
-        else "Running the command again would repeat these transactions."
-    )
-    return f"These transactions were already mined:\n{lines}\n→ {advice}"
+        yield Payer(network, chain, ReportingSender.for_network(chain, network, account, TerminalProgress()))

@@ -8,13 +8,13 @@ from typing import TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.config.model_fields import iter_setting_values, setting_name
 from hourglass.cli.config.raw_settings import FileLocation, RawSettings
 from hourglass.cli.config.yaml_text import YamlText, YamlTextError
 from hourglass.common.logger import Logger
 from hourglass.errors import ConfigError
 from hourglass.secrets.files import decode_text
+from hourglass.settings.usage_errors import invalid_config_error
 
 Model = TypeVar("Model", bound=BaseModel)
 

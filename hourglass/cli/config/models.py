@@ -29,7 +29,7 @@ MODELS = {
     "agent": ("agent.config", "AgentConfig"),
     "aggregator": ("aggregator.config", "AggregatorConfig"),
     "signer": ("agent.config", "SignerConfig"),
-    "network": ("hourglass.cli.common.network_config", "NetworkConfig"),
+    "network": ("hourglass.operations.network_config", "NetworkConfig"),
     "project": ("hourglass.cli.project.settings", "ProjectConfig"),
     "avs": ("hourglass.avs.config", "AvsConfig"),
 }

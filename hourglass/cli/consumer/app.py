@@ -10,17 +10,18 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.quorum_limits import DAY_S
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, format_timestamp, show_record
+from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.consumer.deploying import check_call_permission, check_starter_balance
 from hourglass.cli.deploy.keyed_feed import parse_keys
 from hourglass.cli.policy.describing import describe_bounds, describe_guard, describe_policy
+from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.guards import read_guard
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.extensions.delivery.contracts.trust_policy import policy_of
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.drawing.diagram import format_duration
 from hourglass.workflow.identifiers import Address, OperatorSetId
 

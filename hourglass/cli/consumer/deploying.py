@@ -11,16 +11,17 @@ from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.fees.tokens import ETHER, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, format_timestamp, show_record
+from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.consumer.subscribing import Subscription
+from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
+from hourglass.operations.payer import Payer
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
 

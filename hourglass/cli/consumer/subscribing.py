@@ -6,8 +6,6 @@ from typing import Any
 from hourglass.cli.common.arguments import parse_payload, resolve_phase
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.policy.app import require_policy
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call, require_deliveries
@@ -15,6 +13,8 @@ from hourglass.extensions.delivery.contracts.guards import read_guard_address
 from hourglass.extensions.delivery.contracts.remote_consumers import with_default_confirmations
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.operations.payer import Payer
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainId, PhaseIndex
 

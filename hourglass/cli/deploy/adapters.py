@@ -11,8 +11,8 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.extensions.insurance.contract import creation_code
+from hourglass.settings.usage_errors import invalid_config_error
 
 
 async def load_pricer(

@@ -26,7 +26,6 @@ from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.consumer.deploying import (
     ConsumedWorkflow,
     ConsumerDeployer,
@@ -60,6 +59,7 @@ from hourglass.cli.project.settings import load_project, require_project
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 
 app = typer.Typer()
 

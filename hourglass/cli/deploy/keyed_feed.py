@@ -16,8 +16,6 @@ from hourglass.cli.common.arguments import (
 )
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
-from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.deploy.stream_feed import (
     DecimalsOption,
     FeedOptions,
@@ -35,6 +33,8 @@ from hourglass.cli.policy.choosing import (
     StaleAfterOption,
 )
 from hourglass.extensions.delivery.contracts.guards import read_optional
+from hourglass.operations.payer import Payer
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.keyed.keys import parse_chosen_keys
 from hourglass.workflow.series import keyed_plan_of

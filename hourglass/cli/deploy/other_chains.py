@@ -17,13 +17,14 @@ from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer, create_payer
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.cli.common.sending import create_payer
 from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
+from hourglass.operations.payer import Payer
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 from hourglass.workflow.phase_arguments import parse_threshold
 
@@ -183,7 +184,7 @@ async def _connect_payer(context: Context, rpc_url: str) -> Payer:
     remote = await context.enter_resource(
         open_remote_deliveries(chain_config.to_chain_config(), monotonic=True)
     )
-    return create_payer(context.account, remote.chain, context.network, chain_config)
+    return create_payer(context.account, remote.chain, context.network, context.progress, chain_config)
 
 
 async def resolve_destination_creator(

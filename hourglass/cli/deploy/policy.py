@@ -16,8 +16,6 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.deploy.other_chains import is_contract_account
 from hourglass.cli.policy.choosing import MAX_SECONDS, parse_period, parse_release
 from hourglass.cli.policy.describing import describe_policy
@@ -29,6 +27,8 @@ from hourglass.extensions.delivery.contracts.trust_policy import (
     default_overlap_s,
     policy_creation_code,
 )
+from hourglass.operations.payer import Payer
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow, TriggerMode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex
 from hourglass.workflow.phase_arguments import parse_threshold

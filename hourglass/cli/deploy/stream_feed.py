@@ -24,7 +24,6 @@ from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.consumer.subscribing import connect_consumer, require_policy_of
 from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
 from hourglass.cli.deploy.other_chains import find_verifier, require_verifier
@@ -40,6 +39,7 @@ from hourglass.cli.policy.choosing import (
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import Consumer, PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, OperatorSetId, PhaseIndex
 from hourglass.workflow.series import stream_format_of

@@ -14,11 +14,11 @@ from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.timelocked import choose_owner, send_as_owner
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import ChainError
+from hourglass.operations.payer import Payer
+from hourglass.operations.timelocked import choose_owner, send_as_owner
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
 

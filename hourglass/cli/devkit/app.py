@@ -12,7 +12,6 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.devkit import deployment, releasing, supervisor
 from hourglass.cli.devkit.call import CommandCall, parse_call
 from hourglass.cli.devkit.context import (
@@ -25,6 +24,7 @@ from hourglass.cli.devkit.context import operator_registrations as registrations
 from hourglass.cli.devkit.context import operator_sets as sets_of
 from hourglass.cli.devkit.network import write_network
 from hourglass.cli.devkit.tasks import run_task
+from hourglass.settings.usage_errors import invalid_config_error
 
 app = typer.Typer()
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from hourglass.cli.common.abi_values import encode_value
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.settings.usage_errors import invalid_config_error
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,6 @@ from hourglass.certificate.digests import key_registration_digest
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.devkit.context import (
     DELIVERIES,
     GUARD,
@@ -26,6 +25,7 @@ from hourglass.cli.devkit.context import (
 from hourglass.cli.devkit.keystores import decrypt_bls_key, decrypt_ecdsa_key
 from hourglass.cli.devkit.mailbox import configure_eigenlayer_mailbox, deploy_local_mailbox
 from hourglass.cli.devkit.wallet import Wallet, parse_private_key, reject_anvil_accounts
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId
 
 ABI_FOLDER = Path("contracts/abi")

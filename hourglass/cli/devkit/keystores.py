@@ -4,12 +4,12 @@ from pathlib import Path
 from typing import Literal
 
 from hourglass.bls.signatures import SecretKey, default_backend
-from hourglass.cli.common.usage_errors import unusable_key_error
 from hourglass.cli.devkit.context import DevkitOperator
 from hourglass.keystores.bn254 import read_keystore
 from hourglass.keystores.ethereum import read_ethereum_keystore
 from hourglass.secrets.files import read_key_file
 from hourglass.secrets.slow_keystores import warn_if_slow
+from hourglass.settings.usage_errors import unusable_key_error
 
 
 def find_keystore(

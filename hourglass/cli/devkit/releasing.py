@@ -13,11 +13,11 @@ from typing import Any
 import yaml
 
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.devkit.context import ProjectSettings
 from hourglass.cli.devkit.deployment import MACHINE, write_abi
 from hourglass.project.contract_addresses import CHAIN
 from hourglass.project.workflow_files import load_workflow
+from hourglass.settings.usage_errors import invalid_config_error
 
 PLATFORMS = "linux/amd64,linux/arm64"
 BUILDER = "multiarch"

@@ -7,10 +7,10 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.decoding import decode_log
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, ProjectSettings
 from hourglass.cli.devkit.mailbox import GET_TASK_CONFIG
 from hourglass.cli.devkit.wallet import Wallet
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.testing.task_mailbox import MAILBOX
 from hourglass.workflow.identifiers import Address
 

@@ -21,9 +21,9 @@ from hourglass.cli.common.network import NetworkOption, load_network
 from hourglass.cli.common.output import UNLIMITED_WIDTH, Format, Output
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import Screen, out
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.config.models import NodeType, load_settings_model
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, compute_grade, stops
+from hourglass.settings.usage_errors import invalid_config_error
 
 STYLES = {
     CheckStatus.PASSES: "green",

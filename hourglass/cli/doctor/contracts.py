@@ -14,13 +14,13 @@ from hourglass.chain.destination_config import WatchedChainConfig
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.tables.operator_sets import max_table_age
 from hourglass.chain.upgrades import VERSIONS
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.doctor.released_contracts import NO_TABLE_AGE, OLD_STATE_MACHINE, Flaw, identify_build
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
 from hourglass.cli.schedule.renewals import can_reject_tables, explain_missing_cover
 from hourglass.errors import ChainError, HourglassError, RevertedError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.contract_addresses import project_folder, read_addresses
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex, WorkflowId

@@ -8,9 +8,9 @@ from pathlib import Path
 from agent.journal.reader import JournalState, inspect_journal
 from agent.signer.key_lock import get_lock_time
 from aggregator.config import AggregatorConfig
-from hourglass.cli.common.output import format_timestamp
 from hourglass.cli.doctor.resources import NodeKeys, NodeResources, OpenedResource
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, stops, warns
+from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import HourglassError, SignerError
 from hourglass.reasons import Reason
 

@@ -22,11 +22,12 @@ from hourglass.cli.common.arguments import (
     resolve_execution_id,
 )
 from hourglass.cli.common.context import Context, find_workflow
-from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.common.output import Format, Output, format_timestamp, print_rows, show_record
+from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import out, print_note
 from hourglass.cli.executions.open_records import find_task_attempt, open_records
+from hourglass.common.timestamps import format_timestamp
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.records.attempt_events import AttemptEvents
 from hourglass.records.chain import find_timed_out_attempts, latest_attempts
 from hourglass.records.event_log import EventLog

@@ -8,7 +8,6 @@ from typing import Any
 
 from hourglass.cli.common.arguments import parse_address_argument, resolve_execution_id, resolve_phase
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.cli.executions.delivery_states import DeliveryState, read_delivery_states
 from hourglass.cli.executions.open_records import find_task_attempt, open_records
 from hourglass.extensions.delivery.contracts.client import open_deliveries
@@ -17,6 +16,7 @@ from hourglass.extensions.schedules.contracts.status_reader import diagnose_sche
 from hourglass.records.explanation import Explanation, explain_attempt, explain_execution
 from hourglass.records.node_logs import log_files
 from hourglass.records.verdict_text import VerdictText
+from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.identifiers import PhaseIndex
 
 ADDRESS_PATTERN = re.compile(r"0x[0-9a-fA-F]{40}")

@@ -9,16 +9,16 @@ from hourglass.chain.client import EvmChain
 from hourglass.cli.common.arguments import ExecutionPrefix, resolve_execution_id
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.network import read_access_token
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.executions.open_records import read_from_bus
 from hourglass.cli.executions.recorder import record
 from hourglass.monitoring.status_client import build_request
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.replay.recording import Recording
 from hourglass.replay.recording_file import encode_recording
 from hourglass.runtime.http_fetch import HttpStatusError, fetch
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.identifiers import ExecutionId
 
 RECORDING_SUFFIX, PAGE_SUFFIX = ".recording", ".html"

@@ -8,8 +8,6 @@ from dataclasses import dataclass, field, replace
 
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.stream_feed import (
@@ -19,7 +17,9 @@ from hourglass.extensions.delivery.contracts.stream_feed import (
     prices_in,
     read_prices,
 )
+from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.feed_updates import NO_PRICE, TimedPrice, UpdateRule
 from hourglass.workflow.identifiers import Address
 

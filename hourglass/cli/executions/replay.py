@@ -23,7 +23,6 @@ from hourglass.cli.common.network import load_network_if_any
 from hourglass.cli.common.output import Format, Output, print_rows
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import out
-from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.cli.executions.export import read_recording
 from hourglass.errors import ChainError, ConfigError
 from hourglass.project.contract_addresses import CHAIN
@@ -37,6 +36,7 @@ from hourglass.replay.recording import Recording
 from hourglass.replay.recording_file import MAX_FILE_BYTES, decode_recording
 from hourglass.replay.replaying import replay as replay_attempts
 from hourglass.replay.replaying import replay_definition
+from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.identifiers import Address
 
 HANDLER_TIMEOUT_S = 60.0

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from rich.console import RenderableType
 
     from hourglass.chain.client import EvmChain
-    from hourglass.cli.common.network_config import NetworkConfig
+    from hourglass.operations.network_config import NetworkConfig
     from hourglass.records.event_log import EventLog
     from hourglass.workflow.definition import PhaseDefinition
     from hourglass.workflow.identifiers import ExecutionId

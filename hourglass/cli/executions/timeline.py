@@ -15,7 +15,6 @@ from hourglass.cli.common.arguments import parse_since, resolve_phase
 from hourglass.cli.common.context import Context, find_workflow
 from hourglass.cli.common.output import Format, apply_style, print_rows, sanitize_for_terminal
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.cli.executions.open_records import open_records
 from hourglass.errors import HourglassError
 from hourglass.records.answers import Source
@@ -31,6 +30,7 @@ from hourglass.records.timeline import (
     unread_entries,
 )
 from hourglass.records.timeline_reader import read_timeline
+from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, PhaseIndex, WorkflowId
 

@@ -21,11 +21,11 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress, show_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.fees.claims import FeeClaimer
 from hourglass.cli.fees.stream_bills import StreamBill
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 app = typer.Typer()

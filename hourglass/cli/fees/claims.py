@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.cli.common.sending import Payer
 from hourglass.errors import ChainError
+from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 

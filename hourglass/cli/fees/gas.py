@@ -15,9 +15,9 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.fees.app import parse_ether_to_wei
+from hourglass.operations.payer import Payer
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import parse_uint32_seconds
 

@@ -7,12 +7,12 @@ from hourglass.chain.fees.streams import Bill, Progress, StreamId, StreamMeter
 from hourglass.chain.fees.tokens import Currency, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.arguments import fetch_execution_workflow
-from hourglass.cli.common.output import format_timestamp
-from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.cli.fees.claims import ClaimResult
+from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError
+from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.identifiers import Address, Attempt, ExecutionId, PhaseIndex
 
 

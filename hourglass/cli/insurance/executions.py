@@ -4,10 +4,10 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.insurance.contract import EvmCover, build_account_call, started_execution_id
+from hourglass.operations.payer import Payer
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ExecutionId
 
@@ -25,7 +25,7 @@ async def start_insured_execution(
     Raises ConfigError(UNKNOWN_NAME) if no offer matches, and ConfigError(FEE_NOT_MET) if the fee exceeds `max_fee`.
     """
     # Import lazily, because the client package loads structlog.
-    from hourglass.client.payments import prepare_fee_payment
+    from hourglass.operations.fees import prepare_fee_payment
 
     chain, fee_wei = payer.chain, 0
     cover = await EvmCover.find(chain)

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 
 from hourglass.chain.port import Chain
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.extensions.insurance.contract import CoverOffer
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import WorkflowId
 from hourglass.workflow.starting_event import decode_event_payload
 

@@ -9,10 +9,10 @@ from contextlib import suppress
 
 from hourglass.chain.releases import open_releases
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import ConfigError
 from hourglass.extensions.insurance.contract import CoverOffer, EvmCover
+from hourglass.operations.payer import Payer
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import WorkflowId
 from hourglass.workflow.release import release_of

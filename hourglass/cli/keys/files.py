@@ -11,7 +11,6 @@ from hourglass.bls.signatures import ENTROPY_BYTES, SecretKey, default_backend
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import (
     Bn254Keystore,
@@ -29,6 +28,7 @@ from hourglass.keystores.ethereum import (
 )
 from hourglass.secrets.files import POSIX, read_key_file
 from hourglass.secrets.slow_keystores import warn_if_slow
+from hourglass.settings.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.workflow.identifiers import WORD_BYTES
 
 KeyPair = SecretKey | Account

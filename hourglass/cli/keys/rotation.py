@@ -15,10 +15,11 @@ from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.arguments import parse_operator_set
 from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, format_timestamp, show_record
+from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.sending import create_sender
-from hourglass.cli.common.usage_errors import unusable_key_error
+from hourglass.cli.common.sending import create_payer
+from hourglass.common.timestamps import format_timestamp
+from hourglass.settings.usage_errors import unusable_key_error
 
 DAY_S = 86_400
 
@@ -116,7 +117,7 @@ async def rotate_key(
                 show_record(output, fields)
                 fields = {}
             require_consent("Do this now?", yes)
-            sender = create_sender(keys.chain, config, context.account)
+            sender = create_payer(context.account, keys.chain, config, context.progress).sender
             for number, call in enumerate(calls, 1):
                 await await_with_progress(f"Sending transaction {number} of {len(calls)}", sender.send(call))
             step = (await keys.read()).next_step(change.public_key)

@@ -37,7 +37,7 @@ from hourglass.workflow.execution import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 
 if TYPE_CHECKING:
-    from hourglass.cli.common.network_config import NetworkConfig
+    from hourglass.operations.network_config import NetworkConfig
     from hourglass.testing.local_network import LocalNetwork, NetworkPlan
     from hourglass.workflow.authoring import Workflow
 

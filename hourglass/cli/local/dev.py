@@ -18,11 +18,11 @@ from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.network import DEFAULT_NETWORK_FILE, load_network
 from hourglass.cli.common.screen import err, out, parse_markup, print_note
 from hourglass.cli.common.signals import run_until_signal
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.local.code_changes import ReloadWatcher
 from hourglass.cli.local.payload_use import reads_payload
 from hourglass.cli.local.project import LocalProject
 from hourglass.project.workflow_files import load_workflow
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.testing.forked_nodes import preload
 
 if TYPE_CHECKING:

@@ -10,7 +10,6 @@ import warnings
 from pathlib import Path
 
 from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.project.artifacts import compiled_contract
 from hourglass.cli.project.contracts import creation_code, read_local_references
 from hourglass.cli.project.policies import policy_code, with_project_references
@@ -18,6 +17,7 @@ from hourglass.cli.project.settings import load_project
 from hourglass.errors import ChainError
 from hourglass.project.contract_addresses import LOCAL_CHAIN, placeholder_address, read_addresses
 from hourglass.project.foundry_output import foundry_output
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import Deployment
 from hourglass.workflow.identifiers import Address

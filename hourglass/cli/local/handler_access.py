@@ -6,8 +6,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import ConfigError
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.declarations import is_secret_name
 from hourglass.workflow.permissions import Permissions, overlap
 

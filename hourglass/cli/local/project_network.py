@@ -10,10 +10,8 @@ from math import inf
 from pathlib import Path
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
+from hourglass.cli.common.sending import TerminalProgress
 from hourglass.cli.local.dev import MAX_OPERATORS, SCHEDULE_DEPOSIT_ETHER, network_plan
 from hourglass.cli.local.fixed_addresses import compile_if_changed, deploy_at_known_addresses
 from hourglass.cli.local.handler_access import with_access, with_sandbox
@@ -25,8 +23,10 @@ from hourglass.client.connection import Connection
 from hourglass.client.execution import Execution, start
 from hourglass.client.registration import register
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
+from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.project.workflow_files import load_workflow
 from hourglass.records.sources import Sources
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.testing.local_network import POLL_INTERVAL_S, LocalNetwork, start_local
 from hourglass.testing.mock_http import MockHttp
 from hourglass.testing.mock_server import serve_mock
@@ -130,7 +130,7 @@ async def start_project_network(
         nodes = await stack.enter_async_context(start_local(plan, prepare=prepare))
         config = load_network(nodes.network_file)
         chain = await stack.enter_async_context(EvmChain.connect(config.chain))
-        sender = TransactionSender.from_config(chain, nodes.deployment.admin, config.chain)
+        sender = ReportingSender.for_network(chain, config, nodes.deployment.admin, TerminalProgress())
         for workflow in workflows:
             if schedules and workflow.runs_by_itself:
                 await start_declared_schedules(config, workflow, SCHEDULE_DEPOSIT_ETHER)

@@ -13,9 +13,8 @@ from agent.releases.policy import WAITING, Decision
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument
 from hourglass.cli.common.confirmation import YesOption, require_consent
-from hourglass.cli.common.output import Format, Output, format_timestamp, print_rows, print_wrapped
+from hourglass.cli.common.output import Format, Output, print_rows, print_wrapped
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.config.loading import load_node_settings
 from hourglass.cli.nodes.node_start import register_secrets_for_redaction
 from hourglass.cli.nodes.release_review import (
@@ -25,10 +24,12 @@ from hourglass.cli.nodes.release_review import (
     read_releases,
     releases_setting,
 )
+from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import HourglassError
 from hourglass.releases.bundle import Bundle, parse_digest
 from hourglass.releases.diff import diff_bundles
 from hourglass.releases.text import escaped
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
 BASELINE_TIMEOUT_S = 10.0

@@ -10,11 +10,12 @@ from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.safe_mode import is_for_safe
-from hourglass.cli.common.sending import Payer, create_sender
-from hourglass.cli.common.usage_errors import invalid_config_error, unusable_key_error
+from hourglass.cli.common.sending import create_payer
 from hourglass.errors import ChainError
+from hourglass.operations.payer import Payer
+from hourglass.operations.safe_mode import is_for_safe
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 ADMIN_ROLE = bytes(WORD_BYTES)
@@ -95,7 +96,7 @@ async def _transfer_funds(admin: Payer, former: SigningAccount, new: Address) ->
     chain, address = admin.chain, former.address
     if await chain.next_nonce(address) != await chain.mined_nonce(address):
         raise invalid_config_error(f"{address} has pending transactions: wait until they are mined.")
-    sender = create_sender(chain, admin.network, former)
+    sender = create_payer(former, chain, admin.network, admin.progress).sender
     vault = await FeeVault.find(chain)
     if vault is not None:
         for token in await vault.tokens():

@@ -9,7 +9,7 @@ import typer
 
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.signals import print_ready, run_until_signal
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.settings.usage_errors import invalid_config_error
 
 GRACE_S = 10.0
 """How long running handlers may take to finish after a stop signal."""

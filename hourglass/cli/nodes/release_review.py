@@ -16,10 +16,10 @@ from hourglass.bus.nats_store import NatsStore
 from hourglass.bus.store import BundleStore
 from hourglass.chain.client import EvmChain
 from hourglass.chain.releases import Announcement, open_releases
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.errors import BusError
 from hourglass.releases.bundle import Bundle, open_bundle
 from hourglass.releases.manifest import Manifest
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 from messages.releases import ReleaseState
 

@@ -11,14 +11,14 @@ from dataclasses import dataclass, field
 from math import inf
 
 from hourglass.certificate.digests import definition_hash
-from hourglass.cli.common.output import format_timestamp
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer, mark_last_call_rerun_safe
 from hourglass.cli.policy.finding import FoundPolicy, consumers_in, open_policies
 from hourglass.cli.policy.intervals import objection_to_intervals
+from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import PolicyState
+from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 
@@ -112,7 +112,7 @@ class Admission:
         for proposal in [proposal for proposal in self.proposals if await proposal.check(self.creator)]:
             call = proposal.found.policy.build_propose_call(proposal.definition)
             await proposal.found.payer.send(call, "Proposing")
-            mark_last_call_rerun_safe()
+            self.creator.progress.mark_rerun_safe()
         for proposal in self.proposals:
             await self._explain(proposal, await proposal.refresh())
 

@@ -8,18 +8,19 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.arguments import CreatorOption, parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
-from hourglass.cli.common.output import Format, Output, format_timestamp, show_record
+from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.timelocked import send_as_owner
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.policy.choosing import ReleaseOption, parse_release
 from hourglass.cli.policy.describing import describe_policy
 from hourglass.cli.policy.finding import project_policies
 from hourglass.cli.policy.intervals import objection_to_intervals
 from hourglass.common.keccak import keccak
+from hourglass.common.timestamps import format_timestamp
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
+from hourglass.operations.timelocked import send_as_owner
 from hourglass.project.workflow_files import load_workflow
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 from hourglass.workflow.release import release_of, with_release

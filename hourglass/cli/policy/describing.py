@@ -4,7 +4,7 @@ from typing import Any
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.cli.common.output import format_timestamp
+from hourglass.common.timestamps import format_timestamp
 from hourglass.extensions.delivery.contracts.guards import GuardState, read_guard, read_optional
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.workflow.drawing.diagram import format_duration

@@ -5,14 +5,14 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer, create_payer
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.payer import Payer
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ChainId
@@ -42,7 +42,7 @@ async def open_policies(
         chains = {policy.chain.chain_id: policy.chain for policy in policies}
         for other in payer.network.chains:
             if (chain := chains.get(ChainId(other.chain_id))) is not None:
-                payers[chain.chain_id] = create_payer(payer.sender.account, chain, payer.network, other)
+                payers[chain.chain_id] = payer.on_destination(chain, other)
         yield [FoundPolicy(policy, payers[policy.chain.chain_id]) for policy in policies]
 
 

@@ -1,13 +1,13 @@
 """Lists a new schedule in the trust policies that name their own starters."""
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer, mark_last_call_rerun_safe
 from hourglass.cli.policy.finding import consumers_in, find_policies, open_policies
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.payer import Payer
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 
@@ -22,7 +22,7 @@ async def allow_in_policies(payer: Payer, workflow: RegisteredWorkflow, starter:
                 continue
             if await policy.read_one("owner") == payer.address:
                 await found.payer.send(policy.build_call("allowStarter", str(starter), True))
-                mark_last_call_rerun_safe()
+                payer.progress.mark_rerun_safe()
                 continue
             remedy = await _describe_remedy(policy, starter, payer.chain)
             print_note(

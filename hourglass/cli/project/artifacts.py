@@ -8,8 +8,8 @@ from typing import Any
 
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.create2 import compute_create2_address
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.project.foundry_output import foundry_output
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,9 +14,7 @@ from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.abi_values import parse_value
-from hourglass.cli.common.safe_mode import is_simulated
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.project.artifacts import compiled_contract
 from hourglass.cli.project.policies import policy_code, require_separate_owner, with_project_references
 from hourglass.cli.project.references import References, read_references
@@ -24,7 +22,9 @@ from hourglass.cli.project.settings import load_project
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
+from hourglass.operations.safe_mode import is_simulated
 from hourglass.project.contract_addresses import ADDRESSES, LOCAL_CHAIN, read_addresses, write_addresses
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.abi import AbiType, parse_type
 from hourglass.workflow.identifiers import Address
 

@@ -8,9 +8,9 @@ from typing import Annotated
 import typer
 
 from hourglass.cli.common.screen import out
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.project.solidity import editable_source, install_library
 from hourglass.project.contract_addresses import PROJECT
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 
 TEMPLATES = Path(__file__).resolve().parents[2] / "templates"
 """The folder with one subfolder per template. Files directly in this folder are copied into every project."""

@@ -1,7 +1,6 @@
 """Builds the trust policies of a project, and the references that its consumers need."""
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.deploy.other_chains import is_contract_account
 from hourglass.cli.project.policy_settings import PolicyConfig
 from hourglass.cli.project.references import References
@@ -14,6 +13,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import (
     policy_creation_code,
 )
 from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.durations import whole_seconds
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, OperatorSetId
 from hourglass.workflow.phase_arguments import parse_threshold

@@ -11,7 +11,7 @@ import typer
 
 from hourglass import __version__
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.settings.usage_errors import invalid_config_error
 
 SOURCES = Path(__file__).resolve().parents[2] / "solidity"
 """The contracts' sources. In a checkout, this is a link to contracts/src."""

@@ -11,8 +11,8 @@ from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, show_record
-from hourglass.cli.common.safe_mode import is_for_safe
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.operations.safe_mode import is_for_safe
+from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
     from hourglass.cli.release.switching import SwitchOptions

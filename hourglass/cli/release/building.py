@@ -9,11 +9,11 @@ from typing import Any
 import typer
 
 from hourglass.cli.common.output import Format, print_error, print_rows, show_record
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.project.settings import load_project
 from hourglass.releases.build import build_bundle
 from hourglass.releases.bundle import Bundle
 from hourglass.releases.selection import would_select
+from hourglass.settings.usage_errors import invalid_config_error
 
 
 def build_project(folder: Path) -> Bundle:

@@ -16,19 +16,19 @@ from hourglass.chain.calls import CancelExecution
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.safe_mode import is_simulated
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer, mark_last_call_rerun_safe
 from hourglass.cli.insurance.executions import print_fee
 from hourglass.cli.release.history import events_since
 from hourglass.client.connection import Connection
 from hourglass.client.execution import start
-from hourglass.client.payments import check_fee_limit
 from hourglass.client.streaming import verified_proofs
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.extensions.schedules.contracts.renewals import is_renewal_account
+from hourglass.operations.fees import check_fee_limit
+from hourglass.operations.payer import Payer
+from hourglass.operations.safe_mode import is_simulated
 from hourglass.records.sources import Sources
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -105,7 +105,7 @@ class StreamMover:
                     detail = f"its replacement did not start. {error.detail.removesuffix('.')}"
                     outcomes.append(Handover(stream.start.execution_id, "failed", detail=detail))
                     continue
-                mark_last_call_rerun_safe()
+                self.payer.progress.mark_rerun_safe()
             moving.append(stream.start)
         if not moving:
             return outcomes
@@ -242,7 +242,7 @@ class StreamMover:
             await self.payer.send(CancelExecution(old.execution_id))
         else:
             await self.payer.send(EvmSchedules.build_owner_call(old.initiator, "cancel", old.execution_id))
-            mark_last_call_rerun_safe()
+            self.payer.progress.mark_rerun_safe()
 
     async def _is_running(self, execution_id: ExecutionId) -> bool:
         view = await self.payer.chain.execution(execution_id)

@@ -11,10 +11,10 @@ from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search
 from hourglass.chain.execution_events import find_block_at_time
 from hourglass.chain.releases import Announcement, EvmReleases, open_releases
 from hourglass.cli.common.progress import update_progress
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.releases.text import quoted
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import LoggedEvent, WorkflowRegistered
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime

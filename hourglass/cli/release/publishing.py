@@ -19,11 +19,8 @@ from hourglass.chain.releases import (
     EvmReleases,
 )
 from hourglass.cli.common.log_setup import set_up_lazy_logs
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.progress import await_with_progress, update_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.executions.open_records import open_optional_bus
 from hourglass.cli.project.changes import review_contracts
 from hourglass.cli.project.settings import load_project
@@ -39,10 +36,13 @@ from hourglass.cli.workflow.review import offline_findings, print_warnings
 from hourglass.errors import BusError, ConfigError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.payer import Payer
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle
 from hourglass.releases.text import quoted
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Severity

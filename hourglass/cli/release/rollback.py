@@ -6,14 +6,14 @@ from typing import TypeVar
 
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.cli.release.history import read_history, require_releases, short_digest
 from hourglass.cli.release.publishing import open_bus
 from hourglass.cli.release.schedule_checks import check_schedules
 from hourglass.cli.release.switching import Switch, SwitchOptions, switch_to
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
+from hourglass.operations.payer import Payer
+from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow, TriggerMode, WorkflowDefinition
 from hourglass.workflow.release import release_of
 

@@ -17,7 +17,6 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer
 from hourglass.cli.insurance.executions import print_fee
 from hourglass.cli.policy.admission import Proposal, open_admission, resume_advice
 from hourglass.cli.release.handover import Handover, StreamMover
@@ -25,6 +24,7 @@ from hourglass.cli.release.readiness import Readiness, operators_of, read_agent_
 from hourglass.client.registration import Registration, is_already_registered, register
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
+from hourglass.operations.payer import Payer
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 

@@ -6,13 +6,13 @@ from pathlib import Path
 import typer
 
 from hourglass.cli.common.output import Format, print_wrapped
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.project.settings import load_project, require_project
 from hourglass.cli.release.building import build_project, bundle_fields
 from hourglass.releases.build import rebuild_bundle
 from hourglass.releases.bundle import Bundle, open_bundle, parse_digest
 from hourglass.releases.diff import diff_bundles
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
+from hourglass.settings.usage_errors import invalid_config_error
 
 
 def verify_project(digest: str, bundle_file: Path | None, output: Format) -> bool:

@@ -15,12 +15,12 @@ from hourglass.chain.endpoints.opening import connection_wrapper
 from hourglass.chain.safe import builder_file
 from hourglass.cli.common.output import Format, print_wrapped, sanitize_for_terminal
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.safe_mode import simulated_chains
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.safe.caveats import caveats_of
 from hourglass.cli.safe.simulation import Batch, Simulation
 from hourglass.common.keccak import keccak
 from hourglass.errors import HourglassError
+from hourglass.operations.safe_mode import simulated_chains
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
 NAME_HASH_BYTES = 4

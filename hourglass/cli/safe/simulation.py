@@ -25,10 +25,10 @@ from hourglass.chain.safe import (
 )
 from hourglass.chain.view_calls import ContractCalls
 from hourglass.cli.common.sending import ADD_TO_BATCH
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.safe.fork import Fork
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 SIGNING_TIME_S = 1

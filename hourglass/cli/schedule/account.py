@@ -5,9 +5,9 @@ from typing import Any
 
 from hourglass.chain.calls import Receipt
 from hourglass.cli.common.arguments import parse_address_argument
-from hourglass.cli.common.sending import Payer
 from hourglass.errors import ConfigError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
+from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 
 

@@ -12,9 +12,7 @@ from typing import Any
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.cli.policy.starters import allow_in_policies
 from hourglass.cli.schedule.account import ScheduleAccount
 from hourglass.cli.schedule.funding import print_funding_warnings
@@ -25,8 +23,10 @@ from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether, is_active
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex

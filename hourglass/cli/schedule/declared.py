@@ -3,7 +3,6 @@
 from math import inf
 from typing import Any
 
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.policy.admission import admit
 from hourglass.cli.schedule.account import open_schedule_account
@@ -11,6 +10,7 @@ from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules,
 from hourglass.client.registration import register
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.release import release_of, with_release
 

@@ -7,9 +7,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.tokens import balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer, mark_last_call_rerun_safe
 from hourglass.cli.policy.starters import allow_in_policies, explain_unlisted_starter
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
@@ -22,6 +20,8 @@ from hourglass.extensions.schedules.contracts.renewals import (
     open_renewals,
 )
 from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ExecutionId
@@ -57,7 +57,7 @@ async def fund_renewals(payer: Payer, deposit_wei: int, limits: SpendingLimits) 
         account = replace(account, balance_wei=account.balance_wei + deposit_wei)
     if account.limits != limits:
         await payer.send(EvmSchedules.build_owner_call(account.address, "setLimits", limits.as_tuple()))
-        mark_last_call_rerun_safe()
+        payer.progress.mark_rerun_safe()
     if not account.is_trusted:
         await payer.send(deliveries.build_set_starter_call(account.address))
     return replace(account, limits=limits, is_trusted=True)

@@ -27,11 +27,11 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import NetworkOrNone, load_network_if_any
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.safe_mode import is_for_safe
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.cli.workflow.graph import graph
 from hourglass.errors import HourglassError
+from hourglass.operations.safe_mode import is_for_safe
+from hourglass.settings.usage_errors import invalid_config_error
 
 app = typer.Typer()
 

@@ -11,11 +11,11 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, format_result, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import unknown_name_error
 from hourglass.cli.insurance.executions import print_fee
 from hourglass.client.connection import Connection
 from hourglass.client.execution import start, wait_until_ended
+from hourglass.operations.payer import Payer
+from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex

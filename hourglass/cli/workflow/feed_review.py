@@ -3,10 +3,10 @@
 from collections.abc import AsyncIterator
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.guards import read_optional
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address, PhaseIndex

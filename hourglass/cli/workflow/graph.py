@@ -11,7 +11,7 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.output import sanitize_for_terminal
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
     from hourglass.workflow.definition import WorkflowDefinition

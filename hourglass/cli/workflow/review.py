@@ -13,7 +13,6 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.registration import require_hash_storage
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.network import load_paying_account
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.screen import err, out, parse_markup
 from hourglass.cli.project.changes import review_contracts
 from hourglass.cli.project.settings import unknown_contracts
@@ -26,6 +25,7 @@ from hourglass.errors import ConfigError, DefinitionError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.receivers import UNPROTECTED_CONSUMER_WARNING
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.code_review.review import review_code

@@ -17,11 +17,11 @@ import yaml
 
 from hourglass.bus.nats import NatsBus
 from hourglass.cli.common.log_setup import set_up_logs
-from hourglass.cli.common.sending import Payer
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
 from hourglass.devtools.bench.network import start_bench_network, wait_for_execution_end
 from hourglass.devtools.bench.phase import WARM_UP
+from hourglass.operations.payer import Payer
 from hourglass.testing.local_network import LocalNetwork
 from hourglass.workflow.aggregator_order import submission_order
 from hourglass.workflow.identifiers import Address, PhaseIndex

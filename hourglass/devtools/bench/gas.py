@@ -9,12 +9,12 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.storage_costs import read_storage_prices
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.devtools.bench.deliveries import DeliveryMeter
 from hourglass.devtools.bench.gas_meter import ETHER, KEYS, MAJOR_OPERATOR_COUNT, PHASE_FEE_WEI, GasMeter
 from hourglass.devtools.bench.keyed_gas import measure_keyed_feed
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import SET
 from hourglass.testing.deployment import (

@@ -8,8 +8,9 @@ from typing import Any
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.sending import Payer, open_silent_payer
+from hourglass.cli.common.sending import open_silent_payer
 from hourglass.client.execution import view_if_ended
+from hourglass.operations.payer import Payer
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import (
     LocalNetwork,

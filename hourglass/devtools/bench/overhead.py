@@ -16,10 +16,10 @@ from typing import Any
 import aiohttp
 from aiohttp import web
 
-from hourglass.cli.common.sending import Payer
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.phase import WARM_UP, WORKFLOW, fetch_step_times
+from hourglass.operations.payer import Payer
 from hourglass.testing.local_network import LocalNetwork
 
 SCRAPE_INTERVAL_S = 15.0

@@ -4,10 +4,10 @@ import asyncio
 import statistics
 from typing import Any
 
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.executions.status import fetch_phase_reports
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.network import start_bench_network
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.workflow.identifiers import ExecutionId
 
 WORKFLOW = """\

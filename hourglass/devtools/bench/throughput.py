@@ -25,11 +25,11 @@ from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.http import Rpc, open_rpc
-from hourglass.cli.common.usage_errors import invalid_config_error
 from hourglass.devtools.bench.overhead import cpu_ms
 from hourglass.errors import ChainError
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.testing.local_network import temporary_folder
 from hourglass.workflow.identifiers import Digest, WorkflowId
 

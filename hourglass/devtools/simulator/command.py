@@ -14,13 +14,13 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import err, out, print_note
-from hourglass.cli.common.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.devtools.simulator.campaign import CampaignTotals, replay_command, run_seeds, shrink_failure
 from hourglass.devtools.simulator.campaign import render_report as page
 from hourglass.devtools.simulator.invariants import EventCounts
 from hourglass.devtools.simulator.plan import FaultKind, Plan
 from hourglass.devtools.simulator.schedule_invariants import EVENT_STARTS_LABEL, TIMED_STARTS_LABEL
 from hourglass.devtools.simulator.simulate import SeedResult, simulate
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 
 ALL, NONE = "all", "none"
 SEEDS_PER_REPORT = 100

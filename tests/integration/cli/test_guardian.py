@@ -17,7 +17,7 @@ from shared_chain import SharedChain
 from hourglass.certificate.digests import definition_hash, phase_definition_tuple
 from hourglass.chain.calls import Account
 from hourglass.chain.codec import load_contract
-from hourglass.cli.common.output import format_timestamp
+from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import TWO_PHASES

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from hourglass.bus.port import StreamReader
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.executions.open_records import read_from_bus
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.testing.nats_server import NatsServer
 from messages.subjects import PHASES
 

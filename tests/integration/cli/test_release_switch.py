@@ -22,7 +22,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.sending import Payer, open_silent_payer
+from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.release.handover import StreamMover
 from hourglass.cli.release.publishing import load_workflows, publish_project
 from hourglass.cli.release.rollback import roll_back
@@ -34,6 +34,7 @@ from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.insurance.contract import EvmCover, second_version_contract
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
+from hourglass.operations.payer import Payer
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 from hourglass.workflow.release import release_of
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload

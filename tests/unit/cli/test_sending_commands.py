@@ -13,7 +13,6 @@ from hourglass.cli.commands import LazyCommands
 SENDS = {
     "context.payer",
     "create_payer",
-    "create_sender",
     "open_silent_payer",
     "TransactionSender",
     "TransactionSender.from_config",

@@ -28,9 +28,9 @@ from samples import (
 from web_server import listening
 
 from hourglass.chain.config import ChainConfig
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.executions.status import fetch_phase_reports
 from hourglass.errors import BusError
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.reasons import Reason
 from hourglass.records.bus_answers import BusMessages
 from hourglass.records.node_logs import LogReader, read_logs

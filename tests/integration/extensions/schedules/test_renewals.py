@@ -33,8 +33,7 @@ from hourglass.chain.initiators import EvmInitiators
 from hourglass.chain.tables.acceptance import TableChecker
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
-from hourglass.cli.common.network_config import NetworkConfig
-from hourglass.cli.common.sending import create_payer
+from hourglass.cli.common.sending import TerminalProgress, create_payer
 from hourglass.cli.policy import finding
 from hourglass.cli.release.handover import StreamMover
 from hourglass.client import streaming
@@ -51,6 +50,7 @@ from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount, Renewals, open_renewals
 from hourglass.extensions.schedules.jobs import renewals as renewal_job
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import build_phase_definition
@@ -335,7 +335,7 @@ async def test_an_upgrade_ends_a_replacement(tmp_path: Path, monkeypatch: pytest
         replacement = await renew(original)
         await world.send(ALICE, RegisterWorkflow(TICKER))
         network = NetworkConfig.model_validate(world.network | {"aggregators": ["http://127.0.0.1:1"]})
-        payer = create_payer(world.account(ALICE), world.home, network)
+        payer = create_payer(world.account(ALICE), world.home, network, TerminalProgress())
         moved = await StreamMover(payer, await world.home.latest_workflow(payer.address, "ticker")).move(1)
         assert {one.old: one.state for one in moved} == {original: "replaced", replacement: "replaced"}
         assert (await world.home.execution(replacement)).status is ExecutionStatus.CANCELLED

@@ -12,7 +12,6 @@ from hourglass.cli.common.network import (
     load_network_if_any,
     load_paying_account,
 )
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.config.model_fields import (
     annotation_at,
     iter_setting_paths,
@@ -22,6 +21,7 @@ from hourglass.cli.config.model_fields import (
 from hourglass.cli.config.secret_references import secret_references
 from hourglass.cli.local.dev import link_network_file
 from hourglass.errors import ConfigError
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.trusted_files import trust
 from hourglass.reasons import Reason
 from hourglass.testing.local_network import temporary_folder

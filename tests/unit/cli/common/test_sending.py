@@ -1,19 +1,27 @@
 """The report of mined transactions that follows a failed command."""
 
-import pytest
+from types import SimpleNamespace
+from typing import Any, cast
 
+from hourglass.chain.calls import CallContract, ExecuteWorkflow
+from hourglass.chain.codec import load_contract
 from hourglass.cli.common import sending
+from hourglass.workflow.identifiers import Address, WorkflowId
+
+MACHINE, OTHER, STARTER = (Address(bytes([number]) * 20) for number in (1, 2, 3))
+CHAIN = cast("Any", SimpleNamespace(machine=load_contract("WorkflowStateMachine"), state_machine=MACHINE))
 
 
-def test_a_command_that_fails_says_what_stands_and_whether_it_may_be_run_again(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(sending, "mined_calls", [])
-    assert sending.mined_calls_text() == ""
-    sending.mined_calls.append(("create", "create(prices) of 0x1"))
-    assert sending.mined_calls_text().splitlines()[1:] == [
-        "  create(prices) of 0x1",
+def test_the_summary_lists_mined_calls_and_says_whether_a_second_run_repeats_them() -> None:
+    progress, receipt = sending.CommandProgress(), cast("Any", SimpleNamespace(tx_hash=b"\x01"))
+    assert progress.summary() == ""
+    trusting = load_contract("Deliveries").encode_call("setStarter", str(STARTER), True)
+    progress.mined(CallContract(OTHER, trusting), CHAIN, receipt)
+    assert progress.summary().splitlines()[1:] == [
+        f"  setStarter({STARTER}, True) of {OTHER} (transaction 0x01)",
         "→ Run the command again to resume from this point.",
     ]
-    sending.mined_calls.append(("executeWorkflow", "executeWorkflow() of 0x2"))
-    assert "Running the command again would repeat these transactions." in sending.mined_calls_text()
+    progress.mined(ExecuteWorkflow(WorkflowId(bytes(32)), b"", 0), CHAIN, receipt)
+    assert "would repeat these transactions" in progress.summary()
+    progress.mark_rerun_safe()
+    assert "resume from this point" in progress.summary()

@@ -13,11 +13,11 @@ from pydantic import BaseModel
 
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
-from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.config.loading import check_settings, load_settings, parse_raw_settings
 from hourglass.cli.config.model_fields import SettingPath, format_setting_path
 from hourglass.cli.config.variables import with_override
 from hourglass.errors import ConfigError
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.reasons import Reason
 
 FILE = Path("node.yaml")

@@ -1,4 +1,4 @@
-"""The settings model of the network file, which CLI commands read."""
+"""The settings model of the network file, which commands and the client read."""
 
 from urllib.parse import urlsplit
 
@@ -44,3 +44,7 @@ class NetworkConfig(StrictModel):
     def _validate_destination_chains(self) -> "NetworkConfig":
         check_destination_chains(self.chain, self.chains)
         return self
+
+    def for_destination(self, config: OtherChainConfig) -> "NetworkConfig":
+        """Return these settings with a destination chain in place of the source chain."""
+        return self.model_copy(update={"chain": config.to_chain_config()})

@@ -1,20 +1,14 @@
-"""Resolves the client's signing account and pays fees, in ether or in the fee vault's token."""
+"""Checks and pays fees, in ether or in the fee vault's token."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, cast
 
-from hourglass.certificate.ecdsa import address_of
-from hourglass.chain.calls import Account, SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.tokens import build_approval_calls, read_currency
 from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
-
-if TYPE_CHECKING:
-    from hourglass.chain.endpoints.web3_provider import Web3Requests
+from hourglass.workflow.identifiers import Address
 
 FeeCallback = Callable[[str], None]
 """A callback that receives the formatted fee before it is paid."""
@@ -58,31 +52,3 @@ async def prepare_fee_payment(
     for call in await build_approval_calls(chain, price.token, sender.account.address, spender, price.amount):
         await sender.send(call)
     return 0, formatted_price
-
-
-def resolve_account(given: Any, requests: "Web3Requests") -> SigningAccount | None:
-    """Convert the client's `account` argument to a signing account, or return None if there is no account.
-
-    Raises ConfigError(KEY_UNUSABLE) for an invalid value. The message never includes the key.
-    """
-    if given is None:
-        given = requests.w3.eth.default_account or None
-    if given is None:
-        return None
-    if isinstance(getattr(given, "address", None), Address):
-        return cast("SigningAccount", given)
-    secret = getattr(given, "key", given)
-    try:
-        raw = bytes.fromhex(secret.removeprefix("0x")) if isinstance(secret, str) else bytes(secret)
-        if len(raw) == ADDRESS_BYTES:
-            from hourglass.chain.endpoints.web3_provider import Web3Account
-
-            return Web3Account(Address(raw), requests)
-        if len(raw) == WORD_BYTES:
-            return Account(address_of(raw), raw)
-    except (TypeError, ValueError):
-        pass
-    raise ConfigError(
-        Reason.KEY_UNUSABLE,
-        "`account` must be a private key (32 bytes), an account object, or an address that web3.py signs for.",
-    )

@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from hourglass.chain.calls import CallContract, Receipt
-from hourglass.chain.timelock import UNSET, Timelock
-from hourglass.cli.common.output import format_timestamp
-from hourglass.cli.common.sending import Payer
-from hourglass.cli.common.usage_errors import invalid_config_error
+from hourglass.chain.timelock import Timelock
+from hourglass.common.timestamps import format_timestamp
+from hourglass.operations.payer import Payer
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
 
@@ -71,8 +71,8 @@ async def send_as_owner(payer: Payer, owner: Address, calls: Sequence[CallContra
             f"On chain {chain.chain_id}, only {owner} may do this, and the account is {payer.address}. Pass that "
             f"account's key with --key, or, if it is a Safe, pass --safe {owner}."
         )
-    operation, receipt = await timelock.operation(calls), None
-    if operation.ready_at == UNSET:
+    due, receipt = await timelock.next_calls(calls), None
+    if due.schedule is not None:
         if not await timelock.has_role("PROPOSER_ROLE", payer.address):
             raise invalid_config_error(
                 f"On chain {chain.chain_id}, only the timelock {owner} may do this, and {payer.address} may not "
@@ -82,12 +82,12 @@ async def send_as_owner(payer: Payer, owner: Address, calls: Sequence[CallContra
             # Fail now instead of after the delay. Later calls may depend on the first, so they cannot be tried.
             if not call.value_wei:
                 await chain.estimate_gas(call, owner)
-        scheduling = timelock.build_schedule_call(operation, await timelock.delay_s())
-        receipt = await payer.send(scheduling, "Scheduling the operation")
-        operation = await timelock.operation(calls)
-    if operation.ready_at > (await chain.head()).timestamp:
+        receipt = await payer.send(due.schedule, "Scheduling the operation")
+        due = await timelock.next_calls(calls)
+    operation = due.operation
+    if due.execute is None:
         return OwnerStep(
             "scheduled" if receipt else "waiting", receipt, owner, operation.id, operation.ready_at
         )
-    receipt = await payer.send(await timelock.build_execute_call(operation), "Executing the operation")
+    receipt = await payer.send(due.execute, "Executing the operation")
     return OwnerStep("done", receipt, owner, operation.id, operation.ready_at)

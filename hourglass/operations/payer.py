@@ -1,0 +1,83 @@
+"""The context that every operation takes: the network's settings, a chain, an account and the progress callbacks."""
+
+from dataclasses import dataclass, field
+from operator import attrgetter
+from typing import Self
+
+from hourglass.chain.calls import Call, Receipt, SigningAccount
+from hourglass.chain.client import EvmChain
+from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.chain.endpoints.advice import Advise, with_error_advice
+from hourglass.chain.transactions.pricing import TransactionCause
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.progress import Progress
+from hourglass.workflow.identifiers import Address
+
+
+@dataclass(slots=True, kw_only=True)
+class ReportingSender(TransactionSender):
+    """A transaction sender that reports each call before it is sent and after it is mined."""
+
+    progress: Progress = field(default_factory=Progress)
+    advise: Advise = attrgetter("advice")
+
+    @classmethod
+    def for_network(
+        cls, chain: EvmChain, network: NetworkConfig, account: SigningAccount, progress: Progress
+    ) -> Self:
+        """Create a sender that applies the network's transaction limits."""
+        sender = cls.from_config(chain, account, network.chain)
+        sender.progress, sender.advise = progress, network.chain.advice_for
+        return sender
+
+    async def send(self, call: Call, cause: TransactionCause = TransactionCause.CREATOR) -> Receipt:
+        """Report the call, and send it as `TransactionSender` does."""
+        assert isinstance(self.chain, EvmChain)
+        self.progress.sending(call, self.chain)
+        # `slots=True` recreates the class, which breaks `super()` without arguments.
+        with with_error_advice(self.advise):
+            receipt = await TransactionSender.send(self, call, cause)
+        self.progress.mined(call, self.chain, receipt)
+        return receipt
+
+
+@dataclass(frozen=True, slots=True)
+class Payer:
+    """An account that pays for transactions on one of a network's chains."""
+
+    network: NetworkConfig
+    """The addresses of the network's contracts, its destination chains and its bus."""
+    chain: EvmChain
+    sender: ReportingSender
+
+    @property
+    def address(self) -> Address:
+        """The account's address."""
+        return self.sender.account.address
+
+    @property
+    def progress(self) -> Progress:
+        """The callbacks that receive the operation's progress."""
+        return self.sender.progress
+
+    def on_destination(self, chain: EvmChain, config: OtherChainConfig) -> "Payer":
+        """Return the same account on a destination chain, with that chain's transaction limits."""
+        network = self.network.for_destination(config)
+        return Payer(
+            network, chain, self.sender.for_network(chain, network, self.sender.account, self.progress)
+        )
+
+    async def send(self, call: Call, label: str = "Sending the transaction") -> Receipt:
+        """Send a transaction and wait until it is mined. Raises ChainError."""
+        return await self.progress.during(label, self.sender.send(call))
+
+    async def deploy(self, name: str, code: bytes) -> tuple[Address, int]:
+        """Deploy a contract unless it already exists. Return its address and the gas used.
+
+        Raises ConfigError or ChainError.
+        """
+        deploying = deploy_if_missing(self.chain, self.sender, code)
+        gas_used = await self.progress.during(f"Deploying {name}", deploying)
+        return compute_create2_address(code), gas_used

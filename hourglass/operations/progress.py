@@ -1,0 +1,38 @@
+"""The callbacks through which an operation reports what it is doing."""
+
+from collections.abc import Awaitable
+from contextlib import AbstractContextManager, nullcontext
+from typing import TypeVar
+
+from hourglass.chain.calls import Call, Receipt
+from hourglass.chain.client import EvmChain
+
+T = TypeVar("T")
+
+
+class Progress:
+    """Receives an operation's progress. This base class discards it, and the CLI's subclass prints it."""
+
+    def note(self, text: str) -> None:
+        """Receive a message for the user. A warning starts with "! "."""
+
+    def step(self, label: str) -> AbstractContextManager[None]:
+        """Return a context manager that encloses a step that may take a while."""
+        return nullcontext()
+
+    def advance(self, done: int, total: int) -> None:
+        """Receive how much of the current step is done."""
+
+    def sending(self, call: Call, chain: EvmChain) -> None:
+        """Receive a call before it is sent."""
+
+    def mined(self, call: Call, chain: EvmChain, receipt: Receipt) -> None:
+        """Receive a call that was mined."""
+
+    def mark_rerun_safe(self) -> None:
+        """Record that a second run of the operation will not repeat the last mined call."""
+
+    async def during(self, label: str, work: Awaitable[T]) -> T:
+        """Await `work` as a step."""
+        with self.step(label):
+            return await work
