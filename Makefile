@@ -4,6 +4,8 @@ BIN := .venv/bin
 # Run more test workers than cores: many tests wait for servers and deadlines, which would leave a third of the CPU
 # idle.
 WORKERS = $(shell $(PYTHON) -c 'import os; print(os.cpu_count() + 2)')
+# The slow tests wait for blocks, ticks and timeouts most of the time.
+SLOW_WORKERS = $(shell $(PYTHON) -c 'import os; print(2 * os.cpu_count() + 2)')
 # uv is ten times faster than pip but ignores pip's settings, so fall back to pip if only those configure a package
 # index.
 INSTALL = install() { VIRTUAL_ENV=.venv $(BIN)/uv pip install -q --compile-bytecode "$$@" 2> /dev/null || $(BIN)/pip install -q --disable-pip-version-check "$$@"; }; install
@@ -11,7 +13,7 @@ SHELL := /bin/bash
 # Tests start hundreds of processes. Without cached bytecode, each process would recompile every module that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 .DELETE_ON_ERROR:
-.PHONY: help demo dev test ready compiled test-containers images lint bench soak chaos mutants abi stubs docs site surface lock clean
+.PHONY: help demo dev test test-slow ready compiled test-containers images lint bench soak chaos mutants abi stubs docs site surface lock clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -22,10 +24,14 @@ demo: .setup/run .setup/chain ## Run a workflow on a local network of five opera
 dev: .setup/run .setup/chain ## Keep a local network running
 	@$(BIN)/hourglass dev
 
-test: ## Run the standard test suite, excluding tests that need Docker
+test: ## Run the quick suite (within 15 minutes on two cores)
 	+@$(MAKE) --no-print-directory -j 4 ready
 	cd clients/typescript && npm test --silent
-	$(BIN)/pytest -n $(WORKERS) --dist worksteal -m "not containers and not soak" $(PYTEST)
+	$(BIN)/pytest -n $(WORKERS) --dist worksteal -m "not slow and not containers and not soak" $(PYTEST)
+
+test-slow: ## Run the remaining tests that need no Docker engine, mostly end-to-end
+	+@$(MAKE) --no-print-directory -j 4 ready
+	$(BIN)/pytest -n $(SLOW_WORKERS) --dist worksteal -m "slow and not containers and not soak" $(PYTEST)
 
 ready: .setup/dev .setup/chain .setup/helm .setup/typescript compiled
 

@@ -31,7 +31,7 @@ async def test_an_execution_is_saved_as_a_file_that_needs_nothing_else(shown: Sc
     assert "http-equiv" in page
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_what_no_aggregator_knows_is_refused_with_what_each_says(shown: Scene, tmp_path: Path) -> None:
     url = shown.url.removesuffix("/console/")
     said = refusal(await _export(tmp_path, ["http://127.0.0.1:1", url], "0x" + "00" * 32))

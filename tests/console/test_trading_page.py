@@ -121,7 +121,7 @@ async def trade_with_wallet(page: Page, rpc_url: str) -> None:
     await expect(page.locator("tbody td:nth-child(4)")).to_have_text(["2", "", ""])
 
 
-@pytest.mark.parametrize("is_remote_ecdsa", [False, pytest.param(True, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("is_remote_ecdsa", [False, pytest.param(True, marks=pytest.mark.slow)])
 async def test_page_trades_on_verified_prices(browser: Browser, project: Path, is_remote_ecdsa: bool) -> None:
     port = await free_port()
     options = ["--streams-port", str(port)]
@@ -146,7 +146,7 @@ async def test_page_trades_on_verified_prices(browser: Browser, project: Path, i
             await trade_with_wallet(page, chain.rpc_url)
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_page_and_event_source_outlast_aggregators(
     browser: Browser, project: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -24,7 +24,7 @@ GUIDE = ROOT / "docs" / "developers" / "act-on-results.md"
 NAMED = re.compile(r"(?:#|//) (\w+\.\w+)\n")
 SERVED = ("prices.py", "checked.py")
 CONTRACTS = Path(__file__).parent / "contracts"
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(400)]  # A dozen commands, each a process of its own.
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]  # A dozen commands, each a process of its own.
 
 
 @dataclass(slots=True)

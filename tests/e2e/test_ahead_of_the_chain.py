@@ -9,7 +9,7 @@ from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 BLOCK_S = 4
 

@@ -4,7 +4,7 @@ import pytest
 from e2e.chaos.plan import ALL, Plan
 from e2e.chaos.run import run
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 STORM_S = 45.0
 LONGEST_S = 6.0

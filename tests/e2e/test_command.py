@@ -107,7 +107,7 @@ def dev(tmp_path: Path) -> Iterator[Running]:
         running.interrupt()
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_a_workflow_is_registered_executed_and_looked_at_on_the_local_network(
     dev: Running, tmp_path: Path
 ) -> None:
@@ -155,7 +155,7 @@ def test_ctrl_c_leaves_no_process_and_no_file(dev: Running, tmp_path: Path) -> N
     assert [path.name for path in tmp_path.iterdir()] == ["tmp"]
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_a_measurement_that_is_told_to_end_ends_its_network_first(tmp_path: Path) -> None:
     measuring = Running("bench", "phase", "--runs", "100000", cwd=tmp_path)
     assert soon(lambda: len(children_of(measuring.process.pid)) >= 8)
@@ -164,7 +164,7 @@ def test_a_measurement_that_is_told_to_end_ends_its_network_first(tmp_path: Path
     assert list(measuring.temporary.iterdir()) == []
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_the_demo_names_the_broken_operator_and_ends_by_itself(tmp_path: Path) -> None:
     finished = hourglass("demo", cwd=tmp_path)
     assert finished.returncode == 0, finished.stdout + finished.stderr
@@ -174,7 +174,7 @@ def test_the_demo_names_the_broken_operator_and_ends_by_itself(tmp_path: Path) -
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_keys_are_made_shown_and_imported_without_showing_the_secret(tmp_path: Path) -> None:
     (tmp_path / "password").write_text("correct horse")
     secret = ("--password-file", "password", "-o", "json")

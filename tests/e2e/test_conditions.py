@@ -8,7 +8,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 PAYMENTS = f"{WORKFLOWS / 'payments.py'}:payments"
 

@@ -21,7 +21,7 @@ from hourglass.extensions.insurance.contract import (
 )
 from hourglass.operations.progress import Progress
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 COVERED = f"{Path(__file__).parent / 'workflows' / 'covered.py'}:covered"
 

@@ -31,7 +31,7 @@ from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 SPEC = f"{WORKFLOWS / 'single.py'}:single"
 WAITS = f"{WORKFLOWS / 'seen.py'}:seen"

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from commands import local_network, until
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 SOURCE = """
 from hourglass import Context, Workflow

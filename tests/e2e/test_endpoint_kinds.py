@@ -12,7 +12,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 SPEC = f"{WORKFLOWS / 'single.py'}:single"
 ANNOUNCED = "new blocks are announced"

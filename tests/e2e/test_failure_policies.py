@@ -9,7 +9,7 @@ from hourglass.chain.calls import CancelExecution
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 SETS = (1, 2)
 

@@ -18,7 +18,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.devtools.bench.deliveries import NO_OP_CONSUMER_BYTECODE
 from hourglass.workflow.identifiers import Address, PhaseIndex
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 WORKFLOWS = Path(__file__).parent / "workflows"
 SINGLE, GATES = WORKFLOWS / "single.py", WORKFLOWS / "gates.py"

@@ -22,7 +22,7 @@ from hourglass.testing.task_mailbox import TaskTerms, create_task
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import BasisPoints, OperatorSetId
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 SPEC = f"{WORKFLOWS / 'foreign.py'}:shared"
 PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}

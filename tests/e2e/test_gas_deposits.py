@@ -41,7 +41,7 @@ async def answer(ctx: Context) -> int:
 DEPOSIT_WEI = 10**17
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_deposits_pay_two_aggregators_for_feeds_and_reports_on_two_chains(tmp_path: Path) -> None:
     file, network_file = tmp_path / "ticker.py", tmp_path / "network.yaml"
 

@@ -98,7 +98,7 @@ class Newcomer:
             time.sleep(0.2)
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 @pytest.mark.timeout(1_800)
 def test_a_newcomer_gets_through_the_first_two_pages(tmp_path: Path) -> None:
     wheel = built_wheel(copied_source(tmp_path / "source"), tmp_path)

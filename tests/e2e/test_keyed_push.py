@@ -14,7 +14,7 @@ from hourglass.cli.doctor.released_contracts import Build, identify_build
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 CHOSEN = ["WILD", *(f"K{number}" for number in range(12))]
 """More keys than fit in one transaction."""

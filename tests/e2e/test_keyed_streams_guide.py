@@ -25,7 +25,7 @@ async def depth(ctx: Context) -> list[int]:
 """
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_a_released_keyed_stream_reaches_the_command_and_the_client(tmp_path: Path) -> None:
     project = tmp_path / "perps"

@@ -17,7 +17,7 @@ def ether(said: str, label: str = "") -> Decimal:
 
 
 @pytest.mark.timeout(300 * PATIENCE)
-@pytest.mark.parametrize("owner", ["key", pytest.param("safe", marks=pytest.mark.soak)])
+@pytest.mark.parametrize("owner", ["key", pytest.param("safe", marks=pytest.mark.slow)])
 async def test_the_launch_guide_ends_with_a_feed_on_both_chains_and_everyone_paid(
     tmp_path: Path, owner: str
 ) -> None:

@@ -41,7 +41,7 @@ def apply(folder: Path, block: str) -> None:
         (folder / name).write_text(yaml.safe_dump(settings | {"api": {"port": 0}}))
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_operator_reviews_approves_and_rejects_releases(tmp_path: Path) -> None:
     accept, with_secret = blocks(GUIDE, "yaml")
     doctor, listing, review, approve, reject = (

@@ -25,7 +25,7 @@ from hourglass.workflow.identifiers import ExecutionId
 from hourglass.workflow.series import decode_series
 
 pytestmark = [
-    pytest.mark.soak,
+    pytest.mark.slow,
     pytest.mark.timeout(400),
 ]  # A network of its own for each, with the other tests beside them.
 

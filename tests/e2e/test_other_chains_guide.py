@@ -8,7 +8,7 @@ from commands import local_network, until
 from guides import blocks, done
 
 GUIDE = "docs/developers/other-chains.md"
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(400)]  # Seven commands, each a process of its own.
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]  # Seven commands, each a process of its own.
 
 
 def test_the_guide_does_what_it_says(tmp_path: Path) -> None:

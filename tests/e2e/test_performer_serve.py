@@ -108,7 +108,7 @@ def test_stock_clients_get_their_answer_byte_for_byte(served: tuple[int, subproc
     assert process.wait(PATIENCE_S) == 0
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_what_is_under_way_ends_before_it_stops(
     served: tuple[int, subprocess.Popen[str]], tmp_path: Path
 ) -> None:
@@ -124,7 +124,7 @@ def test_what_is_under_way_ends_before_it_stops(
     assert process.wait(PATIENCE_S) == 0
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [

@@ -9,7 +9,7 @@ from hourglass.cli.local.dev import EXAMPLES, FEED_SEED
 from hourglass.testing.price_feed import NOISE_CENTS, SERIES_CENTS, serve_prices
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 WORKFLOW = f"{EXAMPLES}/price_agreement/workflow.py:oracle"
 BROKEN = f"{EXAMPLES}/price_agreement/broken.py:oracle"

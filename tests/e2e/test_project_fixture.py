@@ -36,7 +36,7 @@ async def test_board(project_network):
 """
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 @pytest.mark.timeout(10 * PATIENCE_S)
 def test_fixture_compiles_deploys_and_schedules_without_writing_addresses(tmp_path: Path) -> None:
     (tmp_path / "hourglass-workflow").symlink_to(ROOT)

@@ -128,7 +128,7 @@ def accepting(*stakes: int) -> list[OperatorPlan]:
 @pytest.mark.parametrize(
     ("stakes", "max_step_s"),
     # A machine that is busy with other tests misses some ticks, with or without a handover.
-    [((1,), 20), pytest.param((30, 25, 20, 15, 10), 1, marks=pytest.mark.soak)],
+    [((1,), 20), pytest.param((30, 25, 20, 15, 10), 1, marks=pytest.mark.slow)],
     ids=["short", "no-missed-tick"],
 )
 async def test_upgrade_and_rollback_keep_the_stream_and_each_execution_s_code(
@@ -183,7 +183,7 @@ async def test_upgrade_and_rollback_keep_the_stream_and_each_execution_s_code(
     assert 1 <= min(steps) <= max(steps) <= max_step_s, author.values
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_nothing_is_registered_without_a_quorum_and_a_changed_handler_is_a_change(
     tmp_path: Path,
 ) -> None:
@@ -236,7 +236,7 @@ async def test_nothing_is_registered_without_a_quorum_and_a_changed_handler_is_a
         ] == 2
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_a_scheduled_stream_and_its_feed_follow_upgrade_and_rollback(tmp_path: Path) -> None:
     async with author_on(tmp_path, *accepting(1, 1)) as author:
         (schedule,) = (await author.ask("release", "publish", "--deposit", "1"))["schedules"]
@@ -265,7 +265,7 @@ async def test_a_scheduled_stream_and_its_feed_follow_upgrade_and_rollback(tmp_p
         assert row["release"] == again["digest"]
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_handover_ignores_third_parties_resumes_and_keeps_executions_that_it_cannot_replace(
     tmp_path: Path,
 ) -> None:

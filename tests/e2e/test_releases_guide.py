@@ -65,7 +65,7 @@ def price_in(output: str) -> int:
     return int(result.replace(",", ""))
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> None:
     terminal, wheels = Terminal(tmp_path), tmp_path / "wheels"
     wheels.mkdir()
@@ -92,7 +92,7 @@ def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> Non
     )
 
 
-@pytest.mark.parametrize("is_new", [True, pytest.param(False, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("is_new", [True, pytest.param(False, marks=pytest.mark.slow)])
 def test_dev_confines_only_new_projects_also_after_an_edit(is_new: bool, tmp_path: Path) -> None:
     terminal, outside = Terminal(tmp_path), tmp_path / "outside.txt"
     outside.touch()

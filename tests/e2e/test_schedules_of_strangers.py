@@ -165,7 +165,7 @@ async def test_after_trigger_ignores_third_party_results_and_accepts_trusted_sta
         assert sum(started.initiator == waits for started in await on.started()) == 2
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_event_started_too_early_is_restarted_and_an_old_event_is_not() -> None:
     async with scene(SHORT) as on:
         receipt = await on.me.send(CallContract(on.emitter, numbers(7)))
@@ -194,7 +194,7 @@ async def test_event_started_too_early_is_restarted_and_an_old_event_is_not() ->
         assert len(await on.started()) == 3, "one again, for the event that has happened"
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 @pytest.mark.parametrize("is_released", [False, True], ids=["the present contract", "the released contract"])
 async def test_100_000_empty_schedules_do_not_block_funded_schedules(
     is_released: bool, monkeypatch: pytest.MonkeyPatch
@@ -221,7 +221,7 @@ async def test_100_000_empty_schedules_do_not_block_funded_schedules(
         await on.play.until("starts at certain times and for an event", both)
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_non_paying_third_party_schedule_costs_an_aggregator_few_starts(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

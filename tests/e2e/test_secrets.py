@@ -22,7 +22,7 @@ from hourglass.keystores.bn254 import read_keystore
 from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 API_KEY, BUS_PASSWORD, TOKEN = "endpoints-own-4b1d", "bus-own-9c2e", "headers-own-7e3a"
 VARIABLE = "BLS_PASSWORD"

@@ -68,7 +68,7 @@ async def mine_slots(anvil: Anvil, began: int) -> None:
 
 
 @pytest.mark.timeout(4 * PATIENCE_S)
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_template_services_miss_no_tick_and_deliver_with_slow_blocks(tmp_path: Path) -> None:
     projects = []
     for template in ("security-monitor", "price-oracle"):

@@ -70,14 +70,14 @@ def test_an_update_replaces_the_library_but_no_other_folder(tmp_path: Path) -> N
         install_library(tmp_path)
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_every_file_of_the_library_compiles_without_other_packages(tmp_path: Path) -> None:
     write_project(tmp_path / "project", "blank")
     build(tmp_path / "project", str(LIBRARY))
     assert "StreamFeed" in bytecodes(tmp_path / "project")
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 @pytest.mark.parametrize("template", templates())
 def test_a_new_project_compiles_to_the_artifacts_that_it_came_with(template: str, tmp_path: Path) -> None:
     write_project(tmp_path / "project", template)

@@ -266,7 +266,7 @@ async def _guardian_stops_both_chains(drill: Drill) -> None:
     assert await drill.prices() == ["", ""]
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_pinned_stream_feeds_are_updated_until_the_guardian_stops_them(tmp_path: Path) -> None:
     async with start_drill(tmp_path) as drill:
         (tmp_path / "project" / "workflow.py").write_text(STREAM)

@@ -10,7 +10,7 @@ from hourglass.monitoring.probe import check_node
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.series import decode_series
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.timeout(400)

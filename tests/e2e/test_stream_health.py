@@ -23,7 +23,7 @@ SPEC = f"{Path(__file__).with_name('workflows') / 'flaky_prices.py'}:flaky"
 STALLED, STALE, ABSENT = "HourglassStreamStalled", "HourglassStreamKeyStale", "HourglassStreamOperatorAbsent"
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 async def test_a_streams_problems_show_everywhere_and_a_healthy_stream_raises_nothing(tmp_path: Path) -> None:
     (tmp_path / "token").write_text(TOKEN)

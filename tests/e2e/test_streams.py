@@ -32,7 +32,7 @@ def client_of(play: LocalNetworkDriver) -> Client:
     return Client(chain.rpc_url, chain.state_machine, aggregators=play.config.aggregators)
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_values_go_on_through_crashes_and_a_contract_takes_them(
     start: Start, witness: Witnessing, workflows: Path
 ) -> None:

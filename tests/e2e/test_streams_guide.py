@@ -25,7 +25,7 @@ def first_value(shell: Shell, line: str) -> dict:
     return json.loads(done(shell, f"{line} --once -o json"))
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
     serve, *lines = [line for block in blocks(GUIDE, "sh") for line in block.splitlines()]
     assert serve == "hourglass dev --workflow ticker.py"
@@ -51,7 +51,7 @@ def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
         assert not done(shell, f"{by_hand} --once", feed), "its price is new enough"
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_the_price_oracle_streams_as_its_readme_says(tmp_path: Path) -> None:
     project = tmp_path / "my-oracle"
     write_project(project, "price-oracle")

@@ -20,7 +20,7 @@ from hourglass.testing.task_mailbox import TaskTerms, create_task
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, OperatorSetId
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 SPEC = f"{WORKFLOWS / 'tasks.py'}:mixed"
 PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}

@@ -25,11 +25,11 @@ ONE_OF_THEM = "price-oracle"
 @pytest.mark.timeout(3 * PATIENCE_S)
 @pytest.mark.parametrize(
     "options",
-    [(), pytest.param(("--block-time", "0.2"), marks=pytest.mark.soak)],
+    [(), pytest.param(("--block-time", "0.2"), marks=pytest.mark.slow)],
     ids=["on demand", "200 ms"],
 )
 @pytest.mark.parametrize(
-    "template", [one if one == ONE_OF_THEM else pytest.param(one, marks=pytest.mark.soak) for one in EFFECTS]
+    "template", [one if one == ONE_OF_THEM else pytest.param(one, marks=pytest.mark.slow) for one in EFFECTS]
 )
 def test_a_new_project_does_on_the_chain_what_it_is_for(
     template: str, options: tuple[str, ...], tmp_path: Path
@@ -59,7 +59,7 @@ def test_a_new_project_does_on_the_chain_what_it_is_for(
     assert not missing, said
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 @pytest.mark.timeout(3 * PATIENCE_S)
 @pytest.mark.parametrize("template", EFFECTS)
 def test_its_demo_tells_the_same_and_ends_by_itself(template: str, tmp_path: Path) -> None:

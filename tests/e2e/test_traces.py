@@ -9,7 +9,7 @@ from trace_collector import Told, collecting
 
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 OPERATORS = {f"operator-{number}" for number in range(1, 6)}
 AGGREGATORS = {"aggregator-1", "aggregator-2"}

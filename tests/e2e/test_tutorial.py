@@ -123,14 +123,14 @@ def test_tutorial_delivers_a_price_to_the_consumer(tmp_path: Path) -> None:
     follow_tutorial(Terminal(tmp_path))
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_tutorial_works_in_a_fresh_installation(tmp_path: Path) -> None:
     copied_source(tmp_path / "hourglass-workflow")
     Terminal(tmp_path).run(blocks(TUTORIAL, "sh")[0])
     follow_tutorial(Terminal(tmp_path, tmp_path / ".venv" / "bin"))
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_chainlink_ports_fulfill_a_request_and_perform_an_upkeep(tmp_path: Path) -> None:
     (tmp_path / "hourglass-workflow").symlink_to(ROOT)
     terminal = Terminal(tmp_path)

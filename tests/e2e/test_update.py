@@ -217,7 +217,7 @@ class Executions:
     ("commit", "order"),
     [
         pytest.param(RELEASES["0.5.0"], SHORT, id="in part"),
-        *(pytest.param(commit, ORDER, id=name, marks=pytest.mark.soak) for name, commit in RELEASES.items()),
+        *(pytest.param(commit, ORDER, id=name, marks=pytest.mark.slow) for name, commit in RELEASES.items()),
     ],
 )
 async def test_a_network_is_updated_while_executions_run_and_none_fails(

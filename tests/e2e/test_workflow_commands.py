@@ -11,7 +11,7 @@ from commands import Shell, local_network, refusal, run
 
 from hourglass.certificate.ecdsa import address_of
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.slow
 
 GATES = Path(__file__).parent / "workflows" / "gates.py"
 ALICE, BOB, MALLORY = (bytes([number]) * 32 for number in (0xA1, 0xB0, 0x66))

@@ -47,7 +47,7 @@ def test_endless():
     [
         signal.SIGKILL,
         *(
-            pytest.param(one, marks=pytest.mark.soak)
+            pytest.param(one, marks=pytest.mark.slow)
             for one in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
         ),
     ],

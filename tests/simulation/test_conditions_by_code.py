@@ -32,7 +32,7 @@ async def refused(network: MemoryNetwork, execution: ExecutionId, reason: str = 
             await asyncio.sleep(0.01)
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_each_proposal_has_a_deadline_of_its_own() -> None:
     gov = Workflow("governance")
 

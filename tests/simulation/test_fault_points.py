@@ -45,7 +45,7 @@ def survives_a_death(seed: int, point: FaultPoint, schedules: bool = False) -> N
 
 
 @each_stop
-def test_a_node_that_dies_at_this_kind_of_step_loses_nothing(node: str, step: CrashPoint) -> None:
+def test_node_crash_at_each_kind_of_step_loses_no_work(node: str, step: CrashPoint) -> None:
     """In the workflow of all five types, half way through."""
     survives_a_death(0, FaultPoint(node, step, passages(0)[node, step] // 2))
 

@@ -6,7 +6,7 @@ from hourglass.devtools.bench import stream_memory
 from hourglass.devtools.bench.memory import measure
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_a_node_that_has_followed_twice_as_many_executions_takes_no_more_memory() -> None:
     # The aggregator remembers the latest 10,000.
     before, after = measure([12_000, 24_000], worked=100)
@@ -14,7 +14,7 @@ def test_a_node_that_has_followed_twice_as_many_executions_takes_no_more_memory(
         assert after[node] < before[node] + 2, (before, after)
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_nodes_take_no_more_memory_after_twice_as_many_ticks() -> None:
     before, after = stream_memory.measure([10_000, 20_000])
     assert after.values > 19_900

@@ -116,7 +116,7 @@ def test_reverting_or_missing_consumer_delays_no_phase(seed: int) -> None:
             assert abs(expected - actual) <= BLOCK_S, "whether a block was just missed, chance decides"
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_repeated_aggregator_crashes_rarely_cause_duplicate_transactions() -> None:
     tally = CampaignTotals()
@@ -140,7 +140,7 @@ def test_the_same_seed_gives_the_same_trace_and_another_one_another() -> None:
     assert len(first.trace) > 100
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_also_in_other_processes_with_other_hash_seeds() -> None:
     digests = {
         subprocess.run(
@@ -186,7 +186,7 @@ def test_shrinking_finds_exactly_the_faults_that_matter(numbers: set[int], data:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.soak
+@pytest.mark.slow
 def test_a_broken_promise_is_shortened_and_told_with_the_command_that_repeats_it(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

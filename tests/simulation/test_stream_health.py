@@ -174,8 +174,8 @@ def test_hanging_sources_raise_alerts_within_30_s_and_leave_the_node_ready(run: 
 @pytest.mark.parametrize(
     ("fault", "interval_s", "expected"),
     [
-        pytest.param("hangs", 1, "observations (handler_timed_out)", marks=pytest.mark.soak),
-        pytest.param("fails often", 1, "observations (handler_failed)", marks=pytest.mark.soak),
+        pytest.param("hangs", 1, "observations (handler_timed_out)", marks=pytest.mark.slow),
+        pytest.param("fails often", 1, "observations (handler_failed)", marks=pytest.mark.slow),
         ("fails", 5, "observations (handler_failed)"),
         ("cannot sign", 5, "signatures (journal_unavailable)"),
     ],

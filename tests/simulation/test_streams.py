@@ -76,7 +76,7 @@ def test_crashes_cost_some_values_and_nobody_signs_twice() -> None:
     assert streamed(crashes).count > TICKS * 3 // 4
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 def test_aggregator_outage_loses_at_most_two_stream_values() -> None:
     async def outage(network: SimulatedNetwork) -> None:
         await asyncio.sleep(EVERY_S)

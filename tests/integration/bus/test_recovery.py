@@ -114,9 +114,9 @@ async def running(tmp_path: Path) -> AsyncIterator[Cluster]:
     ("lost", "returning", "down_s"),
     [
         pytest.param((0, 1), (0,), 0.0, id="leader lost"),
-        pytest.param((1, 2), (1,), STEP_DOWN_S, id="leader survives", marks=pytest.mark.soak),
-        pytest.param((1, 2), (1,), 3.0, id="leader stays in office", marks=pytest.mark.soak),
-        pytest.param((0, 1, 2), (0, 1), 0.0, id="all lost", marks=pytest.mark.soak),
+        pytest.param((1, 2), (1,), STEP_DOWN_S, id="leader survives", marks=pytest.mark.slow),
+        pytest.param((1, 2), (1,), 3.0, id="leader stays in office", marks=pytest.mark.slow),
+        pytest.param((0, 1, 2), (0, 1), 0.0, id="all lost", marks=pytest.mark.slow),
     ],
 )
 async def test_responses_resume_while_the_third_server_stays_down(
@@ -148,7 +148,7 @@ async def test_responses_resume_while_the_third_server_stays_down(
     await running.until_answers_arrive()
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_losing_one_server_keeps_the_stored_responses(running: Cluster) -> None:
     created = (await running.responses())["created"]
     await (await running.leader_first())[0].kill()
@@ -157,7 +157,7 @@ async def test_losing_one_server_keeps_the_stored_responses(running: Cluster) ->
     assert (await running.responses())["created"] == created
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_rolling_restart_keeps_every_answer(running: Cluster) -> None:
     for name, server in running.bus.servers.items():
         assert server.process is not None

@@ -32,7 +32,7 @@ async def test_the_listing_is_complete_up_to_its_limit(tmp_path: Path) -> None:
         assert await list_stored_hints(node) == []
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "padding", "hints"),
     [(400, "0" * 3_600, 1_500), (400, "<" * 3_800, 1_500), (9_000, "", 0)],

@@ -39,7 +39,7 @@ async def diagnose(bus: NatsBus) -> CheckResult:
     return result
 
 
-@pytest.mark.parametrize("is_cluster", [False, pytest.param(True, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("is_cluster", [False, pytest.param(True, marks=pytest.mark.slow)])
 async def test_ticks_do_not_displace_another_execution(tmp_path: Path, is_cluster: bool) -> None:
     place = await cluster(agent(ALICE)) if is_cluster else None
     small = tuple(replace(spec, max_bytes=25 * len(TICK)) for spec in STREAMS)

@@ -234,7 +234,7 @@ async def test_an_existing_deployment_is_adopted_and_its_hot_key_loses_everythin
         await launch.send(hot, REGISTRAR, registrar, "setOpen", True)
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_an_adopted_timelock_loses_its_former_role_holders(launch: Launch) -> None:
     owner, proposer, executor = map(launch.address, ("owner", "operator-4", "operator-5"))
     script = await DeploymentScript.for_account(launch.source, launch.account("operator-5"))
@@ -249,7 +249,7 @@ async def test_an_adopted_timelock_loses_its_former_role_holders(launch: Launch)
         await assert_only_timelocks_rule(launch, Address.parse(owner), Address.parse(former))
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_an_adopted_registrar_admits_only_listed_operators(launch: Launch) -> None:
     hot, manager = launch.account("operator-5"), launch.rehearsal.addresses.allocation_manager
     listed, unlisted = launch.address("operator-1"), launch.address("operator-4")
@@ -266,7 +266,7 @@ async def test_an_adopted_registrar_admits_only_listed_operators(launch: Launch)
     assert not await launch.view(REGISTRAR, registrar, "isAdmitted", unlisted)
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_the_owners_calls_are_verified_and_split(
     launch: Launch, monkeypatch: pytest.MonkeyPatch
 ) -> None:

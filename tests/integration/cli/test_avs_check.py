@@ -189,7 +189,7 @@ async def launch_with_members(launch: Launch, **settings: Any) -> tuple[RealSafe
     return safe, machine
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_no_a_while_members_were_never_admitted(launch: Launch) -> None:
     safe, _ = await launch_with_members(launch, open_registration=True, operators=[])
     launch.edit(open_registration=False, operators=[launch.address("operator-1")])
@@ -199,7 +199,7 @@ async def test_no_a_while_members_were_never_admitted(launch: Launch) -> None:
     assert_found(answer, *(("warns", f"{launch.address(f'operator-{n}')} joined before") for n in (2, 3, 4)))
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_no_a_while_the_guardian_cannot_stop_deliveries(launch: Launch) -> None:
     _, machine = await launch_with_members(launch)
     script = await DeploymentScript.for_account(launch.source, launch.account("deployer"))

@@ -66,7 +66,7 @@ async def allocation(launch: Launch, answer: Any, number: int = 1) -> int:
     return int(current + pending)
 
 
-@pytest.mark.soak  # each run decrypts keystores
+@pytest.mark.slow  # each run decrypts keystores
 async def test_an_operator_is_told_each_wait_until_the_agent_is_ready(launch: Launch, tmp_path: Path) -> None:
     async with secured_bus(tmp_path / "bus", aggregator()) as bus:
         served = bus.config(aggregator())
@@ -110,7 +110,7 @@ async def test_an_operator_is_told_each_wait_until_the_agent_is_ready(launch: La
     )
 
 
-@pytest.mark.soak  # each run decrypts keystores
+@pytest.mark.slow  # each run decrypts keystores
 async def test_a_new_operator_waits_for_funds_and_for_admission(launch: Launch) -> None:
     answer = await join(launch, "--rpc-url", launch.source.rpc_url, "--operator-set", "2")
     assert waits(answer) == {"funds", "bus credentials"}
@@ -135,7 +135,7 @@ async def test_a_safe_joins_as_the_operators_admin(launch: Launch, tmp_path: Pat
     assert (refused["sent"], "admin" in waits(refused)) == ([], True)
 
 
-@pytest.mark.soak  # each run decrypts keystores
+@pytest.mark.slow  # each run decrypts keystores
 async def test_only_a_choice_makes_stake_slashable(launch: Launch) -> None:
     listed = edit_invitation(launch)["operator_sets"]
     edit_invitation(launch, operator_sets=[listed[0] | {"strategies": [OTHER]}])
@@ -180,7 +180,7 @@ async def test_a_false_invitation_is_refused_before_anything_is_written(
     assert await launch.nonces("operator-1") == [0, 0]
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_joining_revives_no_allocation_of_a_dropped_strategy(launch: Launch) -> None:
     sets, avs = launch.settings()["operator_sets"], Address.parse((await launch.apply("owner"))["avs"])
     operator, manager = launch.account("operator-1"), launch.rehearsal.addresses.allocation_manager

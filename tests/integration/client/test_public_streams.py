@@ -201,7 +201,7 @@ async def test_stalled_subscriber_loses_its_place(monkeypatch: pytest.MonkeyPatc
         assert await seconds_of(other, 1) == [39]
 
 
-@pytest.mark.parametrize("count", [300, pytest.param(2_000, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("count", [300, pytest.param(2_000, marks=pytest.mark.slow)])
 async def test_all_readers_get_every_value_from_one_encoding(
     count: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -344,7 +344,7 @@ async def test_closed_connections_leave_no_work_behind() -> None:
         await until(0, 0)
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 async def test_impatient_clients_do_not_delay_a_later_reader() -> None:
     async with serving(max_readers=10) as served:
         served.publish(*range(60), keys=2_000)
