@@ -26,7 +26,7 @@ from generators import (
     version,
 )
 
-from hourglass.cli.config.models import SettingsKind
+from hourglass.cli.common.settings_models import SettingsKind
 
 DOCS = Path(__file__).parent
 

@@ -19,16 +19,16 @@ from hourglass.bus.config import BusConfig
 from hourglass.chain.config import ChainConfig, HeadersConfig
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.cli.app import app
-from hourglass.cli.config.model_fields import (
+from hourglass.cli.common.settings_models import SettingsKind, load_settings_model
+from hourglass.cli.config.schema import build_schema, collapse_to_one_line, setting_descriptions
+from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
+from hourglass.settings.model_fields import (
     child_annotation,
     is_list,
     is_map,
     section_model,
     unwrap_annotation,
 )
-from hourglass.cli.config.models import SettingsKind, load_settings_model
-from hourglass.cli.config.schema import build_schema, collapse_to_one_line, setting_descriptions
-from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
 
 TITLES = {
     SettingsKind.agent: "Agent (`hourglass agent run`)",

@@ -124,7 +124,7 @@ SECTIONS = {
             "hourglass.cli.bus.app:app", "Manage the message bus's keys, TLS certificates and permissions."
         ),
         "network": CommandEntry(
-            "hourglass.cli.nodes.network_init:app", "Set up a network whose nodes are started separately."
+            "hourglass.cli.local.network_init:app", "Set up a network whose nodes are started separately."
         ),
         "config": CommandEntry(
             "hourglass.cli.config.app:app", "Validate a node's settings, and show the source of each value."

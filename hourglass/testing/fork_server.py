@@ -46,7 +46,7 @@ PRELOADED_MODULES = (
     "hourglass.cli.app",
     "hourglass.cli.nodes.node_start",
     "hourglass.cli.common.log_setup",
-    "hourglass.cli.config.loading",
+    "hourglass.settings.loading",
     "pydantic.type_adapter",
 )
 """The modules to preload. A node imports any module that is missing from this list on demand."""

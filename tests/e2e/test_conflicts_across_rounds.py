@@ -18,7 +18,7 @@ from hourglass.bls.signatures import default_backend
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.certificate.slots import Slot
-from hourglass.cli.config.loading import load_settings
+from hourglass.settings.loading import load_settings
 from hourglass.testing.deployment import republish_operator_table
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.local_network import LocalNode

@@ -24,7 +24,7 @@ from hourglass.bus.server_files import ServerFiles
 from hourglass.bus.topology import Server, Topology
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.cli.config.models import NodeType, load_settings_model
+from hourglass.cli.common.settings_models import NodeType, load_settings_model
 from hourglass.cli.doctor.checks import run_checks
 from hourglass.cli.doctor.results import CheckStatus, compute_grade
 from hourglass.monitoring.status_client import fetch_readiness

@@ -10,9 +10,9 @@ import yaml
 from local_network_driver import Start
 
 from agent.config import AgentConfig
-from hourglass.cli.config.variables import PREFIX, variable_name
 from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import CHAIN
+from hourglass.settings.variables import PREFIX, variable_name
 from hourglass.testing.nats_server import free_port
 from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.execution import ExecutionStatus

@@ -15,14 +15,14 @@ from pydantic import BaseModel
 
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
-from hourglass.cli.config.loading import check_settings, parse_raw_settings
-from hourglass.cli.config.raw_settings import RawSettings
 from hourglass.cli.devkit.call import parse_call
 from hourglass.cli.devkit.context import read_context
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import Bn254Keystore, read_keystore, write_keystore
 from hourglass.keystores.ethereum import read_ethereum_keystore, write_ethereum_keystore
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.settings.loading import check_settings, parse_raw_settings
+from hourglass.settings.raw_settings import RawSettings
 
 FILE = Path("settings.yaml")
 PASSWORD = "pässword"

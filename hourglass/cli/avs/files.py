@@ -8,7 +8,7 @@ import typer
 from hourglass.avs.config import AvsConfig
 from hourglass.avs.invitation import Invitation
 from hourglass.avs.record import Record, record_path
-from hourglass.cli.config.loading import load_settings
+from hourglass.settings.loading import load_settings
 from hourglass.settings.usage_errors import invalid_config_error
 
 DEFAULT_AVS_FILE = Path("avs.yaml")

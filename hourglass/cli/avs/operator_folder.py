@@ -15,11 +15,11 @@ from hourglass.avs.invitation import Invitation
 from hourglass.avs.networks import BUILT_IN
 from hourglass.bus.node_keys import new_seed
 from hourglass.cli.avs.outputs import write_text
-from hourglass.cli.config.loading import check_settings, load_settings, read_raw_settings
-from hourglass.cli.config.raw_settings import RawSettings
+from hourglass.cli.common.key_files import KeyType, encrypt_keystore, new_key, write_private_file
 from hourglass.cli.keys.app import DEFAULT_FORMAT
-from hourglass.cli.keys.files import KeyType, encrypt_keystore, new_key, write_private_file
 from hourglass.secrets.files import read_plaintext_secret
+from hourglass.settings.loading import check_settings, load_settings, read_raw_settings
+from hourglass.settings.raw_settings import RawSettings
 from hourglass.settings.usage_errors import invalid_config_error
 
 HEADER = "# Written by `hourglass avs join`, which keeps your changes to the settings.\n"

@@ -14,7 +14,7 @@ from hourglass.avs.record import ChainRecord, Record
 from hourglass.avs.steps.ownership import proposers
 from hourglass.bus.server_files import write_atomically
 from hourglass.chain.config import ConnectionConfig, EigenLayerConfig, TransactionsConfig
-from hourglass.cli.config.loading import read_raw_settings
+from hourglass.settings.loading import read_raw_settings
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 

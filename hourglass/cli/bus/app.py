@@ -16,9 +16,9 @@ from hourglass.cli.bus.members import NamedMembers, find_members
 from hourglass.cli.bus.renewing import renew
 from hourglass.cli.bus.saved_options import load_options, save_options
 from hourglass.cli.common.context import Context
+from hourglass.cli.common.key_files import write_private_file
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.keys.files import write_private_file
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 
 app = typer.Typer()

@@ -85,7 +85,7 @@ def _read_network_file(ctx: typer.Context, require_trust: bool = False) -> Mappi
     Set `require_trust` before contacting the servers that the file names. With this flag, the result is empty if the
     file was found automatically and is not trusted.
     """
-    from hourglass.cli.config.yaml_text import YamlText, YamlTextError
+    from hourglass.settings.yaml_text import YamlText, YamlTextError
 
     try:
         network_option = ctx.params.get("network")

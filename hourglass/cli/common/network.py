@@ -18,8 +18,8 @@ from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
     from hourglass.chain.calls import SigningAccount
-    from hourglass.cli.config.raw_settings import RawSettings
     from hourglass.operations.network_config import NetworkConfig
+    from hourglass.settings.raw_settings import RawSettings
 
 NETWORK_ENV_VAR = "HOURGLASS_NETWORK"
 DEFAULT_NETWORK_FILE = Path(".hourglass/network.yaml")
@@ -91,8 +91,8 @@ def read_access_token(network: "NetworkConfig") -> str:
 
 
 def _load_file(path: Path, was_found: bool) -> "NetworkConfig":
-    from hourglass.cli.config.loading import check_settings, read_raw_settings
     from hourglass.operations.network_config import NetworkConfig
+    from hourglass.settings.loading import check_settings, read_raw_settings
 
     given = read_raw_settings(path)
     settings = check_settings(given, NetworkConfig)
@@ -121,8 +121,8 @@ def _check_secrets(path: Path, given: "RawSettings", settings: "NetworkConfig") 
 
     Such a file could send the secrets to servers of its author's choice.
     """
-    from hourglass.cli.config.model_fields import format_setting_path
-    from hourglass.cli.config.secret_references import secret_references
+    from hourglass.cli.common.secret_references import secret_references
+    from hourglass.settings.model_fields import format_setting_path
 
     own_folder = _local_network_folder(path) or path.parent
     for reference in secret_references(settings):

@@ -16,16 +16,16 @@ from hourglass.chain.endpoints.urls import mask_url, socket_path
 from hourglass.cli.common.arguments import ConfigFile
 from hourglass.cli.common.output import UNLIMITED_WIDTH, Format, Output
 from hourglass.cli.common.screen import Screen, out, print_note
-from hourglass.cli.config.loading import check_settings, read_raw_node_settings
-from hourglass.cli.config.model_fields import (
+from hourglass.cli.common.settings_models import NodeType, SettingsKind, load_settings_model
+from hourglass.cli.config.schema import build_schema
+from hourglass.settings.loading import check_settings, read_raw_node_settings
+from hourglass.settings.model_fields import (
     SettingPath,
     format_setting_path,
     iter_setting_values,
     setting_name,
 )
-from hourglass.cli.config.models import NodeType, SettingsKind, load_settings_model
-from hourglass.cli.config.raw_settings import FileLocation, RawSettings
-from hourglass.cli.config.schema import build_schema
+from hourglass.settings.raw_settings import FileLocation, RawSettings
 
 EMPTY_VALUE_LABELS = {"null": "none", "[]": "empty", "{}": "empty"}
 

@@ -10,7 +10,7 @@ from pydantic import BaseModel
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 from pydantic_core import core_schema
 
-from hourglass.cli.config.models import SettingsKind, load_settings_model
+from hourglass.cli.common.settings_models import SettingsKind, load_settings_model
 from hourglass.settings.types import StrictModel
 
 

@@ -7,8 +7,8 @@ from typing import Any, Literal
 import yaml
 from pydantic import BaseModel, ConfigDict, Field, SecretStr, ValidationError, model_validator
 
-from hourglass.cli.config.loading import load_settings
 from hourglass.project.trusted_files import require_trusted_owner
+from hourglass.settings.loading import load_settings
 from hourglass.settings.types import ChecksummedAddress, StrictModel
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.abi import encode

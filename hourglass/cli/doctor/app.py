@@ -21,7 +21,7 @@ from hourglass.cli.common.network import NetworkOption, load_network
 from hourglass.cli.common.output import UNLIMITED_WIDTH, Format, Output
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import Screen, out
-from hourglass.cli.config.models import NodeType, load_settings_model
+from hourglass.cli.common.settings_models import NodeType, load_settings_model
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, compute_grade, stops
 from hourglass.settings.usage_errors import invalid_config_error
 
@@ -131,9 +131,9 @@ def check_shadowed_packages() -> list[CheckResult]:
 
 async def _check_node(node: NodeType, config: ConfigFile) -> list[CheckResult]:
     from hourglass.cli.common.log_setup import set_up_logs
-    from hourglass.cli.config.loading import check_settings, read_raw_node_settings
     from hourglass.cli.doctor.checks import run_checks
     from hourglass.cli.nodes.node_start import protect_process_memory
+    from hourglass.settings.loading import check_settings, read_raw_node_settings
 
     set_up_logs(logging.CRITICAL)
     protect_process_memory()

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from hourglass.cli.config.models import NodeType
+from hourglass.cli.common.settings_models import NodeType
 from hourglass.cli.doctor.account import check_account_balance
 from hourglass.cli.doctor.bus import check_bus_certificate, check_bus_permissions, check_bus_server
 from hourglass.cli.doctor.chain import (

@@ -11,13 +11,13 @@ from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig
 from aggregator.console.access import ConsoleAccess
 from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, slow_backend_warning
-from hourglass.cli.config.loading import referenced_files
 from hourglass.cli.doctor.resources import NetworkNodeConfig, NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, stops, warns
 from hourglass.cli.nodes.node_start import chmod_command, exposed_secrets
 from hourglass.errors import ConfigError
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.reasons import Reason
+from hourglass.settings.loading import referenced_files
 
 CERTIFICATE_SETTINGS = ("certificate_file", "client_certificate_file")
 """The settings that hold the paths of this node's TLS certificates."""

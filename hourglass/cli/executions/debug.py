@@ -22,10 +22,10 @@ from hourglass.cli.common.arguments import (
     resolve_execution_id,
 )
 from hourglass.cli.common.context import Context, find_workflow
+from hourglass.cli.common.open_records import find_task_attempt, open_records
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import out, print_note
-from hourglass.cli.executions.open_records import find_task_attempt, open_records
 from hourglass.common.timestamps import format_timestamp
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.records.attempt_events import AttemptEvents

@@ -9,9 +9,9 @@ from hourglass.chain.client import EvmChain
 from hourglass.cli.common.arguments import ExecutionPrefix, resolve_execution_id
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.network import read_access_token
+from hourglass.cli.common.open_records import read_from_bus
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.executions.open_records import read_from_bus
 from hourglass.cli.executions.recorder import record
 from hourglass.monitoring.status_client import build_request
 from hourglass.operations.network_config import NetworkConfig

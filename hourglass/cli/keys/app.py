@@ -15,9 +15,7 @@ from hourglass.certificate.key_registration import KeyRegistration, bn254_regist
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.confirmation import YesOption
 from hourglass.cli.common.context import SafeContext
-from hourglass.cli.common.output import Format, Output, print_rows, show_record
-from hourglass.cli.config.loading import load_node_settings
-from hourglass.cli.keys.files import (
+from hourglass.cli.common.key_files import (
     KeyPair,
     KeystoreFormat,
     KeyType,
@@ -29,10 +27,12 @@ from hourglass.cli.keys.files import (
     read_key,
     write_private_file,
 )
+from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.errors import ConfigError
 from hourglass.keystores.encryption import parse_keystore_json
 from hourglass.reasons import Reason
 from hourglass.secrets.files import decode_secret_text, read_key_file, read_plaintext_secret
+from hourglass.settings.loading import load_node_settings
 from hourglass.settings.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
 

@@ -1,1 +1,1 @@
-"""`hourglass dev` and `hourglass demo`: run a local network and display its activity."""
+"""`hourglass dev`, `demo` and `network init`: set up development networks and display their activity."""

@@ -15,7 +15,6 @@ from hourglass.cli.common.arguments import ConfigFile, parse_address_argument
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.output import Format, Output, print_rows, print_wrapped
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.config.loading import load_node_settings
 from hourglass.cli.nodes.node_start import register_secrets_for_redaction
 from hourglass.cli.nodes.release_review import (
     Bundles,
@@ -29,6 +28,7 @@ from hourglass.errors import HourglassError
 from hourglass.releases.bundle import Bundle, parse_digest
 from hourglass.releases.diff import diff_bundles
 from hourglass.releases.text import escaped
+from hourglass.settings.loading import load_node_settings
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 

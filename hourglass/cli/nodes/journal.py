@@ -8,9 +8,9 @@ import typer
 from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge
 from agent.journal.sqlite import Journal
 from hourglass.cli.common.arguments import parse_address_argument, read_file
+from hourglass.cli.common.key_files import write_private_file
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.keys.files import write_private_file
 from hourglass.common.timestamps import format_timestamp
 from hourglass.settings.usage_errors import invalid_config_error
 

@@ -12,12 +12,12 @@ from pydantic import BaseModel
 
 from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, slow_backend_warning
 from hourglass.cli.common.log_setup import redact_tracebacks, set_up_logs
-from hourglass.cli.config.loading import load_node_settings, referenced_files
-from hourglass.cli.config.model_fields import format_setting_path, iter_setting_values
 from hourglass.secrets.files import is_world_accessible, register_environment_secrets, register_secret_file
 from hourglass.secrets.known import KNOWN
 from hourglass.secrets.settings import secrets_in_command, secrets_in_urls
 from hourglass.secrets.slow_keystores import log_slow_keystores
+from hourglass.settings.loading import load_node_settings, referenced_files
+from hourglass.settings.model_fields import format_setting_path, iter_setting_values
 
 Model = TypeVar("Model", bound=BaseModel)
 SECRET_FILE_SETTINGS = frozenset(

@@ -66,8 +66,8 @@ async def _serve(workflow: str, listen: str, timeout_s: float, egress_file: Path
     from agent.performers.avs_process import INHERITED_VARIABLES
     from agent.performers.python import PythonPerformer
     from hourglass.cli.common.log_setup import set_up_logs
-    from hourglass.cli.config.loading import load_settings
     from hourglass.secrets.files import register_environment_secrets
+    from hourglass.settings.loading import load_settings
 
     try:
         from agent.performers.grpc_server import serve_performer

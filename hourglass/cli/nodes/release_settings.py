@@ -5,8 +5,8 @@ from pathlib import Path
 
 from agent.config import AgentConfig
 from agent.releases.config import ReleasesConfig
-from hourglass.cli.config.loading import load_node_settings
 from hourglass.cli.nodes.node_start import register_secrets_for_redaction
+from hourglass.settings.loading import load_node_settings
 
 
 @dataclass(slots=True)

@@ -20,10 +20,10 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.completion import complete_operators
 from hourglass.cli.common.context import Context, find_versions
 from hourglass.cli.common.log_setup import set_up_lazy_logs
+from hourglass.cli.common.open_records import read_from_bus
 from hourglass.cli.common.output import Format, Output, print_rows, print_wrapped
 from hourglass.cli.common.progress import show_progress, update_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.executions.open_records import read_from_bus
 from hourglass.cli.operators.score_rows import format_missed_attempt, format_score_table, score_to_json
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.records.attempt import PhaseAttempt

@@ -9,13 +9,13 @@ from typing import Annotated, Any
 
 from pydantic import Field, model_validator
 
-from hourglass.cli.config.loading import check_settings, read_raw_settings
 from hourglass.cli.project.dev_settings import DevConfig
 from hourglass.cli.project.policy_settings import PolicyConfig
 from hourglass.project.contract_addresses import ADDRESSES, PROJECT, project_folder, requested_contracts
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.releases.config import ReleaseConfig
 from hourglass.secrets.files import decode_text
+from hourglass.settings.loading import check_settings, read_raw_settings
 from hourglass.settings.types import ChecksummedAddress, StrictModel
 from hourglass.settings.usage_errors import invalid_config_error
 

@@ -19,9 +19,9 @@ from hourglass.chain.releases import (
     EvmReleases,
 )
 from hourglass.cli.common.log_setup import set_up_lazy_logs
+from hourglass.cli.common.open_records import open_optional_bus
 from hourglass.cli.common.progress import await_with_progress, update_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.executions.open_records import open_optional_bus
 from hourglass.cli.project.changes import review_contracts
 from hourglass.cli.project.settings import load_project
 from hourglass.cli.release.building import build_project

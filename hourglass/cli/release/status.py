@@ -8,9 +8,9 @@ import typer
 
 from hourglass.chain.releases import Announcement
 from hourglass.cli.common.context import Context
+from hourglass.cli.common.open_records import read_from_bus
 from hourglass.cli.common.output import Format, print_rows, print_wrapped
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.executions.open_records import read_from_bus
 from hourglass.cli.project.settings import find_project
 from hourglass.cli.release.history import ReleaseHistory, read_history, require_releases, short_digest
 from hourglass.cli.release.publishing import load_workflows

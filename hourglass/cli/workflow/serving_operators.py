@@ -8,7 +8,7 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.executions.open_records import read_from_bus
+from hourglass.cli.common.open_records import read_from_bus
 from hourglass.cli.release.readiness import read_agent_notes
 from hourglass.cli.workflow.network_checks import operator_sets_of
 from hourglass.operations.network_config import NetworkConfig

@@ -35,13 +35,13 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block
 from hourglass.chain.watcher import watch
 from hourglass.cli.common.log_setup import set_up_logs
-from hourglass.cli.config.loading import load_settings
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.monitoring.config import AlertsConfig
 from hourglass.runtime.http_fetch import Request, fetch
+from hourglass.settings.loading import load_settings
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.paced_chain import PacedChain, PacedEvent

@@ -32,7 +32,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.signals import run_until_signal
-from hourglass.cli.config.loading import load_settings
+from hourglass.settings.loading import load_settings
 from hourglass.testing.local_network import (
     LocalNetwork,
     NetworkPlan,

@@ -16,7 +16,7 @@ from agent.checks import Identity
 from agent.self_check.membership import SetMembership
 from hourglass.chain.config import EigenLayerConfig
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, CoreContracts
-from hourglass.cli.config.models import NodeType, load_settings_model
+from hourglass.cli.common.settings_models import NodeType, load_settings_model
 from hourglass.cli.doctor.checks import run_checks
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.errors import ChainError, ConfigError

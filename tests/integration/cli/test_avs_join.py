@@ -17,8 +17,8 @@ from agent.config import AgentConfig
 from hourglass.avs.deployment import MANAGER
 from hourglass.avs.networks import BASE, BUILT_IN
 from hourglass.cli.app import app
-from hourglass.cli.config.loading import load_settings
 from hourglass.errors import ConfigError
+from hourglass.settings.loading import load_settings
 from hourglass.testing.rehearsal import STRATEGY
 from hourglass.workflow.identifiers import Address
 

@@ -18,7 +18,7 @@ from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.cli.config.models import NodeType, load_settings_model
+from hourglass.cli.common.settings_models import NodeType, load_settings_model
 from hourglass.cli.doctor.checks import run_checks
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, compute_grade
 from hourglass.devtools.bench.endpoint_proxy import endpoint_proxy

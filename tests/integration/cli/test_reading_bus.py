@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from hourglass.bus.port import StreamReader
-from hourglass.cli.executions.open_records import read_from_bus
+from hourglass.cli.common.open_records import read_from_bus
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.testing.nats_server import NatsServer
 from messages.subjects import PHASES
@@ -17,7 +17,7 @@ WITHOUT = "Without it, nobody knows."
 @pytest.fixture(autouse=True)
 def logs_as_they_are(monkeypatch: pytest.MonkeyPatch) -> None:
     """A process sets its logs up once, and this one is the tests'."""
-    monkeypatch.setattr("hourglass.cli.executions.open_records.set_up_lazy_logs", lambda _least: None)
+    monkeypatch.setattr("hourglass.cli.common.open_records.set_up_lazy_logs", lambda _least: None)
 
 
 def network(bus: str | None) -> NetworkConfig:

@@ -6,9 +6,9 @@ import pytest
 import yaml
 
 from agent.config import AgentConfig
-from hourglass.cli.config.loading import load_node_settings
 from hourglass.cli.nodes.release_settings import SettingsFile
 from hourglass.errors import ConfigError
+from hourglass.settings.loading import load_node_settings
 
 ADDRESS = "0x" + "11" * 20
 SETTINGS = {

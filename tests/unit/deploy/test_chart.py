@@ -18,11 +18,11 @@ import hourglass
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
 from hourglass.cli.common.signals import CLEANUP_TIMEOUT_S
-from hourglass.cli.config.loading import check_settings, parse_raw_settings, read_raw_node_settings
-from hourglass.cli.config.variables import PREFIX
 from hourglass.monitoring.alerts.expressions import MetricHistory
 from hourglass.monitoring.alerts.rules import RULES
 from hourglass.monitoring.config import ApiConfig
+from hourglass.settings.loading import check_settings, parse_raw_settings, read_raw_node_settings
+from hourglass.settings.variables import PREFIX
 from hourglass.testing.nats_server import free_port
 
 ROOT = Path(__file__).parents[3]

@@ -16,7 +16,7 @@ from agent.signer.keys import open_keys
 from hourglass.bls.signatures import SecretKey, default_backend
 from hourglass.chain.transactions.account import load_account
 from hourglass.chain.transactions.account_config import KeyConfig
-from hourglass.cli.keys.files import read_key
+from hourglass.cli.common.key_files import read_key
 from hourglass.keystores import encryption
 from hourglass.keystores.bn254 import write_keystore
 from hourglass.keystores.ethereum import write_ethereum_keystore

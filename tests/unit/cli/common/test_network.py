@@ -12,18 +12,18 @@ from hourglass.cli.common.network import (
     load_network_if_any,
     load_paying_account,
 )
-from hourglass.cli.config.model_fields import (
-    annotation_at,
-    iter_setting_paths,
-    section_model,
-    unwrap_annotation,
-)
-from hourglass.cli.config.secret_references import secret_references
+from hourglass.cli.common.secret_references import secret_references
 from hourglass.cli.local.dev import link_network_file
 from hourglass.errors import ConfigError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.trusted_files import trust
 from hourglass.reasons import Reason
+from hourglass.settings.model_fields import (
+    annotation_at,
+    iter_setting_paths,
+    section_model,
+    unwrap_annotation,
+)
 from hourglass.testing.local_network import temporary_folder
 
 TEXT = "chain: {rpc_url: 'http://127.0.0.1:1', chain_id: 7, state_machine: '0x" + "11" * 20 + "'}\n"

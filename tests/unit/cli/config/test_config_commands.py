@@ -11,7 +11,7 @@ from jsonschema import Draft202012Validator
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
-from hourglass.cli.config.models import NodeType, SettingsKind, load_settings_model
+from hourglass.cli.common.settings_models import NodeType, SettingsKind, load_settings_model
 from hourglass.errors import ConfigError
 
 PROJECT = {

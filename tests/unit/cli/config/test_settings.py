@@ -13,12 +13,12 @@ from pydantic import BaseModel
 
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
-from hourglass.cli.config.loading import check_settings, load_settings, parse_raw_settings
-from hourglass.cli.config.model_fields import SettingPath, format_setting_path
-from hourglass.cli.config.variables import with_override
 from hourglass.errors import ConfigError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.reasons import Reason
+from hourglass.settings.loading import check_settings, load_settings, parse_raw_settings
+from hourglass.settings.model_fields import SettingPath, format_setting_path
+from hourglass.settings.variables import with_override
 
 FILE = Path("node.yaml")
 CHAIN = f"""\

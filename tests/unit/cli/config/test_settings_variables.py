@@ -13,16 +13,16 @@ from structlog.testing import capture_logs
 
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
-from hourglass.cli.config.loading import (
+from hourglass.cli.common.settings_models import NodeType, load_settings_model
+from hourglass.errors import ConfigError
+from hourglass.settings.loading import (
     check_settings,
     load_node_settings,
     parse_raw_settings,
     read_raw_node_settings,
 )
-from hourglass.cli.config.model_fields import SettingPath, iter_setting_paths
-from hourglass.cli.config.models import NodeType, load_settings_model
-from hourglass.cli.config.variables import NULL_VALUE, variable_name, with_override
-from hourglass.errors import ConfigError
+from hourglass.settings.model_fields import SettingPath, iter_setting_paths
+from hourglass.settings.variables import NULL_VALUE, variable_name, with_override
 
 FILE = Path("node.yaml")
 LIST = "`hourglass config schema` lists all settings."

@@ -11,11 +11,11 @@ from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig
 from hourglass.chain.transactions.account import load_account
 from hourglass.cli.common.network import load_network
-from hourglass.cli.config.loading import load_settings
 from hourglass.cli.devkit.context import DevkitContext, ProjectSettings, load_devkit_settings, read_context
 from hourglass.cli.devkit.network import write_network
 from hourglass.cli.devkit.running import prepare_agents, prepare_aggregators
 from hourglass.errors import ConfigError
+from hourglass.settings.loading import load_settings
 from hourglass.testing.node_processes import NodeProcess
 
 BUS = "nats://127.0.0.1:4222"

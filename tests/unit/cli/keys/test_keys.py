@@ -18,7 +18,7 @@ from hourglass.bls.signatures import SecretKey, default_backend
 from hourglass.certificate.digests import ecdsa_key_registration_digest
 from hourglass.certificate.ecdsa import address_of, recover_signer
 from hourglass.chain.signature_checks import EthAccount
-from hourglass.cli.keys import files as key_files
+from hourglass.cli.common import key_files
 from hourglass.cli.keys.app import app
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import Bn254Keystore, detect_keystore_format, read_keystore

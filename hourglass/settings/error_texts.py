@@ -6,7 +6,7 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
-from hourglass.cli.config.model_fields import (
+from hourglass.settings.model_fields import (
     SettingPath,
     annotation_at,
     field_names,
@@ -14,8 +14,8 @@ from hourglass.cli.config.model_fields import (
     section_model,
     suggest_setting,
 )
-from hourglass.cli.config.raw_settings import RawSettings, iter_strings
-from hourglass.cli.config.variables import NESTING_SEPARATOR, variable_name
+from hourglass.settings.raw_settings import RawSettings, iter_strings
+from hourglass.settings.variables import NESTING_SEPARATOR, variable_name
 
 MAX_REPORTED_ERRORS = 10
 """Maximum number of invalid settings reported at once."""

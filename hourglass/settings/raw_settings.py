@@ -6,9 +6,9 @@ from pathlib import Path
 
 from pydantic import BaseModel
 
-from hourglass.cli.config.model_fields import SettingPath, format_setting_path
-from hourglass.cli.config.variables import IgnoredVariable, read_overrides, with_override
-from hourglass.cli.config.yaml_text import TextPosition, YamlText
+from hourglass.settings.model_fields import SettingPath, format_setting_path
+from hourglass.settings.variables import IgnoredVariable, read_overrides, with_override
+from hourglass.settings.yaml_text import TextPosition, YamlText
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,13 +8,13 @@ from typing import TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from hourglass.cli.config.model_fields import iter_setting_values, setting_name
-from hourglass.cli.config.raw_settings import FileLocation, RawSettings
-from hourglass.cli.config.yaml_text import YamlText, YamlTextError
 from hourglass.common.logger import Logger
 from hourglass.errors import ConfigError
 from hourglass.secrets.files import decode_text
+from hourglass.settings.model_fields import iter_setting_values, setting_name
+from hourglass.settings.raw_settings import FileLocation, RawSettings
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.settings.yaml_text import YamlText, YamlTextError
 
 Model = TypeVar("Model", bound=BaseModel)
 
@@ -84,7 +84,7 @@ def check_settings(given: RawSettings, model: type[Model]) -> Model:
         with _disable_pydantic_plugins():
             return model.model_validate(given.values)
     except ValidationError as error:
-        from hourglass.cli.config.error_texts import error_texts
+        from hourglass.settings.error_texts import error_texts
 
         # Drop the original exception, because it contains the values, which may be secret.
         raise _settings_error(error_texts(error, given, model)) from None

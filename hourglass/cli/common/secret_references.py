@@ -8,7 +8,7 @@ from pydantic import BaseModel
 
 from hourglass.chain.endpoints.urls import socket_path
 from hourglass.chain.transactions.account_config import Web3SignerConfig
-from hourglass.cli.config.model_fields import SettingPath, iter_setting_values
+from hourglass.settings.model_fields import SettingPath, iter_setting_values
 
 
 @dataclass(frozen=True, slots=True)

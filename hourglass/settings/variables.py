@@ -15,7 +15,7 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from hourglass.cli.config.model_fields import (
+from hourglass.settings.model_fields import (
     SettingPath,
     annotation_at,
     child_annotation,
@@ -28,7 +28,7 @@ from hourglass.cli.config.model_fields import (
     suggest_setting,
     unwrap_annotation,
 )
-from hourglass.cli.config.yaml_text import YamlText, YamlTextError
+from hourglass.settings.yaml_text import YamlText, YamlTextError
 
 PREFIX = "HOURGLASS_"
 NESTING_SEPARATOR = "__"

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import yaml
 
 if TYPE_CHECKING:
-    from hourglass.cli.config.model_fields import SettingPath
+    from hourglass.settings.model_fields import SettingPath
 
 YAML_ERRORS = (
     yaml.YAMLError,
