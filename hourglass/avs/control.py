@@ -4,9 +4,9 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 from hourglass.avs.deployment import Site
-from hourglass.avs.optional_views import optional_view
 from hourglass.avs.steps.ownership import OWNER_ROLES
 from hourglass.chain.roles import ROLES
+from hourglass.chain.safe import SAFE
 from hourglass.chain.timelock import Timelock
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
@@ -44,7 +44,7 @@ async def find_control(site: Site, account: Address, depth: int = 0) -> Control:
         return Control(Strength.ONE_KEY, "a single key with delegated code (EIP-7702)")
     if depth == MAX_DEPTH:
         return Control(Strength.UNKNOWN, "a contract that is nested too deeply to follow")
-    if threshold := await optional_view(site.chain, account, "getThreshold()", "uint256"):
+    if threshold := await site.chain.view_or_none(SAFE, account, "getThreshold"):
         return await _control_of_safe(site, account, threshold, depth)
     if timelock := await Timelock.find(site.chain, account):
         return await _control_of_timelock(site, timelock, depth)
@@ -52,15 +52,15 @@ async def find_control(site: Site, account: Address, depth: int = 0) -> Control:
 
 
 async def _control_of_safe(site: Site, safe: Address, threshold: int, depth: int) -> Control:
-    owners = await optional_view(site.chain, safe, "getOwners()", "address[]") or ()
+    owners = await site.chain.view_or_none(SAFE, safe, "getOwners") or ()
     if not threshold <= len(owners) <= MAX_OWNERS:
         return Control(Strength.UNKNOWN, "a multisig whose owners could not be listed")
     name = f"a {threshold}-of-{len(owners)} Safe"
     ways = [Control(Strength.MULTISIG, name)]
     if threshold == 1:
         ways = [await _through(site, f"{name} whose owner", owner, depth) for owner in owners]
-    asked = "getModulesPaginated(address,uint256)", "address[]", FIRST_MODULE, 1
-    if (modules := await optional_view(site.chain, safe, *asked)) is None or modules:
+    modules = await site.chain.view_or_none(SAFE, safe, "getModulesPaginated", FIRST_MODULE, 1)
+    if modules is None or modules:
         ways.append(Control(Strength.UNKNOWN, f"{name} in which a module may act without the owners"))
     return min(ways)
 

@@ -19,7 +19,7 @@ from hourglass.chain.create2 import SALT, compute_create2_address
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.view_calls import ContractCalls
 from hourglass.common.keccak import keccak
-from hourglass.errors import ChainError, ConfigError, RevertedError
+from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId
 
@@ -86,15 +86,6 @@ class Site:
         if not await self.chain.has_code(at):
             return default
         return (await self.chain.view(load_contract(contract), at, function, *arguments))[0]
-
-    async def read_if_supported(self, contract: str, at: Address, function: str, *arguments: Any) -> Any:
-        """Like `read`, but also return None if the contract is of a kind or version that lacks the function."""
-        try:
-            return await self.read(contract, at, function, *arguments)
-        except ChainError as error:
-            if isinstance(error, RevertedError) or error.reason is Reason.CONTRACT_MISSING:
-                return None
-            raise
 
     async def events(
         self, contract: str, at: Address, event: str, *topics: bytes, since: int | None
@@ -247,7 +238,9 @@ async def _place_fee_vault(site: Site, machine: Address) -> None:
         keys = str(site.eigenlayer("key_registrar"))
         meter = site.place("stream_meter", "StreamMeter", str(machine), keys)
         site.place("fee_vault", "StreamFeeVault", str(machine), keys, meter)
-    elif adopted := await site.read_if_supported("StreamFeeVault", site.addresses["fee_vault"], "meter"):
+    elif adopted := await site.chain.view_or_none(
+        load_contract("StreamFeeVault"), site.addresses["fee_vault"], "meter"
+    ):
         site.addresses["stream_meter"] = adopted
 
 
@@ -258,7 +251,7 @@ async def _place_registrar(deployment: AvsDeployment) -> None:
     # EigenLayer returns the AVS itself if no registrar is set.
     if current == avs:
         site.place("registrar", REGISTRAR, str(manager), str(avs))
-    elif await site.read_if_supported(REGISTRAR, current, "isOpen") is not None:
+    elif await site.chain.view_or_none(load_contract(REGISTRAR), current, "isOpen") is not None:
         site.addresses.setdefault("registrar", current)
 
 

@@ -6,18 +6,18 @@ The invitation is untrusted. It names the AVS, and everything that puts stake at
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from fractions import Fraction
+from functools import partial
 from typing import Any
 
 from hourglass.avs.config import CORE_NAMES, OperatorSetConfig
 from hourglass.avs.deployment import KEYS, MANAGER, PERMISSIONS
 from hourglass.avs.invitation import Invitation
 from hourglass.avs.networks import BUILT_IN, STAKE_CHAIN_OF
-from hourglass.avs.optional_views import optional_view
 from hourglass.avs.values import CURVE_TYPES, format_shares
 from hourglass.certificate.key_registration import KeyRegistration
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import SELECTOR_BYTES, load_contract
+from hourglass.chain.codec import SELECTOR_BYTES, declare_functions, load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
@@ -31,6 +31,12 @@ CONTRACTS = {
     "permission_controller": PERMISSIONS,
 }
 """The ABIs of the contracts that an operator calls, by their fields in `EigenLayerAddresses`."""
+SLASHING_VIEWS = declare_functions(
+    "getSlasher((address,uint32))(address)",
+    "isRedistributingOperatorSet((address,uint32))(bool)",
+    "getRedistributionRecipient((address,uint32))(address)",
+)
+"""Views that older versions of EigenLayer's `AllocationManager` lack."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,11 +259,8 @@ class Joining:
     async def _is_admitted(self) -> bool:
         """Return False if the registrar would refuse the operator. Another kind of registrar decides on-chain."""
         chain, registrar = self.core.chain, await self.core.read("getAVSRegistrar", self.core.avs)
-        if await optional_view(chain, registrar, "isOpen()", "bool") is not False:
-            return True
-        return (
-            await optional_view(chain, registrar, "isAdmitted(address)", "bool", self.operator) is not False
-        )
+        read = partial(chain.view_or_none, load_contract("WorkflowAVSRegistrar"), registrar)
+        return await read("isOpen") is not False or await read("isAdmitted", self.operator) is not False
 
     def _chosen_share(self, entry: OperatorSetConfig, strategy: Address) -> Fraction:
         """Return the chosen share. It is zero for a strategy that the AVS added after writing the invitation."""
@@ -315,10 +318,9 @@ class Joining:
             yield Wait("allocation", f"Nothing is allocated to {name}. The operator has {listing}. {advice}")
 
     async def _slashing_terms(self, key: OperatorSetId) -> str:
-        chain, manager = self.core.chain, self.core.address("allocation_manager")
-        slasher = await optional_view(chain, manager, "getSlasher((address,uint32))", "address", key)
+        read = partial(self.core.chain.view_or_none, SLASHING_VIEWS, self.core.address("allocation_manager"))
+        slasher = await read("getSlasher", key)
         terms = f"{slasher if slasher and any(slasher) else key.avs} can slash all of it"
-        if await optional_view(chain, manager, "isRedistributingOperatorSet((address,uint32))", "bool", key):
-            asked = "getRedistributionRecipient((address,uint32))", "address", key
-            terms += f", and slashed stake is paid to {await optional_view(chain, manager, *asked)}"
+        if await read("isRedistributingOperatorSet", key):
+            terms += f", and slashed stake is paid to {await read('getRedistributionRecipient', key)}"
         return terms

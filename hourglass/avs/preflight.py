@@ -3,6 +3,7 @@
 from hourglass.avs.config import CORE_NAMES, DestinationChain
 from hourglass.avs.deployment import MACHINE, TABLE_REGISTRY, TIMELOCK, AvsDeployment, Site
 from hourglass.avs.steps.ownership import proposers
+from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import FACTORY
 from hourglass.chain.timelock import Timelock
 from hourglass.errors import ConfigError
@@ -101,7 +102,7 @@ async def _check_links(deployment: AvsDeployment) -> None:
         for role, contract, function, linked_role in links:
             if role not in site.addresses:
                 continue
-            found = await site.read_if_supported(contract, site.addresses[role], function)
+            found = await site.chain.view_or_none(load_contract(contract), site.addresses[role], function)
             if found not in (None, site.addresses[linked_role]):
                 raise _refuse(
                     f"On chain {site.chain_id}, the {role} {site.addresses[role]} has {found} as its {linked_role}, "
@@ -139,7 +140,7 @@ async def _check_destination(deployment: AvsDeployment, entry: DestinationChain)
         "reports": ("reports", deployment.source.addresses["reports"]),
     }
     for setting, (function, wanted) in fixed.items():
-        found = await site.read_if_supported("GuardedRemoteDeliveries", address, function)
+        found = await site.chain.view_or_none(load_contract("GuardedRemoteDeliveries"), address, function)
         if found not in (None, wanted):
             raise _refuse(
                 f"On chain {site.chain_id}, the deliveries contract {address} has {found} as its {setting}, not "

@@ -63,7 +63,10 @@ class EvmChain:
             calls.balance_at,
             calls.check_chain_id,
         )
-        self.is_contract_approval_valid = calls.is_contract_approval_valid
+        self.view_or_none, self.is_contract_approval_valid = (
+            calls.view_or_none,
+            calls.is_contract_approval_valid,
+        )
         self.code, self.has_code, self.word_at = calls.code, calls.has_code, calls.read_storage_slot
 
         state = StateReader(calls, self.eigenlayer)

@@ -11,7 +11,7 @@ from importlib import resources
 from typing import Any
 
 from hourglass.common.keccak import keccak
-from hourglass.workflow.abi import WORD, decode_leniently, encode
+from hourglass.workflow.abi import WORD, decode_leniently, encode, parse_parameter_lists
 
 SELECTOR_BYTES = 4
 PANIC_SELECTOR = bytes.fromhex("4e487b71")
@@ -179,6 +179,23 @@ def _canonical_type(entry: dict[str, Any]) -> str:
         return kind
     parts = ",".join(_canonical_type(part) for part in entry["components"])
     return f"({parts}){kind.removeprefix('tuple')}"
+
+
+def declare_functions(*signatures: str) -> Contract:
+    """Return the ABI of a contract that is not bundled, from signatures such as "balanceOf(address)(uint256)"."""
+    abi = []
+    for signature in signatures:
+        name = signature.partition("(")[0]
+        inputs, outputs = (*parse_parameter_lists(signature.removeprefix(name)), ())[:2]
+        abi.append(
+            {
+                "type": "function",
+                "name": name,
+                "inputs": [{"type": parameter.type} for parameter in inputs],
+                "outputs": [{"type": parameter.type} for parameter in outputs],
+            }
+        )
+    return Contract(abi, b"")
 
 
 def read_contract(text: str) -> Contract:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.chain.codec import Contract
+from hourglass.chain.codec import declare_functions
 from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address
 
@@ -26,26 +26,15 @@ MAX_BATCH_GAS = 15_000_000
 MAX_BATCH_BYTES = 120_000
 """The calldata of one batch's calls. Mempools reject transactions above 128 KiB."""
 _TRANSACTION = "address,uint256,bytes,uint8,uint256,uint256,uint256,address,address"
-
-
-def _function(name: str, inputs: str = "", outputs: str = "") -> dict[str, Any]:
-    def parameters(types: str) -> list[dict[str, str]]:
-        return [{"name": "", "type": abi_type} for abi_type in types.split(",") if abi_type]
-
-    return {"type": "function", "name": name, "inputs": parameters(inputs), "outputs": parameters(outputs)}
-
-
-SAFE = Contract(
-    [
-        _function("getOwners", outputs="address[]"),
-        _function("getThreshold", outputs="uint256"),
-        _function("nonce", outputs="uint256"),
-        _function("approveHash", "bytes32"),
-        _function("getTransactionHash", f"{_TRANSACTION},uint256", "bytes32"),
-        _function("execTransaction", f"{_TRANSACTION},bytes", "bool"),
-        _function("multiSend", "bytes"),
-    ],
-    b"",
+SAFE = declare_functions(
+    "getOwners()(address[])",
+    "getThreshold()(uint256)",
+    "getModulesPaginated(address,uint256)(address[])",
+    "nonce()(uint256)",
+    "approveHash(bytes32)",
+    f"getTransactionHash({_TRANSACTION},uint256)(bytes32)",
+    f"execTransaction({_TRANSACTION},bytes)(bool)",
+    "multiSend(bytes)",
 )
 """The subset of the Safe and MultiSend ABIs that this package uses."""
 

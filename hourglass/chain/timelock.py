@@ -12,8 +12,6 @@ from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
-from hourglass.errors import ChainError
-from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
 
 ZERO_WORD = bytes(WORD_BYTES)
@@ -50,14 +48,11 @@ class Timelock(DeployedContract):
     @classmethod
     async def find(cls, chain: EvmChain, address: Address) -> "Timelock | None":
         """Return the timelock at this address, or None if the account is anything else. Raises ChainError."""
-        timelock = cls(chain, address, load_contract("TimelockController"))
-        try:
-            await timelock.delay_s()
-            return timelock if await timelock.read_one("PROPOSER_ROLE") == keccak(b"PROPOSER_ROLE") else None
-        except ChainError as error:
-            if error.reason in (Reason.CALL_REFUSED, Reason.CONTRACT_MISSING):
-                return None
-            raise
+        contract = load_contract("TimelockController")
+        if await chain.view_or_none(contract, address, "PROPOSER_ROLE") != keccak(b"PROPOSER_ROLE"):
+            return None
+        has_delay = await chain.view_or_none(contract, address, "getMinDelay") is not None
+        return cls(chain, address, contract) if has_delay else None
 
     async def delay_s(self) -> int:
         """Return the minimum delay of an operation."""

@@ -181,6 +181,23 @@ class ContractCalls:
             detail = f"{to} returned an invalid response to {function}."
             raise ChainError(Reason.CONTRACT_MISSING, detail) from error
 
+    async def view_or_none(self, contract: Contract, to: Address, function: str, *arguments: Any) -> Any:
+        """Call a view that the contract may lack. Return its value, or a tuple if the view has several.
+
+        Returns None only on the contract's own evidence: the call reverts, or its return data does not match the ABI,
+        as when the address has no code. Every failure of the endpoint raises ChainError.
+        """
+        call = contract.encode_call(function, *arguments)
+        try:
+            data = await self.call_latest(to, call)
+        except RevertedError:
+            return None
+        try:
+            values = contract.decode_result(function, data)
+        except ValueError:
+            return None
+        return values[0] if len(values) == 1 else values
+
     async def read(self, function: str, *arguments: Any) -> tuple[Any, ...]:
         """Call a view function of the state machine and return the decoded values."""
         return await self.view(self.machine, self.state_machine, function, *arguments)
@@ -258,5 +275,8 @@ def parse_hex_quantity(text: str) -> int:
 
 
 def parse_hex_bytes(text: str) -> bytes:
-    """Parse hexadecimal JSON-RPC data into bytes."""
+    """Parse hexadecimal JSON-RPC data into bytes. Raises ValueError if it is malformed."""
+    if text[:2] != "0x":
+        # An empty string would otherwise pass for the response of an address without code.
+        raise ValueError("the data does not start with 0x")
     return bytes.fromhex(text[2:])

@@ -3,6 +3,7 @@
 from hourglass.avs.changes import Change, Findings, Note, Target
 from hourglass.avs.deployment import MACHINE, AvsDeployment
 from hourglass.chain.calls import CallContract
+from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import FACTORY
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
@@ -36,7 +37,7 @@ async def configure_state_machine(deployment: AvsDeployment) -> Findings:
         yield machine.change(f"set the ECDSA verifier to {verifier}", "setEcdsaVerifier", verifier)
     age_s: int | None = MAX_TABLE_AGE_S
     if await site.chain.has_code(machine.address):
-        age_s = await site.read_if_supported(MACHINE, machine.address, "maxTableAge")
+        age_s = await site.chain.view_or_none(load_contract(MACHINE), machine.address, "maxTableAge")
     if age_s is None:
         yield Note(
             site.chain_id, "The state machine is too old to limit table age: run `hourglass deploy upgrade`."

@@ -4,6 +4,7 @@ from hourglass.avs.changes import Findings, Note, Target
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.deployment import KEYS, MANAGER, REGISTRAR, TABLE_REGISTRY, AvsDeployment, Site
 from hourglass.avs.values import CURVE_TYPES
+from hourglass.chain.codec import load_contract
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address
@@ -65,7 +66,7 @@ async def _needs_new_slasher(manager: Target, key: tuple[Address, int]) -> bool:
     if avs == site.timelock:
         return False
     # EigenLayer has had slashers since release 1.9.
-    slasher = await site.read_if_supported(MANAGER, manager.address, "getSlasher", key)
+    slasher = await site.chain.view_or_none(load_contract(MANAGER), manager.address, "getSlasher", key)
     if slasher is None or (slasher != avs and await manager.read("isOperatorSet", key)):
         return False
     return not any(await manager.read("getPendingSlasher", key))
@@ -167,7 +168,9 @@ async def _stake_in_table(site: Site, avs: Address, entry: OperatorSetConfig) ->
     if not (timestamp := await site.read("OperatorTable", verifier, "latestReferenceTimestamp", key)):
         return None
     # The ECDSA verifier reverts for a table without operators.
-    totals = await site.read_if_supported("OperatorTable", verifier, "getTotalStakeWeights", key, timestamp)
+    totals = await site.chain.view_or_none(
+        load_contract("OperatorTable"), verifier, "getTotalStakeWeights", key, timestamp
+    )
     return int(totals[0]) if totals else 0
 
 

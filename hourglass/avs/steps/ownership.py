@@ -7,6 +7,7 @@ timelock, which then removes the former admins.
 from hourglass.avs.changes import Findings, Note, Target
 from hourglass.avs.deployment import PERMISSIONS, TIMELOCK, AvsDeployment, Site
 from hourglass.avs.steps.contracts import state_machine
+from hourglass.chain.codec import load_contract
 from hourglass.chain.roles import ROLES, role_holders
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
@@ -54,7 +55,10 @@ async def take_over_guards(deployment: AvsDeployment) -> Findings:
     for site in (deployment.source, *deployment.destinations):
         guard, deliveries = Target(site, "Guard", site.addresses["guard"]), site.addresses["deliveries"]
         is_adopted = "deliveries" not in site.creations
-        if is_adopted and await site.read_if_supported("GuardedDeliveries", deliveries, "guard") is None:
+        if (
+            is_adopted
+            and await site.chain.view_or_none(load_contract("GuardedDeliveries"), deliveries, "guard") is None
+        ):
             yield Note(
                 site.chain_id,
                 f"The guardian cannot stop the deliveries contract {deliveries}: it has no guard.",

@@ -5,33 +5,19 @@ from dataclasses import dataclass
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import Contract
-from hourglass.errors import ChainError, ConfigError
+from hourglass.chain.codec import declare_functions
+from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
 ETHER_DECIMALS = 18
 AMOUNT = re.compile(r"(\d+)(?:\.(\d+))?", re.ASCII)
-
-
-def _abi_entry(name: str, inputs: tuple[str, ...], output: str) -> dict[str, object]:
-    return {
-        "type": "function",
-        "name": name,
-        "inputs": [{"name": "", "type": abi_type} for abi_type in inputs],
-        "outputs": [{"name": "", "type": output}],
-    }
-
-
-ERC20 = Contract(
-    [
-        _abi_entry("symbol", (), "string"),
-        _abi_entry("decimals", (), "uint8"),
-        _abi_entry("balanceOf", ("address",), "uint256"),
-        _abi_entry("allowance", ("address", "address"), "uint256"),
-        _abi_entry("approve", ("address", "uint256"), "bool"),
-    ],
-    b"",
+ERC20 = declare_functions(
+    "symbol()(string)",
+    "decimals()(uint8)",
+    "balanceOf(address)(uint256)",
+    "allowance(address,address)(uint256)",
+    "approve(address,uint256)(bool)",
 )
 """The subset of the ERC-20 ABI that this package uses."""
 
@@ -71,16 +57,14 @@ ETHER = Currency(None, "ETH", ETHER_DECIMALS)
 
 
 async def read_currency(chain: EvmChain, token: Address | None) -> Currency:
-    """Read a token's symbol and decimals.
+    """Read a token's symbol and decimals. Raises ChainError.
 
-    If they cannot be read, the token's address serves as the symbol, and amounts are shown in the smallest unit.
+    If the token has none, its address serves as the symbol, and amounts are shown in the smallest unit.
     """
     if token is None:
         return ETHER
-    try:
-        (symbol,) = await chain.view(ERC20, token, "symbol")
-        (decimals,) = await chain.view(ERC20, token, "decimals")
-    except ChainError:
+    symbol, decimals = [await chain.view_or_none(ERC20, token, view) for view in ("symbol", "decimals")]
+    if symbol is None or decimals is None:
         return Currency(token, f"of {token}, in its smallest unit", 0)
     return Currency(token, symbol, decimals)
 

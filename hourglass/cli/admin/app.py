@@ -16,11 +16,9 @@ from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.deploy.other_chains import DELEGATION_PREFIX
-from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.operations.payer import Payer
 from hourglass.operations.timelocked import choose_owner, send_as_owner
-from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
 
@@ -194,12 +192,9 @@ async def _describe_account(chain: EvmChain, account: Address) -> str:
         return "key"
     if (timelock := await Timelock.find(chain, account)) is not None:
         return f"timelock, {await timelock.delay_s()} s"
-    try:
-        (threshold,), (owners,) = [
-            await chain.view(SAFE, account, view) for view in ("getThreshold", "getOwners")
-        ]
-    except ChainError as error:
-        if error.reason not in (Reason.CALL_REFUSED, Reason.CONTRACT_MISSING):
-            raise
+    threshold, owners = [
+        await chain.view_or_none(SAFE, account, view) for view in ("getThreshold", "getOwners")
+    ]
+    if threshold is None or owners is None:
         return "contract"
     return f"Safe, {threshold} of {len(owners)}"

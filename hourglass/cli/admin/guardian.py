@@ -14,7 +14,6 @@ from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.delivery.contracts.guards import read_optional
 from hourglass.operations.safe_mode import add_caveat
 from hourglass.operations.timelocked import send_as_owner
 from hourglass.reasons import Reason
@@ -115,8 +114,8 @@ async def veto(
         raise invalid_config_error(f"--revoke {revoke}: expected 0x and 64 hexadecimal digits.")
 
     async def step(site: Site) -> Row:
-        found = await read_optional(site.chain, "GuardedPriceFeed", address, "policy") or address
-        if await read_optional(site.chain, "TrustPolicy", found, "guard") is None:
+        found = await site.chain.view_or_none(load_contract("GuardedPriceFeed"), address, "policy") or address
+        if await site.chain.view_or_none(load_contract("TrustPolicy"), found, "guard") is None:
             return {"state": NO_POLICY}
         return await _veto(site, DeployedContract(site.chain, found, load_contract("TrustPolicy")), revoked)
 

@@ -5,10 +5,10 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 
 from hourglass.avs.deployment import MANAGER, AvsDeployment
-from hourglass.avs.optional_views import optional_view
 from hourglass.avs.preflight import check_applicable
 from hourglass.avs.steps import make_plan
 from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.avs.outputs import network_settings
 from hourglass.cli.avs.role_checks import check_contract_roles, check_delays, check_eigenlayer_roles
@@ -86,7 +86,7 @@ async def _check_applied(deployment: AvsDeployment) -> AsyncIterator[CheckResult
                 advice="The owner can resume them.",
             )
     machine = deployment.source.addresses["state_machine"]
-    if await optional_view(deployment.source.chain, machine, "paused()", "bool"):
+    if await deployment.source.chain.view_or_none(deployment.source.chain.machine, machine, "paused"):
         yield fails("The state machine is paused.", advice="Run `hourglass admin unpause`.")
     try:
         await check_applicable(deployment)
@@ -115,7 +115,7 @@ async def _check_admission(deployment: AvsDeployment) -> AsyncIterator[CheckResu
     registrar = await site.read(
         MANAGER, site.eigenlayer("allocation_manager"), "getAVSRegistrar", deployment.avs
     )
-    is_open = await optional_view(site.chain, registrar, "isOpen()", "bool")
+    is_open = await site.chain.view_or_none(load_contract("WorkflowAVSRegistrar"), registrar, "isOpen")
     if is_open is None:
         yield unclear(
             f"The registrar {registrar} is of an unknown kind.", advice="Review by hand whom it admits."

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from hourglass.avs.control import Control, Strength, find_control
 from hourglass.avs.deployment import MANAGER, PERMISSIONS, TABLE_REGISTRY, TIMELOCK, AvsDeployment, Site
-from hourglass.avs.optional_views import optional_view
+from hourglass.chain.codec import load_contract
 from hourglass.chain.roles import role_holders, role_name
 from hourglass.cli.doctor.results import CheckResult, fails, passes, unclear, warns
 from hourglass.common.keccak import keccak
@@ -65,7 +65,7 @@ async def check_eigenlayer_roles(deployment: AvsDeployment) -> AsyncIterator[Che
         accounts = {"table owner": owner}
         # Before EigenLayer 1.9 there are no slashers, and the admins and appointees slash.
         for function, role in (("getSlasher", "slasher"), ("getPendingSlasher", "next slasher")):
-            accounts[role] = await site.read_if_supported(MANAGER, manager, function, key)
+            accounts[role] = await site.chain.view_or_none(load_contract(MANAGER), manager, function, key)
         holders += [
             Holder(site, f"{role} of set {entry.id}", a) for role, a in accounts.items() if a and any(a)
         ]
@@ -87,8 +87,8 @@ async def _appointees(deployment: AvsDeployment) -> list[Address]:
     for log in await site.history.logs_since(await deployment.first_block(), controller, topics):
         account = Address(log.topics[2][-ADDRESS_BYTES:])
         asked = avs, account, *decode(["address", "bytes4"], log.data)
-        if await optional_view(
-            site.chain, controller, "canCall(address,address,address,bytes4)", "bool", *asked
+        if await site.chain.view_or_none(
+            load_contract("LocalPermissionController"), controller, "canCall", *asked
         ):
             found.append(account)
     return found
@@ -123,7 +123,7 @@ def _grade_control(control: Control, roles: list[str], about: str) -> CheckResul
 async def check_delays(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
     """Check that each timelock leaves time to react."""
     for site in deployment.sites.values():
-        delay_s = await site.read_if_supported(TIMELOCK, site.timelock, "getMinDelay")
+        delay_s = await site.chain.view_or_none(load_contract(TIMELOCK), site.timelock, "getMinDelay")
         about, advice = (
             f"chain {site.chain_id}",
             "Set `timelock_delay_s` to a day or more, and run `hourglass avs apply`.",

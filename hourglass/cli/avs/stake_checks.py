@@ -5,10 +5,10 @@ from dataclasses import dataclass, replace
 
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, AvsDeployment, Site
-from hourglass.avs.optional_views import optional_view
 from hourglass.avs.values import format_shares
 from hourglass.certificate.operator_set_checks import table_lifetime
 from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
 from hourglass.chain.roles import logs_since_start
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.doctor.results import CheckResult, fails, passes, unclear, warns
@@ -104,11 +104,11 @@ class StakeChecks:
                 continue
             staleness_s = await site.read("OperatorTable", verifier, "maxOperatorTableStaleness", self.key)
             holder = site.addresses["state_machine" if site is source else "deliveries"]
-            own_s = await optional_view(site.chain, holder, "maxTableAge()", "uint256") or 0
+            own_s = await site.chain.view_or_none(site.chain.machine, holder, "maxTableAge") or 0
             age_s = (await site.chain.head()).timestamp - timestamp
             yield grade_expiry(where, age_s, (staleness_s, next_staleness_s), own_s)
-            totals = await site.read_if_supported(
-                "OperatorTable", verifier, "getTotalStakeWeights", self.key, timestamp
+            totals = await site.chain.view_or_none(
+                load_contract("OperatorTable"), verifier, "getTotalStakeWeights", self.key, timestamp
             )
             if (total := totals[0] if totals else 0) < self.entry.min_stake:
                 seen = f"The table {where} has {format_shares(total)}, less than `min_stake`."
@@ -183,7 +183,8 @@ def grade_value(slashable: int, threshold: int, value_at_risk: int | None) -> Ch
 
 
 async def _read_deliveries(site: Site, function: str) -> int:
-    return await optional_view(site.chain, site.addresses["deliveries"], f"{function}()", "uint256") or 0
+    contract = load_contract("GuardedRemoteDeliveries")
+    return await site.chain.view_or_none(contract, site.addresses["deliveries"], function) or 0
 
 
 async def _latest_workflows(chain: EvmChain) -> list[RegisteredWorkflow]:

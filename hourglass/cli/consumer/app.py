@@ -16,18 +16,14 @@ from hourglass.cli.consumer.deploying import check_call_permission, check_starte
 from hourglass.cli.deploy.keyed_feed import parse_keys
 from hourglass.cli.policy.describing import describe_bounds, describe_guard, describe_policy
 from hourglass.common.timestamps import format_timestamp
-from hourglass.errors import ChainError, RevertedError
+from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
 from hourglass.extensions.delivery.contracts.guards import read_guard
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.extensions.delivery.contracts.trust_policy import policy_of
-from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.drawing.diagram import format_duration
 from hourglass.workflow.identifiers import Address, OperatorSetId
-
-FEED, STREAM, FIXED_CALL, STARTER = "PriceFeed", "StreamFeed", "FixedCall", "WorkflowStarter"
-REMOTE_PRICE_FEED, GUARDED_FEED = "RemotePriceFeed", "GuardedPriceFeed"
-KEYED, ADAPTER = "KeyedFeed", "KeyedFeedAdapter"
 
 
 async def consumer(
@@ -57,12 +53,15 @@ async def consumer(
         remote = None if on_chain is None else await context.connect_remote_deliveries(on_chain)
         chain = await context.chain() if remote is None else remote.chain
         contract = parse_address_argument(address)
-        # An adapter has no rules of its own, so its feed's rules are shown.
-        feed = await _try_view_single(chain, ADAPTER, contract, "feed")
-        if feed is not None and await _try_view_single(chain, ADAPTER, contract, "priceId") is not None:
+        kind = await identify_consumer(chain, contract)
+        if kind is None:
+            raise _not_a_consumer_error(contract)
+        if kind is ConsumerKind.KEYED_FEED_ADAPTER:
+            # An adapter has no rules of its own, so its feed's rules are shown.
+            (feed,) = await chain.view(load_contract(kind), contract, "feed")
             fields, contract = await _read_adapter(chain, contract, feed), feed
         else:
-            fields = await _read_consumer(contract, chain)
+            fields = await _read_consumer(chain, contract, kind)
         if key:
             fields["values"] = await _read_keys(chain, contract, key)
         fields |= await _read_protections(contract, chain)
@@ -73,40 +72,48 @@ async def consumer(
     show_record(output, fields)
 
 
-async def _read_consumer(address: Address, chain: EvmChain) -> dict[str, Any]:
-    creator = await _try_view_single(chain, FEED, address, "workflowCreator")
-    if creator is None:
-        raise unknown_name_error(f"{address} is not a consumer contract: it does not extend ResultConsumer.")
-    latest = await _try_view_single(chain, FEED, address, "latestExecution")
-    fields = {"consumer": str(address), "creator": str(creator)}
+async def _read_consumer(chain: EvmChain, address: Address, kind: ConsumerKind) -> dict[str, Any]:
+    creator = await _read_creator(chain, address)
+    latest = await chain.view_or_none(load_contract("PriceFeed"), address, "latestExecution")
+    fields = {"consumer": str(address), "creator": creator}
     if latest is not None:
         fields["latest execution"] = latest
-    local_creator = await _try_view_single(chain, REMOTE_PRICE_FEED, address, "creatorHere")
+    local_creator = await chain.view_or_none(load_contract("RemotePriceFeed"), address, "creatorHere")
     if local_creator is not None:
         fields["stands in for the creator"] = str(local_creator)
-    since = await _try_view_single(chain, FEED, address, "notBefore")
+    since = await chain.view_or_none(load_contract("PriceFeed"), address, "notBefore")
     if since is not None:
         fields["counts executions since"] = format_timestamp(since)
-    for contract, function, read in (
-        (KEYED, "interval", _read_keyed_feed),
-        (STREAM, "tableOverlap", _read_stream_feed),
-        (FEED, "decimals", _read_price_feed),
-        (FIXED_CALL, "target", _read_fixed_call),
-        (STARTER, "nextWorkflow", _read_starter),
-    ):
-        if await _try_view_single(chain, contract, address, function) is not None:
-            return {"contract": contract} | fields | await read(chain, address)
-    return fields
+    read = {
+        ConsumerKind.KEYED_FEED: _read_keyed_feed,
+        ConsumerKind.STREAM_FEED: _read_stream_feed,
+        ConsumerKind.PRICE_FEED: _read_price_feed,
+        ConsumerKind.FIXED_CALL: _read_fixed_call,
+        ConsumerKind.WORKFLOW_STARTER: _read_starter,
+    }.get(kind)
+    return fields if read is None else {"contract": kind.value} | fields | await read(chain, address)
+
+
+async def _read_creator(chain: EvmChain, address: Address) -> str:
+    creator = await chain.view_or_none(load_contract("PriceFeed"), address, "workflowCreator")
+    if creator is None:
+        raise _not_a_consumer_error(address)
+    return str(creator)
+
+
+def _not_a_consumer_error(address: Address) -> ConfigError:
+    return unknown_name_error(f"{address} is not a consumer contract: it does not extend ResultConsumer.")
 
 
 async def _read_protections(address: Address, chain: EvmChain) -> dict[str, Any]:
     """Describe the consumer's policy, guard and bounds. Without a policy, only its deliveries can have a guard."""
     policy = await policy_of(chain, address)
     if policy is None:
-        deliveries = await _try_view_single(chain, FEED, address, "deliveries")
+        deliveries = await chain.view_or_none(load_contract("PriceFeed"), address, "deliveries")
         return {} if deliveries is None else describe_guard(await read_guard(chain, deliveries))
     phase, payload_hash = [
-        await _try_view_single(chain, GUARDED_FEED, address, name) for name in ("phaseIndex", "payloadHash")
+        await chain.view_or_none(load_contract("GuardedPriceFeed"), address, name)
+        for name in ("phaseIndex", "payloadHash")
     ]
     pinned = {
         "phase": phase,
@@ -120,7 +127,7 @@ async def _read_trusted_quorum(address: Address, remote: EvmRemoteDeliveries) ->
 
     Returns an empty dict if the contract has no `deliveries` function. A stream feed is one such contract.
     """
-    caller = await _try_view_single(remote.chain, FEED, address, "deliveries")
+    caller = await remote.chain.view_or_none(load_contract("PriceFeed"), address, "deliveries")
     if caller is None:
         return {}
     if caller != remote.address:
@@ -133,10 +140,11 @@ async def _read_trusted_quorum(address: Address, remote: EvmRemoteDeliveries) ->
 
 async def _read_price_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
     decimals, description = [
-        await _try_view_single(chain, FEED, feed, name) for name in ("decimals", "description")
+        await chain.view_or_none(load_contract("PriceFeed"), feed, name)
+        for name in ("decimals", "description")
     ]
     fields = {"description": description, "answer": "", "updated": ""}
-    latest = await _try_view(chain, FEED, feed, "latestRoundData")
+    latest = await chain.view_or_none(load_contract("PriceFeed"), feed, "latestRoundData")
     if latest is not None:
         _, answer, _, updated, _ = latest
         fields |= {"answer": _format_decimal(answer, decimals), "updated": format_timestamp(updated)}
@@ -150,15 +158,15 @@ async def _read_stream_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
 
 async def _read_keyed_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
     decimals, interval_s = [
-        await _try_view_single(chain, KEYED, feed, name) for name in ("decimals", "interval")
+        await chain.view_or_none(load_contract("KeyedFeed"), feed, name) for name in ("decimals", "interval")
     ]
     return {"decimals": decimals, "interval": format_duration(interval_s)} | await _read_quorum(chain, feed)
 
 
 async def _read_adapter(chain: EvmChain, adapter: Address, feed: Address) -> dict[str, Any]:
-    creator = (await _read_consumer(feed, chain))["creator"]
-    price_id = await _try_view_single(chain, ADAPTER, adapter, "priceId")
-    fields = {"contract": ADAPTER, "consumer": str(adapter), "creator": creator, "feed": str(feed)}
+    creator = await _read_creator(chain, feed)
+    price_id = await chain.view_or_none(load_contract("KeyedFeedAdapter"), adapter, "priceId")
+    fields = {"contract": "KeyedFeedAdapter", "consumer": str(adapter), "creator": creator, "feed": str(feed)}
     fields["price id"] = "0x" + price_id.hex()
     return fields | await _read_price_feed(chain, adapter) | await _read_quorum(chain, feed)
 
@@ -166,11 +174,14 @@ async def _read_adapter(chain: EvmChain, adapter: Address, feed: Address) -> dic
 async def _read_keys(chain: EvmChain, feed: Address, keys: list[str]) -> dict[str, dict[str, str] | None]:
     """Read the stored value of each key. A key has None if it has no valid value, or while the guard is stopped."""
     chosen = parse_keys(keys)
-    if await _try_view_single(chain, KEYED, feed, "interval") is None:
+    if await identify_consumer(chain, feed) is not ConsumerKind.KEYED_FEED:
         raise invalid_config_error(f"--key needs a keyed feed, and {feed} is not one.")
-    decimals, values = await _try_view_single(chain, KEYED, feed, "decimals"), dict.fromkeys(chosen.values())
-    stored = await _try_view(chain, KEYED, feed, "stored", list(chosen))
-    for key, (price, confidence, time, *_) in zip(chosen.values(), stored[0] if stored else (), strict=False):
+    decimals, values = (
+        await chain.view_or_none(load_contract("KeyedFeed"), feed, "decimals"),
+        dict.fromkeys(chosen.values()),
+    )
+    stored = await chain.view_or_none(load_contract("KeyedFeed"), feed, "stored", list(chosen))
+    for key, (price, confidence, time, *_) in zip(chosen.values(), stored or (), strict=False):
         if time:
             values[key] = {
                 "answer": _format_decimal(price, decimals),
@@ -188,10 +199,13 @@ def _format_key(key: str, value: dict[str, str] | None) -> str:
 
 async def _read_quorum(chain: EvmChain, feed: Address) -> dict[str, Any]:
     names = "threshold", "avs", "operatorSetId"
-    threshold, avs, number = [await _try_view_single(chain, STREAM, feed, name) for name in names]
+    threshold, avs, number = [
+        await chain.view_or_none(load_contract("StreamFeed"), feed, name) for name in names
+    ]
     quorum = f"{threshold / 100:g} % of operator set {OperatorSetId(avs, number)}"
     min_stake, age_s = [
-        await _try_view_single(chain, STREAM, feed, name) for name in ("minStake", "maxTableAge")
+        await chain.view_or_none(load_contract("StreamFeed"), feed, name)
+        for name in ("minStake", "maxTableAge")
     ]
     limits = {
         "min stake": str(min_stake or 0),
@@ -201,7 +215,9 @@ async def _read_quorum(chain: EvmChain, feed: Address) -> dict[str, Any]:
 
 
 async def _read_fixed_call(chain: EvmChain, guard: Address) -> dict[str, Any]:
-    target, data = [await _try_view_single(chain, FIXED_CALL, guard, name) for name in ("target", "data")]
+    target, data = [
+        await chain.view_or_none(load_contract("FixedCall"), guard, name) for name in ("target", "data")
+    ]
     calldata_hex = "0x" + data.hex()
     missing = await check_call_permission(chain, guard, target, data, calldata_hex)
     return {"target": str(target), "call": calldata_hex, "to do": missing}
@@ -209,30 +225,14 @@ async def _read_fixed_call(chain: EvmChain, guard: Address) -> dict[str, Any]:
 
 async def _read_starter(chain: EvmChain, starter: Address) -> dict[str, Any]:
     machine, workflow, fee = [
-        await _try_view_single(chain, STARTER, starter, name) for name in ("next", "nextWorkflow", "fee")
+        await chain.view_or_none(load_contract("WorkflowStarter"), starter, name)
+        for name in ("next", "nextWorkflow", "fee")
     ]
     return {
         "state machine": str(machine),
         "starts": "0x" + workflow.hex(),
         "to do": await check_starter_balance(chain, starter, fee),
     }
-
-
-async def _try_view_single(chain: EvmChain, contract: str, address: Address, function: str) -> Any:
-    """Call a view function and return its first value, or None if the call reverts or the contract is missing."""
-    values = await _try_view(chain, contract, address, function)
-    return None if values is None else values[0]
-
-
-async def _try_view(chain: EvmChain, contract: str, address: Address, *call: Any) -> tuple[Any, ...] | None:
-    try:
-        return await chain.view(load_contract(contract), address, *call)
-    except RevertedError:
-        return None
-    except ChainError as error:
-        if error.reason is Reason.CONTRACT_MISSING:
-            return None
-        raise
 
 
 def _format_decimal(number: int, decimals: int) -> str:

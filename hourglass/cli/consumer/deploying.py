@@ -1,7 +1,6 @@
 """Deploys a workflow's consumer contracts and lists the remaining setup steps."""
 
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from dataclasses import dataclass
 from shlex import quote
 
@@ -15,9 +14,10 @@ from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.consumer.subscribing import Subscription
 from hourglass.common.timestamps import format_timestamp
-from hourglass.errors import ChainError, ConfigError
+from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
+from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
 from hourglass.operations.payer import Payer
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
@@ -25,8 +25,6 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
 
-IDENTIFYING_FUNCTIONS = {"PriceFeed": "decimals", "FixedCall": "target", "WorkflowStarter": "nextWorkflow"}
-"""For each consumer contract type, a view function that the other types lack. Used to detect the type."""
 STARTER_GAS = 1_500_000
 """The gas limit for delivering a result to a WorkflowStarter contract.
 
@@ -144,17 +142,13 @@ class ConsumerDeployer:
         workflow = await self.payer.chain.latest_workflow(self.source.creator, self.source.name)
         if workflow is None:
             return ()
-        others = []
+        others, kind = [], ConsumerKind(contract.removeprefix("Guarded"))
         for index in map(PhaseIndex, range(len(workflow.definition.phases))):
             consumer = await self.deliveries.get_consumer(workflow.workflow_id, index)
-            if consumer is not None and consumer.account != deployed:
-                with suppress(ChainError):
-                    await self.payer.chain.view(
-                        load_contract(contract),
-                        consumer.account,
-                        IDENTIFYING_FUNCTIONS[contract.removeprefix("Guarded")],
-                    )
-                    others.append(consumer.account)
+            if consumer is None or consumer.account == deployed:
+                continue
+            if await identify_consumer(self.payer.chain, consumer.account) is kind:
+                others.append(consumer.account)
         return tuple(dict.fromkeys(others))
 
     async def authorize_starter(self, starter: Address) -> None:

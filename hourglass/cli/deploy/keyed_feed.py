@@ -32,7 +32,7 @@ from hourglass.cli.policy.choosing import (
     NonPositiveOption,
     StaleAfterOption,
 )
-from hourglass.extensions.delivery.contracts.guards import read_optional
+from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.identifiers import Address
@@ -108,7 +108,7 @@ async def key_adapter(
     """
     chosen, address = parse_keys(keys), parse_address_argument(feed)
     payer = await context.payer(on_chain)
-    if await read_optional(payer.chain, "KeyedFeed", address, "interval") is None:
+    if await identify_consumer(payer.chain, address) is not ConsumerKind.KEYED_FEED:
         raise unknown_name_error(
             f"Chain {payer.chain.chain_id} has no KeyedFeed at {address}: check the address, or select the feed's "
             "chain with --chain."

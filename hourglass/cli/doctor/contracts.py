@@ -4,7 +4,6 @@ from collections.abc import AsyncIterator, Container, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from hourglass.chain import decoding
 from hourglass.chain.client import EvmChain
@@ -18,11 +17,10 @@ from hourglass.cli.doctor.released_contracts import NO_TABLE_AGE, OLD_STATE_MACH
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
 from hourglass.cli.schedule.renewals import can_reject_tables, explain_missing_cover
-from hourglass.errors import ChainError, HourglassError, RevertedError
+from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.contract_addresses import project_folder, read_addresses
-from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex, WorkflowId
 
 CHECK_NAME = "contract versions"
@@ -263,15 +261,3 @@ async def _is_latest_workflow_version(
         return False
     latest = await source_chain.latest_workflow(workflow.creator, workflow.definition.name)
     return latest is not None and latest.workflow_id == workflow_id
-
-
-async def call_view_or_none(
-    chain: EvmChain, name: str, address: Address, *call: Any
-) -> tuple[Any, ...] | None:
-    """Call a view function and return its values, or None if the call reverts or the contract is missing."""
-    try:
-        return await chain.view(load_contract(name), address, *call)
-    except ChainError as error:
-        if isinstance(error, RevertedError) or error.reason is Reason.CONTRACT_MISSING:
-            return None
-        raise

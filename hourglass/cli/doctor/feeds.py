@@ -7,7 +7,8 @@ from typing import Any
 
 from aggregator.config import AggregatorConfig
 from hourglass.chain.client import EvmChain
-from hourglass.cli.doctor.contracts import call_view_or_none, find_consumers
+from hourglass.chain.codec import load_contract
+from hourglass.cli.doctor.contracts import find_consumers
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus
 from hourglass.cli.doctor.verifier_tables import TrustedSet, check_trusted_set
@@ -61,7 +62,7 @@ async def _read_views(chain: EvmChain, feed: Address, *functions: str) -> list[A
     """Call the feed's view functions and return their values, or None if any of the functions is missing."""
     values: list[Any] = []
     for function in functions:
-        if (returned := await call_view_or_none(chain, "StreamFeed", feed, function)) is None:
+        if (returned := await chain.view_or_none(load_contract("StreamFeed"), feed, function)) is None:
             return None
-        values += returned
+        values.append(returned)
     return values

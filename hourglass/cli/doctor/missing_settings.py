@@ -8,13 +8,14 @@ the address from the network file.
 """
 
 from collections.abc import AsyncIterator
+from functools import partial
+from typing import Any
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import FACTORY, compute_create2_address
 from hourglass.chain.transactions.encoding import compute_create_address
 from hourglass.chain.view_calls import ContractCalls
-from hourglass.cli.doctor.contracts import call_view_or_none
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, warns
 from hourglass.errors import ChainError
@@ -29,7 +30,10 @@ transactions after the state machine.
 NEXT_BLOCKS = 32
 """How many blocks to search for both contracts, from the state machine's creation by the CREATE2 factory on."""
 SALT_BYTES = 32
-IDENTIFYING_CALLS = {"Deliveries": ("startsFor", ZERO_ADDRESS, ZERO_ADDRESS), "Schedules": ("timedSchedule",)}
+IDENTIFYING_CALLS: dict[str, tuple[Any, ...]] = {
+    "Deliveries": ("startsFor", ZERO_ADDRESS, ZERO_ADDRESS),
+    "Schedules": ("timedSchedule",),
+}
 """For each contract, a view call that no other extension contract supports. Used to detect the contract's type."""
 
 
@@ -45,19 +49,17 @@ async def check_missing_contract_settings(resources: NodeResources) -> AsyncIter
         for name in missing
     ]
     if config.reports is not None:
-        candidates += (
-            await call_view_or_none(chain, "Reports", Address.parse(config.reports), "deliveries") or ()
-        )
+        reports = Address.parse(config.reports)
+        if deliveries := await chain.view_or_none(load_contract("Reports"), reports, "deliveries"):
+            candidates.append(deliveries)
     candidates += await _candidate_contract_addresses(chain)
     deployed = [address for address in dict.fromkeys(candidates) if await chain.has_code(address)]
     for name in missing:
         for address in deployed:
-            serves_machine = await call_view_or_none(chain, name, address, "machine") == (
-                chain.state_machine,
-            )
+            read = partial(chain.view_or_none, load_contract(name), address)
             if (
-                serves_machine
-                and await call_view_or_none(chain, name, address, *IDENTIFYING_CALLS[name]) is not None
+                await read("machine") == chain.state_machine
+                and await read(*IDENTIFYING_CALLS[name]) is not None
             ):
                 setting = config.format_setting_name(name.lower())
                 message = f"{setting} is not set, but {address} is a `{name}` contract of this state machine."

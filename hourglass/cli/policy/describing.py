@@ -5,7 +5,7 @@ from typing import Any
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.common.timestamps import format_timestamp
-from hourglass.extensions.delivery.contracts.guards import GuardState, read_guard, read_optional
+from hourglass.extensions.delivery.contracts.guards import GuardState, read_guard
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.workflow.drawing.diagram import format_duration
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
@@ -45,7 +45,7 @@ def describe_guard(guard: GuardState | None) -> dict[str, Any]:
 
 async def describe_bounds(chain: EvmChain, feed: Address) -> dict[str, Any]:
     """Return a feed's bounds, or no fields if it has none. Raises ChainError."""
-    if await read_optional(chain, "GuardedPriceFeed", feed, "maxChange") is None:
+    if await chain.view_or_none(load_contract("GuardedPriceFeed"), feed, "maxChange") is None:
         return {}
     views = "maxChange", "changePeriod", "maxAge", "staleAfter", "allowNonPositive"
     (change,), (period_s,), (age_s,), (stale_s,), (allows_any,) = [

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 from hourglass.chain.client import EvmChain
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.guards import read_optional
+from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
@@ -51,8 +51,8 @@ async def _review(
 
 async def _mismatch(chain: EvmChain, phase: PhaseDefinition, address: Address) -> str:
     """Explain why the contract cannot take the phase's values, or return ""."""
-    # Every stream feed has this view, and no result consumer needs it.
-    is_feed = await read_optional(chain, "StreamFeed", address, "tableOverlap") is not None
+    found = await identify_consumer(chain, address)
+    is_feed = found is not None and found.takes_stream
     if not phase.is_stream:
         return (
             "is a stream feed, but this phase is not a stream. Use `hourglass deploy price-feed`."
@@ -60,7 +60,7 @@ async def _mismatch(chain: EvmChain, phase: PhaseDefinition, address: Address) -
             else ""
         )
     is_keyed = keyed_plan_of(phase) is not None
-    if is_feed and is_keyed == (await read_optional(chain, "KeyedFeed", address, "interval") is not None):
+    if is_feed and is_keyed == (found is ConsumerKind.KEYED_FEED):
         return ""
     kind = "keyed" if is_keyed else "stream"
     actual = "is a keyed feed" if is_feed and not is_keyed else f"is not a {kind} feed"

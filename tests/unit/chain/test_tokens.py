@@ -11,8 +11,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract
 from hourglass.chain.fees.tokens import ERC20, ETHER, Currency, build_approval_calls, read_currency
-from hourglass.errors import ChainError, ConfigError
-from hourglass.reasons import Reason
+from hourglass.errors import ConfigError
 from hourglass.workflow.identifiers import Address
 
 TOKEN, OWNER, VAULT = (Address(bytes([number]) * 20) for number in (1, 2, 3))
@@ -61,13 +60,10 @@ class Tokens:
             case "allowance", (str(owner), str(spender)):
                 assert (owner, spender) == (str(OWNER), str(VAULT))
                 return (self.allowed,)
-            case _ if self.silent:
-                raise ChainError(Reason.CONTRACT_MISSING)
-            case "symbol", ():
-                return ("TOK",)
-            case "decimals", ():
-                return (6,)
         raise AssertionError(function)
+
+    async def view_or_none(self, _contract: Contract, _to: Address, function: str) -> Any:
+        return None if self.silent else {"symbol": "TOK", "decimals": 6}[function]
 
 
 def endpoint(**how: Any) -> EvmChain:

@@ -1,11 +1,9 @@
 """Reads the guard of a deliveries contract or a feed."""
 
 from dataclasses import dataclass
-from typing import Any
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
@@ -28,23 +26,9 @@ class GuardState:
         return ""
 
 
-async def read_optional(chain: EvmChain, contract: str, address: Address, function: str) -> Any:
-    """Call a view that has one return value. Return None if the contract or the view is missing.
-
-    Raises ChainError if the RPC endpoint fails.
-    """
-    try:
-        (found,) = await chain.view(load_contract(contract), address, function)
-    except ChainError as error:
-        if isinstance(error, RevertedError) or error.reason is Reason.CONTRACT_MISSING:
-            return None
-        raise
-    return found
-
-
 async def read_guard_address(chain: EvmChain, guarded: Address) -> Address | None:
     """Return the guard of a deliveries contract or a feed, or None if it has none. Raises ChainError."""
-    guard: Address | None = await read_optional(chain, "GuardedDeliveries", guarded, "guard")
+    guard: Address | None = await chain.view_or_none(load_contract("GuardedDeliveries"), guarded, "guard")
     return None if guard == ZERO_ADDRESS else guard
 
 

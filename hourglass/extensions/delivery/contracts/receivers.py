@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING
 
 from hourglass.chain.codec import SELECTOR_BYTES, load_contract
 from hourglass.common.keccak import keccak
-from hourglass.errors import ChainError, RevertedError
-from hourglass.reasons import Reason
+from hourglass.errors import RevertedError
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 if TYPE_CHECKING:
@@ -41,14 +40,7 @@ async def protects_cre_consumers(chain: "EvmChain", deliveries: Address) -> bool
 
 async def is_cre_receiver(chain: "EvmChain", consumer: Address) -> bool:
     """Return True if the consumer is a Chainlink CRE receiver. Return False if the address has no contract."""
-    try:
-        (is_result_consumer,) = await chain.view(
-            load_contract("PriceFeed"), consumer, "supportsInterface", RESULT_CONSUMER_INTERFACE_ID
-        )
-    except RevertedError:
-        return False
-    except ChainError as error:
-        if error.reason is Reason.CONTRACT_MISSING:
-            return False
-        raise
-    return not is_result_consumer
+    is_result_consumer = await chain.view_or_none(
+        load_contract("PriceFeed"), consumer, "supportsInterface", RESULT_CONSUMER_INTERFACE_ID
+    )
+    return is_result_consumer is False

@@ -12,7 +12,6 @@ from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.errors import RevertedError
-from hourglass.extensions.delivery.contracts.guards import read_optional
 from hourglass.workflow.definition import PhaseDefinition, PhaseOptions, WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, OperatorSetId
 from hourglass.workflow.phases import PhaseType
@@ -111,7 +110,7 @@ class TrustPolicy(DeployedContract):
 
         The source chain's deliveries contract has no such quorum.
         """
-        read = partial(read_optional, self.chain, "GuardedRemoteDeliveries", deliveries)
+        read = partial(self.chain.view_or_none, load_contract("GuardedRemoteDeliveries"), deliveries)
         if await read("homeChain") is None:
             return ""
         avs, number, threshold, stake = [
@@ -152,13 +151,13 @@ class TrustPolicy(DeployedContract):
 
 async def policy_of(chain: EvmChain, consumer: Address) -> TrustPolicy | None:
     """Return a consumer's policy, or None if it has none. Raises ChainError."""
-    address = await read_optional(chain, "GuardedPriceFeed", consumer, "policy")
+    address = await chain.view_or_none(load_contract("GuardedPriceFeed"), consumer, "policy")
     return None if address is None else await policy_at(chain, address)
 
 
 async def policy_at(chain: EvmChain, address: Address) -> TrustPolicy | None:
     """Return the policy at this address, or None if the address holds something else. Raises ChainError."""
-    first = await read_optional(chain, "TrustPolicy", address, "firstDefinition")
+    first = await chain.view_or_none(load_contract("TrustPolicy"), address, "firstDefinition")
     return None if first is None else TrustPolicy(chain, address)
 
 
