@@ -15,8 +15,8 @@ from pathlib import Path
 import aiodocker
 import google.protobuf
 import grpc
-import pytest
 from foreign_performer import SERVER
+from system_tools import unavailable
 
 from agent.performers.container import connect
 from hourglass.errors import ConfigError
@@ -33,7 +33,7 @@ def built() -> Iterator[str]:
     try:
         asyncio.run(_build(name))
     except (ConfigError, OSError, aiodocker.DockerError) as error:
-        pytest.skip(f"no Docker engine answers: {error}")
+        unavailable(f"no Docker engine answers: {error}")
     try:
         yield name
     finally:

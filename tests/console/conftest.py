@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from console.browser import DESK, NoBrowserError, Open, chromium, launched
+from console.browser import DESK, Open, chromium, launched
 from console.scene import Scene, scene
 from playwright.async_api import Browser, Page, expect
 
@@ -15,11 +15,7 @@ expect.set_options(timeout=30_000)
 
 @pytest.fixture(scope="session")
 def chromium_path() -> str:
-    """Skipped, with the reason, where there is none and none can be installed."""
-    try:
-        return chromium()
-    except NoBrowserError as error:
-        pytest.skip(str(error))
+    return chromium()
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

@@ -5,22 +5,24 @@ import subprocess
 import sys
 from pathlib import Path
 
-from containers.engine import BUILT, NoEngineError, engine
+from containers.engine import BUILT, engine, is_running
+from system_tools import CONTAINER_TOOLS, UnavailableError, install, report
 
 HERE = Path(__file__).parent
 SIDE_BY_SIDE = ("-n", "2", "--dist", "loadfile")
 
 
 def main() -> int:
-    """Pytest's exit code, or 0 where no engine can run."""
+    """Return pytest's exit code. A machine on which no engine can run fails only in CI."""
     try:
+        if not is_running():
+            install(CONTAINER_TOOLS)
         with engine():
             subprocess.run([HERE.parents[1] / "deploy" / "build-images"], check=True)
             command = [sys.executable, "-m", "pytest", str(HERE), *SIDE_BY_SIDE, *sys.argv[1:]]
             return subprocess.run(command, env=os.environ | {BUILT: "1"}, check=False).returncode
-    except NoEngineError as error:
-        sys.stdout.write(f"skipped: containers need Docker: {error}\n")
-        return 0
+    except UnavailableError as error:
+        return report(error)
 
 
 if __name__ == "__main__":

@@ -1,13 +1,12 @@
 """Runs `docker compose` on the files in deploy/compose."""
 
 import os
-import shutil
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-import pytest
+from system_tools import COMPOSE, require
 
 FOLDER = Path(__file__).parents[2] / "deploy" / "compose"
 NODES = (
@@ -24,10 +23,7 @@ Compose = Callable[..., str]
 @contextmanager
 def compose_project(folder: Path, *overrides: Path, **variables: str) -> Iterator[Compose]:
     """Yield `docker compose …` for a network whose files are in `folder`, and remove its containers afterwards."""
-    plugin = subprocess.run(["docker", "compose", "version"], capture_output=True, check=False)
-    if plugin.returncode and shutil.which("docker-compose") is None:
-        pytest.skip("docker compose is not installed")
-    program = ["docker-compose"] if plugin.returncode else ["docker", "compose"]
+    program = require(COMPOSE)
     project = ["-p", f"hourglass-{os.getpid()}"]
     for file in ("compose.yaml", "compose.local.yaml", *overrides):
         project += ["-f", str(file)]

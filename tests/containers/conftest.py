@@ -11,9 +11,10 @@ from effort import PATIENCE
 # testcontainers' own helper that removes what a killed test leaves behind would have to be pulled.
 os.environ["TESTCONTAINERS_RYUK_DISABLED"] = "true"
 
-from containers.engine import BUILT, NoEngineError, engine
+from containers.engine import BUILT, engine
 from containers.hosts import AGGREGATORS, API_PORT, CHAIN_PORT, Hosts
 from network_driver import NetworkDriver
+from system_tools import UnavailableError, unavailable
 
 from hourglass.chain.client import EvmChain
 from hourglass.operations.network_config import NetworkConfig
@@ -39,12 +40,12 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def docker() -> Iterator[None]:
-    """The engine that runs, or one for as long as the tests; skipped, with the reason, where none can."""
+    """The engine that runs, or one for as long as the tests."""
     try:
         with engine():
             yield
-    except NoEngineError as error:
-        pytest.skip(f"needs Docker: {error}")
+    except UnavailableError as error:
+        unavailable(f"needs Docker: {error}")
 
 
 @pytest.fixture(scope="session")
@@ -63,7 +64,7 @@ def previous(images: None) -> str:
         check=False,
     )
     if done.returncode == NO_HISTORY:
-        pytest.skip("the previous release is not in this copy's history")
+        unavailable("the previous release is not in this copy's history")
     assert done.returncode == 0
     return "previous"
 

@@ -1,7 +1,6 @@
 """A Docker engine for the tests: the one that runs, or one that is started and ended with them."""
 
 import os
-import shutil
 import subprocess
 import tempfile
 import time
@@ -9,28 +8,25 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-PACKAGES = ("docker.io", "docker-compose", "iptables", "iproute2")
+from system_tools import DOCKER, DOCKERD, INSTALL_COMMAND, UnavailableError
+
 START_TIMEOUT_S = 60.0
 BUILT = "IMAGES_ARE_BUILT"
 """A variable that tells tests that they need not build the images."""
 
 
-class NoEngineError(Exception):
-    """None runs, and none can be started; says why."""
-
-
 @contextmanager
 def engine() -> Iterator[None]:
-    """An engine answers within the context. Raises NoEngineError."""
-    if _answers():
+    """Provide a running engine for the duration of the context. Raises UnavailableError."""
+    if is_running():
         yield
         return
+    if (dockerd := DOCKERD.find()) is None:
+        raise UnavailableError(f"dockerd is not installed: run `{INSTALL_COMMAND}`")
     if os.geteuid() != 0:
-        raise NoEngineError("no Docker engine answers, and only root can start one")
-    if shutil.which("dockerd") is None:
-        _install()
+        raise UnavailableError("no Docker engine responds to this user, and only root can start one")
     with tempfile.NamedTemporaryFile(prefix="dockerd-") as log:
-        process = subprocess.Popen(["dockerd"], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        process = subprocess.Popen(dockerd, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         try:
             _wait(process, Path(log.name))
             yield
@@ -39,28 +35,18 @@ def engine() -> Iterator[None]:
             process.wait(START_TIMEOUT_S)
 
 
-def _answers() -> bool:
-    if shutil.which("docker") is None:
+def is_running() -> bool:
+    """Return True if an engine responds to this user."""
+    if (docker := DOCKER.find()) is None:
         return False
-    asked = subprocess.run(["docker", "version"], capture_output=True, check=False, timeout=START_TIMEOUT_S)
-    return asked.returncode == 0
-
-
-def _install() -> None:
-    if shutil.which("apt-get") is None:
-        raise NoEngineError("no Docker engine is installed, and this is no Debian to install one on")
-    # Installing it starts it where there is a service manager; what the tests start, they end.
-    quiet = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "RUNLEVEL": "1"}
-    for command in (("update", "-qq"), ("install", "-qq", "-y", "--no-install-recommends", *PACKAGES)):
-        done = subprocess.run(["apt-get", *command], env=quiet, capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise NoEngineError(f"Docker can't be installed: {done.stderr.strip().rpartition(chr(10))[2]}")
+    done = subprocess.run([*docker, "version"], capture_output=True, check=False, timeout=START_TIMEOUT_S)
+    return done.returncode == 0
 
 
 def _wait(process: subprocess.Popen[bytes], log: Path) -> None:
     until = time.monotonic() + START_TIMEOUT_S
-    while not _answers():
+    while not is_running():
         if process.poll() is not None or time.monotonic() > until:
             last = log.read_text("utf-8", errors="replace").strip().rpartition("\n")[2]
-            raise NoEngineError(f"dockerd does not come up: {last}")
+            raise UnavailableError(f"dockerd does not start: {last}")
         time.sleep(0.2)

@@ -1,8 +1,6 @@
 """A running container's network link made slow and lossy from outside: on real packets, and without its help."""
 
 import json
-import os
-import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -10,8 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-import pytest
 from containers.packet_queue import RESENT
+from system_tools import require_root, unavailable
 
 NETEM = ("tc", "qdisc", "add", "dev", "lo", "root", "netem")
 """Succeeds where the kernel has it."""
@@ -42,21 +40,20 @@ def slow_link(
     elif _possible("iptables", "--append", "OUTPUT", *QUEUED):
         way = _by_queue
     else:
-        pytest.skip("slow links need root, and netem (Debian: iproute2) or NFQUEUE (Debian: iptables)")
-    # Held open, the namespace outlives its container, and all can be undone in it.
-    with Path(f"/proc/{container_pid}/ns/net").open() as namespace:
-        inside = ("nsenter", f"--net=/proc/{os.getpid()}/fd/{namespace.fileno()}", "--")
+        unavailable("slow links need a kernel with netem or NFQUEUE")
+    # The held namespace outlives its container, so that all changes to it can be undone.
+    hold = (*require_root(), "nsenter", f"--target={container_pid}", "--net", "sh", "-c", "echo $$; exec cat")
+    with subprocess.Popen(hold, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        assert holder.stdout is not None
+        inside = ("nsenter", f"--target={int(holder.stdout.readline())}", "--net", "--")
         with way(inside, delay_ms, jitter_ms, loss):
             yield
 
 
 def _possible(*command: str) -> bool:
     """Tried in a network namespace that ends with it."""
-    return (
-        shutil.which("unshare") is not None
-        and subprocess.run(["unshare", "--net", "--", *command], capture_output=True, check=False).returncode
-        == 0
-    )
+    isolated = [*require_root(), "unshare", "--net", "--", *command]
+    return subprocess.run(isolated, capture_output=True, check=False).returncode == 0
 
 
 @contextmanager
@@ -84,7 +81,7 @@ def _links(*inside: str) -> list[dict[str, Any]]:
 @contextmanager
 def _by_queue(inside: tuple[str, ...], delay_ms: float, jitter_ms: float, loss: float) -> Iterator[None]:
     numbers = map(str, (delay_ms, jitter_ms, loss))
-    command = [*inside, sys.executable, "-I", str(PACKET_QUEUE), *numbers]
+    command = [*require_root(), *inside, sys.executable, "-I", str(PACKET_QUEUE), *numbers]
     # The process ends with its input, which closes with this context or with this process.
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as queue:
         assert queue.stdout is not None
@@ -100,6 +97,6 @@ def _by_queue(inside: tuple[str, ...], delay_ms: float, jitter_ms: float, loss: 
 
 
 def _run(*command: str) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    done = subprocess.run([*require_root(), *command], capture_output=True, text=True, check=False)
     assert done.returncode == 0, f"{' '.join(command)}: {done.stderr}"
     return done.stdout

@@ -23,6 +23,7 @@ import pytest
 import samples
 from effort import PATIENCE
 from structlog.testing import capture_logs
+from system_tools import SYSTEMD_ANALYZE, require, unavailable
 
 from agent.config import AgentConfig
 from agent.performers.opening import open_performer
@@ -64,7 +65,7 @@ def sandbox() -> None:
     try:
         asyncio.run(probe_sandbox())
     except ConfigError as error:
-        pytest.skip(f"needs the sandbox: {error.detail}")
+        unavailable(f"needs the sandbox: {error.detail}")
 
 
 def install(folder: Path, prefix: str = "") -> Path:
@@ -395,10 +396,8 @@ def test_confined_process_dies_with_its_agent(tmp_path: Path) -> None:
 
 def calls_allowed_by_unit() -> set[str]:
     """Expand the `SystemCallFilter` lines of the agent's systemd unit."""
-    if shutil.which("systemd-analyze") is None:
-        pytest.skip("this machine has no systemd-analyze to expand system call groups")
     listing = subprocess.run(
-        ["systemd-analyze", "syscall-filter"], capture_output=True, text=True, check=True
+        [*require(SYSTEMD_ANALYZE), "syscall-filter"], capture_output=True, text=True, check=True
     )
     blocks = [re.sub(r"#.*", "", block).split() for block in listing.stdout.split("\n\n")]
     groups = {names[0]: names[1:] for names in blocks if names and names[0].startswith("@")}

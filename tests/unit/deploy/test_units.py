@@ -1,13 +1,13 @@
 """The systemd units: systemd takes them and finds little to expose, and they know what our exit codes mean."""
 
 import configparser
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 import typer.main
+from system_tools import SYSTEMD_ANALYZE, require
 
 from hourglass.cli.app import app
 from hourglass.cli.common.exit_codes import Exit
@@ -26,10 +26,7 @@ each_unit = pytest.mark.parametrize("unit", UNITS)
 
 @pytest.fixture(scope="module")
 def analyze() -> str:
-    found = shutil.which("systemd-analyze")
-    if found is None:
-        pytest.skip("this machine has no systemd-analyze to check units with")
-    return found
+    return require(SYSTEMD_ANALYZE)[0]
 
 
 def service(unit: str) -> dict[str, str]:

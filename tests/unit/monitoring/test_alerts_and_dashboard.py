@@ -2,7 +2,6 @@
 
 import json
 import re
-import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,6 +9,7 @@ from typing import Any
 
 import pytest
 import yaml
+from system_tools import PROMTOOL, require
 
 from agent.metrics import METRICS as AGENT_METRICS
 from hourglass.extensions.registry import METRICS as AGGREGATOR_METRICS
@@ -79,12 +79,9 @@ def test_every_alert_is_tested() -> None:
     assert fired == {rule["alert"] for rule in rules()}
 
 
-@pytest.mark.skipif(
-    shutil.which("promtool") is None, reason="promtool is not here: install Debian's prometheus"
-)
 def test_alerts_fire_when_they_should_and_not_before() -> None:
     ran = subprocess.run(
-        ("promtool", "test", "rules", "alerts_test.yaml"),
+        (*require(PROMTOOL), "test", "rules", "alerts_test.yaml"),
         cwd=FOLDER,
         capture_output=True,
         text=True,
@@ -93,15 +90,12 @@ def test_alerts_fire_when_they_should_and_not_before() -> None:
     assert ran.returncode == 0, ran.stdout + ran.stderr
 
 
-@pytest.mark.skipif(
-    shutil.which("promtool") is None, reason="promtool is not here: install Debian's prometheus"
-)
 def test_prometheus_understands_every_expression_of_the_dashboard(tmp_path: Path) -> None:
     asked = [one.replace("$__rate_interval", "1m").replace("$instance", ".*") for one in expressions()]
     recorded = [{"record": f"panel:{number}", "expr": one} for number, one in enumerate(asked)]
     file = tmp_path / "rules.yaml"
     file.write_text(yaml.safe_dump({"groups": [{"name": "panels", "rules": recorded}]}), "utf-8")
     ran = subprocess.run(
-        ("promtool", "check", "rules", str(file)), capture_output=True, text=True, check=False
+        (*require(PROMTOOL), "check", "rules", str(file)), capture_output=True, text=True, check=False
     )
     assert ran.returncode == 0, ran.stdout + ran.stderr
