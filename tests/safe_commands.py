@@ -12,7 +12,7 @@ from typer.testing import CliRunner, Result
 
 from hourglass.chain.calls import Account
 from hourglass.cli.app import app
-from hourglass.cli.common.safe_mode import DEFAULT_SAFE_FOLDER
+from hourglass.operations.safe_mode import DEFAULT_SAFE_FOLDER
 from hourglass.testing.deployment import DeploymentScript
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 

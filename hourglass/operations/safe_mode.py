@@ -2,7 +2,10 @@
 
 from collections.abc import Mapping
 from contextvars import ContextVar
+from pathlib import Path
 from typing import Protocol
+
+DEFAULT_SAFE_FOLDER = Path(".hourglass/batches")
 
 
 class _Simulated(Protocol):
@@ -10,23 +13,23 @@ class _Simulated(Protocol):
 
 
 simulated_chains: ContextVar[Mapping[int, _Simulated] | None] = ContextVar("simulated_chains", default=None)
-"""The chains on which the command has simulated a transaction, or None without `--safe`."""
+"""The chains on which the current task's `Simulation` has calls, or None outside a simulation."""
 
 
 def is_for_safe() -> bool:
-    """Return True if the command runs with `--safe`. It must then not wait for operators or for its own calls."""
+    """Return True if the operation runs for a Safe. It must then not wait for operators or for its own calls."""
     return simulated_chains.get() is not None
 
 
 def add_caveat(chain_id: int, text: str) -> None:
-    """Add a warning for the signers to the batch that the command has started on a chain, if there is one."""
+    """Add a warning for the signers to the batch that the operation has started on a chain, if there is one."""
     if chain := (simulated_chains.get() or {}).get(chain_id):
         chain.caveats.append(text)
 
 
 def is_simulated() -> bool:
-    """Return True once the command has added a call to a Safe's batch.
+    """Return True once the operation has added a call to a Safe's batch.
 
-    From then on, the command reads state that does not exist yet, and must not record it outside the chain.
+    From then on, the operation reads state that does not exist yet, and must not record it outside the chain.
     """
     return bool(simulated_chains.get())

@@ -20,11 +20,12 @@ from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.cli.avs.outputs import write_record
 from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.safe_run import batch_fields
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.safe.running import write_batch
-from hourglass.cli.safe.simulation import Batch, is_safe, verify_calls
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, RevertedError
+from hourglass.operations.safe.files import write_batch
+from hourglass.operations.safe.simulation import Batch, is_safe, verify_calls
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.workflow.identifiers import Address
@@ -148,7 +149,7 @@ class Applier:
             how = "Pass that account's key with --key, or send the calls in {} from it."
         files = [self._batch_file(batch) for batch in batches]
         for batch, file in zip(batches, files, strict=True):
-            written = write_batch(batch, sender, file)
+            written = batch_fields(write_batch(batch, sender, file))
             shown = {name: written[name] for name in ("file", "calldata file", "caveats")}
             self.batches.append({"chain": site.chain_id, "sender": str(sender), **shown})
         actions = "; ".join(change.description for change in turn.transactions)

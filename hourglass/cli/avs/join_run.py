@@ -24,10 +24,10 @@ from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.account import load_account
 from hourglass.cli.avs.operator_folder import Given, OperatorFolder
 from hourglass.cli.common.confirmation import require_consent
-from hourglass.cli.common.output import sanitize_for_terminal
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import create_payer
+from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.errors import ChainError, HourglassError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer

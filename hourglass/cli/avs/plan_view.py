@@ -10,7 +10,8 @@ from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.avs.next_calls import next_turn
 from hourglass.avs.preflight import check_applicable
 from hourglass.avs.steps import Plan, make_plan
-from hourglass.cli.common.output import print_wrapped, sanitize_for_terminal
+from hourglass.cli.common.output import print_wrapped
+from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.common.timestamps import format_timestamp
 
 

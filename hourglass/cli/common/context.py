@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 from hourglass.cli.common.arguments import KeyOption, KeyPassword, parse_address_argument, resolve_workflow
 from hourglass.cli.common.network import NetworkOption, find_network, load_network, load_paying_account
 from hourglass.cli.common.output import Format
-from hourglass.cli.common.safe_mode import DEFAULT_SAFE_FOLDER, SafeFolderOption, SafeOption
+from hourglass.cli.common.safe_mode import SafeFolderOption, SafeOption
+from hourglass.operations.safe_mode import DEFAULT_SAFE_FOLDER
 from hourglass.settings.usage_errors import invalid_config_error
 
 # Import the chain client lazily, because shell completion loads this module and must stay fast.
@@ -69,7 +70,7 @@ class Context:
     def account(self) -> "SigningAccount":
         """The account from --safe, --key or the network file. Raises ConfigError if none provides an account."""
         if self._safe is not None:
-            from hourglass.cli.common.sending import SafeAccount
+            from hourglass.operations.safe.sender import SafeAccount
 
             return SafeAccount(self._safe)
         return load_paying_account(self.network, self._key, self._password_file)
@@ -220,7 +221,7 @@ def wrap_command(command: Any) -> Any:
             return await in_context(options, given)
         if options.get("key") is not None:
             raise invalid_config_error("--safe and --key both select the account: pass only one of them.")
-        from hourglass.cli.safe.running import run_for_safe
+        from hourglass.cli.common.safe_run import run_for_safe
 
         address = parse_address_argument(safe)
         running = partial(in_context, options | {"safe": address}, given)

@@ -88,7 +88,7 @@ def _render_json(logger: object, method: str, event: "EventDict") -> str:
 
 def _sanitize_event(_: object, __: str, event: "EventDict") -> "EventDict":
     """Replace control characters in terminal log output. JSON output already escapes them."""
-    from hourglass.cli.common.output import sanitize_for_terminal
+    from hourglass.common.terminal_text import sanitize_for_terminal
 
     return {
         name: sanitize_for_terminal(redact(value)) if isinstance(value, str) else value

@@ -19,6 +19,8 @@ from typing import Annotated, Any
 
 import typer
 
+from hourglass.common.terminal_text import sanitize_for_terminal
+
 
 class Format(Enum):
     """The output format."""
@@ -41,19 +43,6 @@ ASCII_BOX_CHARS = str.maketrans("┏┳┓┡╇┩└┴┘━─┃│", "+-+|
 """ASCII replacements for box-drawing characters, for terminals without Unicode."""
 ASCII_FALLBACKS = dict(zip("✓✗→≈≤–—·━│█░‖", "+x>~<----|#.|", strict=True)) | {"…": "..."}
 """ASCII replacements for other non-ASCII symbols."""
-C0, DELETE, C1 = range(0x20), 0x7F, range(0x80, 0xA0)
-BIDI_CONTROLS, LINE_SEPARATORS = (*range(0x202A, 0x202F), *range(0x2066, 0x206A)), (0x2028, 0x2029)
-"""Unicode characters that can disturb terminal output: controls that change the text direction, and line separators."""
-CONTROL_CHAR_REPLACEMENTS = {
-    code: "\N{REPLACEMENT CHARACTER}"
-    for code in (*C0, DELETE, *C1, *BIDI_CONTROLS, *LINE_SEPARATORS)
-    if chr(code) not in "\t\n"
-}
-
-
-def sanitize_for_terminal(text: str) -> str:
-    """Replace control characters, which could move the cursor, access the clipboard or reorder text on a terminal."""
-    return text.translate(CONTROL_CHAR_REPLACEMENTS)
 
 
 def enable_ascii_fallback() -> None:

@@ -1,11 +1,11 @@
-"""The `--safe` option. `hourglass.cli.safe` implements it."""
+"""The `--safe` option. `hourglass.cli.common.safe_run` implements it."""
 
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-DEFAULT_SAFE_FOLDER = Path(".hourglass/batches")
+from hourglass.operations.safe_mode import DEFAULT_SAFE_FOLDER
 
 SafeOption = Annotated[
     str | None,

@@ -8,7 +8,8 @@ from rich.errors import MarkupError
 from rich.segment import Segment
 from rich.text import Text
 
-from hourglass.cli.common.output import UNLIMITED_WIDTH, has_terminal_width, sanitize_for_terminal
+from hourglass.cli.common.output import UNLIMITED_WIDTH, has_terminal_width
+from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.operations.safe_mode import is_simulated
 
 

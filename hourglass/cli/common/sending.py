@@ -1,37 +1,25 @@
 """Sends a command's transactions, and prints each transaction before sending it.
 
 If the command later fails, the user is shown which transactions were already mined. With `--safe`, the account is a
-`SafeAccount`, and the same functions add the calls to the Safe's batch instead (see `hourglass.cli.safe`).
+`SafeAccount`, and the same functions add the calls to the Safe's batch instead (see `hourglass.operations.safe`).
 """
 
 import logging
 from collections.abc import AsyncIterator
 from contextlib import AbstractContextManager, asynccontextmanager
-from dataclasses import dataclass
-from typing import NoReturn
 
 from hourglass.chain.call_descriptions import describe_call
-from hourglass.chain.calldata import call_target, call_value_wei, encode_calldata
 from hourglass.chain.calls import Call, Receipt, SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.destination_config import OtherChainConfig
-from hourglass.chain.endpoints.advice import with_error_advice
-from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.safe import SafeCall
-from hourglass.chain.transactions.pricing import TransactionCause
-from hourglass.chain.view_calls import ContractCalls
 from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.network import load_paying_account
 from hourglass.cli.common.progress import show_progress, update_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.errors import ConfigError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.progress import Progress
-from hourglass.reasons import Reason
-from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import Address, TxHash
+from hourglass.operations.safe.sender import SafeAccount, SafeSender
 
 RERUN_SAFE_FUNCTIONS = frozenset(
     {
@@ -44,8 +32,6 @@ RERUN_SAFE_FUNCTIONS = frozenset(
     }
 )
 """Names of the contract functions that a command does not call a second time when the user runs it again."""
-ADD_TO_BATCH = "hourglass_addToBatch"
-"""The request that adds a `SafeCall` to a batch. Only the connections of a command with `--safe` answer it."""
 
 
 class TerminalProgress(Progress):
@@ -97,50 +83,6 @@ class CommandProgress(TerminalProgress):
             else "Running the command again would repeat these transactions."
         )
         return f"These transactions were already mined:\n{lines}\n→ {advice}"
-
-
-@dataclass(frozen=True, slots=True)
-class SafeAccount:
-    """A Safe multisig as a command's account. It has no key."""
-
-    address: Address
-
-    def sign(self, digest: bytes) -> NoReturn:
-        """Raise ConfigError, because only the Safe's owners can sign."""
-        raise invalid_config_error(
-            f"This step needs a signature, and the Safe {self.address} has no key. Use --key."
-        )
-
-    async def sign_transaction(self, transaction: object) -> NoReturn:
-        """Raise ConfigError, because only the Safe's owners can sign."""
-        self.sign(b"")
-
-
-@dataclass(slots=True, kw_only=True)
-class SafeSender(ReportingSender):
-    """A transaction sender that simulates each call and adds it to the Safe's batch."""
-
-    async def send(self, call: Call, cause: TransactionCause = TransactionCause.CREATOR) -> Receipt:
-        """Return the call's simulated receipt. Raises RevertedError, ChainError or ConfigError."""
-        chain, safe = self.chain, self.account.address
-        assert isinstance(chain, EvmChain)
-        wei, data = call_value_wei(call), encode_calldata(chain.machine, call)
-        if wei and (balance := await chain.balance(safe)) < wei:
-            raise ConfigError(
-                Reason.INSUFFICIENT_FUNDS,
-                f"The Safe {safe} has {ETHER.format_amount(balance)} left on chain {chain.chain_id}, and the call "
-                f"sends {ETHER.format_amount(wei)}.",
-            )
-        added = SafeCall(call_target(call, chain.state_machine), wei, data, *describe_call(call, chain))
-        with with_error_advice(self.advise):
-            try:
-                tx_hash = await chain.rpc.request(ADD_TO_BATCH, added)
-            except RpcRefusedError as error:
-                calls = ContractCalls(chain.rpc, chain.chain_id, chain.state_machine, chain.machine)
-                raise calls.translate_error("eth_call", error) from error
-        receipt = await chain.receipt(TxHash(bytes.fromhex(tx_hash[2:])))
-        assert receipt is not None, "the fork has mined the call"
-        return receipt
 
 
 def create_payer(

@@ -9,8 +9,8 @@ import typer
 from hourglass.cli.common.arguments import CreatorOption
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.output import sanitize_for_terminal
 from hourglass.cli.common.progress import show_progress
+from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:

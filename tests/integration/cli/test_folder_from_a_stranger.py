@@ -18,7 +18,7 @@ from shell_completion import completed
 
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.cli.app import main
-from hourglass.cli.common.output import sanitize_for_terminal
+from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.replay.recording_file import decode_recording, encode_recording
 
 RECORDING = Path(__file__).parents[2] / "recordings" / "smallest.recording"

@@ -1,19 +1,19 @@
-"""Collects the calls that a command makes for a Safe, and shows the command the state after those calls.
+"""Collects the calls that an operation makes for a Safe, and shows the operation the state after those calls.
 
-Every RPC connection that the command opens reads the real chain until the first call on that chain. From then on, it
-reads a fork on which the calls have been executed. The command itself runs unchanged.
+Every RPC connection that the operation opens reads the real chain until the first call on that chain. From then on, it
+reads a fork on which the calls have been executed. The operation itself runs unchanged.
 """
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Sequence
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ConnectionConfig
-from hourglass.chain.endpoints.opening import chain_id_of, open_endpoints
+from hourglass.chain.endpoints.opening import chain_id_of, connection_wrapper, open_endpoints
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.safe import (
     MULTI_SEND_ADDRESSES,
@@ -24,9 +24,10 @@ from hourglass.chain.safe import (
     transaction_fields,
 )
 from hourglass.chain.view_calls import ContractCalls
-from hourglass.cli.common.sending import ADD_TO_BATCH
-from hourglass.cli.safe.fork import Fork
 from hourglass.errors import ConfigError
+from hourglass.operations.safe.fork import Fork
+from hourglass.operations.safe.sender import ADD_TO_BATCH
+from hourglass.operations.safe_mode import simulated_chains
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
@@ -48,7 +49,7 @@ class Batch:
     parts: int
     """The number of batches on this chain. It is 1 unless the calls exceed the limits of one transaction."""
     caveats: Sequence[str] = ()
-    """The command's own warnings for the signers."""
+    """The operation's own warnings for the signers."""
 
 
 @dataclass(slots=True)
@@ -74,8 +75,7 @@ class SimulatedChain:
 
         Raises ConfigError if a batch reverts, or if it emits other events than the calls did one by one.
         """
-        await self.fork.rewind()
-        await self.fork.anvil.increase_time(SIGNING_TIME_S)
+        await self.fork.rewind(SIGNING_TIME_S)
         parts, batches, events = split_into_batches(self.calls), [], []
         for number, calls in enumerate(parts, 1):
             try:
@@ -99,7 +99,7 @@ class SimulatedChain:
         return batches
 
     async def _execute_as_owners(self, calls: Sequence[SafeCall]) -> dict[str, Any]:
-        rpc, safe = self.fork.anvil.rpc, self.safe
+        rpc, safe = self.fork.rpc, self.safe
         fields = transaction_fields(calls, await self._multi_send() if len(calls) > 1 else ZERO_ADDRESS)
         owners = (await _view(rpc, safe, "getOwners"))[: await _view(rpc, safe, "getThreshold")]
         nonce = await _view(rpc, safe, "nonce")
@@ -111,7 +111,7 @@ class SimulatedChain:
 
     async def _multi_send(self) -> Address:
         for address in MULTI_SEND_ADDRESSES:
-            if await self.fork.anvil.request("eth_getCode", str(address), "latest") != "0x":
+            if await self.fork.has_code(address):
                 return address
         raise invalid_config_error(
             f"Chain {self.chain_id} has no MultiSendCallOnly contract at {MULTI_SEND_ADDRESSES[0]}, so a Safe "
@@ -126,32 +126,68 @@ class SimulatedChain:
 
 @dataclass(slots=True)
 class Simulation:
-    """The simulated chains of one command."""
+    """A Safe's calls on all chains."""
 
     safe: Address
-    stack: AsyncExitStack
+    _stack: AsyncExitStack
     chains: dict[int, SimulatedChain] = field(default_factory=dict)
+    _is_open: bool = True
     _locks: defaultdict[int, asyncio.Lock] = field(default_factory=lambda: defaultdict(asyncio.Lock))
 
-    def wrap(self, config: ConnectionConfig, real: RpcConnection) -> RpcConnection:
-        """Return a connection that reads `real` until the command adds a call on that chain."""
+    @classmethod
+    @asynccontextmanager
+    async def start(cls, safe: Address) -> AsyncIterator["Simulation"]:
+        """Simulate in the current task and in the tasks that it starts. Other tasks are not affected.
+
+        Connections that these tasks open with `open_endpoints` join the simulation. Afterwards, they read the real
+        chain again.
+        """
+        async with AsyncExitStack() as stack:
+            simulation = cls(safe, stack)
+            stack.callback(simulated_chains.reset, simulated_chains.set(simulation.chains))
+            stack.callback(connection_wrapper.reset, connection_wrapper.set(simulation._wrap))
+            try:
+                yield simulation
+            finally:
+                simulation.close()
+                simulation.chains.clear()
+
+    def join(self, real: RpcConnection) -> RpcConnection:
+        """Return the simulated view of a connection that is already open, and that outlasts the simulation."""
+        return _Connection(self, None, real)
+
+    def close(self) -> None:
+        """Reject further calls, which a task that is still running might add after the batch was verified."""
+        self._is_open = False
+
+    def _wrap(self, config: ConnectionConfig, real: RpcConnection) -> RpcConnection:
         return _Connection(self, config, real)
 
-    async def add(self, config: ConnectionConfig, call: SafeCall) -> str:
+    async def add(self, connection: "_Connection", chain_id: int, call: SafeCall) -> str:
         """Add a call to a chain's batch. Raises RpcRefusedError if it reverts, ConfigError or ChainError."""
-        async with self._locks[config.chain_id]:
-            if config.chain_id not in self.chains:
-                # The fork has its own connection, because the command may close its connection early.
-                real = await open_endpoints(config, self.stack, monotonic=True, lazy=True)
-                assert isinstance(real, _Connection)
-                if not await is_safe(real.real, self.safe):
-                    raise invalid_config_error(
-                        f"--safe {self.safe} is not a Safe on chain {config.chain_id}. Check the address, or deploy "
-                        "the Safe there."
-                    )
-                fork = await self.stack.enter_async_context(Fork.start(real.real, config.chain_id))
-                self.chains[config.chain_id] = SimulatedChain(config.chain_id, self.safe, fork)
-            return await self.chains[config.chain_id].add(call)
+        async with self._locks[chain_id]:
+            if not self._is_open:
+                raise invalid_config_error(
+                    f"The batch of the Safe {self.safe} is closed, so it cannot take the call {call.description}. "
+                    "Await every operation before the batch ends."
+                )
+            if chain_id not in self.chains:
+                self.chains[chain_id] = await self._fork(connection, chain_id)
+            return await self.chains[chain_id].add(call)
+
+    async def _fork(self, connection: "_Connection", chain_id: int) -> SimulatedChain:
+        if connection.config is not None:
+            # The fork has its own connection, because the operation may close its connection early.
+            config = connection.config.model_copy(update={"chain_id": chain_id})
+            opened = await open_endpoints(config, self._stack, monotonic=True, lazy=True)
+            assert isinstance(opened, _Connection)
+            connection = opened
+        if not await is_safe(connection.real, self.safe):
+            raise invalid_config_error(
+                f"{self.safe} is not a Safe on chain {chain_id}. Check the address, or deploy the Safe there."
+            )
+        fork = await self._stack.enter_async_context(Fork.start(connection.real, chain_id))
+        return SimulatedChain(chain_id, self.safe, fork)
 
 
 async def is_safe(rpc: RpcConnection, account: Address) -> bool:
@@ -180,7 +216,8 @@ async def verify_calls(chain: EvmChain, safe: Address, calls: Sequence[SafeCall]
 @dataclass(slots=True)
 class _Connection:
     simulation: Simulation
-    config: ConnectionConfig
+    config: ConnectionConfig | None
+    """The settings with which the connection can be opened again, or None if it outlasts the simulation."""
     real: RpcConnection
     _chain_id: int | None = None
 
@@ -198,9 +235,7 @@ class _Connection:
         # Some settings, such as `chain.eigenlayer`, do not state their chain's ID.
         chain_id = self._chain_id = self._chain_id or await chain_id_of(self.real)
         if method == ADD_TO_BATCH:
-            return await self.simulation.add(
-                self.config.model_copy(update={"chain_id": chain_id}), *parameters
-            )
+            return await self.simulation.add(self, chain_id, *parameters)
         if (chain := self.simulation.chains.get(chain_id)) is None:
             return await self.real.request(method, *parameters)
         return await chain.fork.request(self.real, method, parameters)

@@ -7,29 +7,33 @@ and no API key appears on a command line.
 
 import secrets
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
 from aiohttp import web
 
+from hourglass.chain.anvil.process import AnvilProcess, anvil_command
+from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.gas_limits import MAX_SIMULATION_GAS
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.testing.anvil import Anvil
 from hourglass.workflow.identifiers import Address
 
 READ_METHODS = ("eth_get", "eth_chainId", "eth_blockNumber", "eth_gasPrice", "eth_feeHistory", "eth_call")
 """Prefixes of the methods that the relay forwards."""
 METHOD_NOT_FOUND, SERVER_ERROR = -32601, -32000
+RPC_TIMEOUT_S = 60.0
+"""The timeout of a request to anvil, which may have to fetch much state from the real chain first."""
 
 
 @dataclass(slots=True)
 class Fork:
     """A running fork."""
 
-    anvil: Anvil
+    rpc: RpcConnection
+    """The connection to anvil."""
     block: int
     """The number of the real block that the fork continues."""
     _snapshot: str
@@ -39,7 +43,7 @@ class Fork:
     async def start(cls, real: RpcConnection, chain_id: int) -> AsyncIterator["Fork"]:
         """Fork the chain at its latest block. Raises ConfigError if anvil does not start, or ChainError."""
         block = int(await real.request("eth_blockNumber"), 16)
-        async with _relay(real) as url:
+        async with _relay(real) as url, AsyncExitStack() as stack:
             options = "--fork-url", url, "--fork-block-number", str(block), "--no-storage-caching"
             options_of_calls = (
                 "--auto-impersonate",
@@ -49,14 +53,16 @@ class Fork:
             )
             # Without --accounts, anvil would give ether to its well-known accounts.
             arguments = *options, *options_of_calls, "--accounts", "0"
-            async with Anvil.start(chain_id=chain_id, extra_arguments=arguments) as anvil:
-                yield cls(anvil, block, await anvil.request("evm_snapshot"))
+            anvil = await AnvilProcess.start(await anvil_command(chain_id), *arguments, "--port", "0")
+            stack.push_async_callback(anvil.stop)
+            rpc = await stack.enter_async_context(open_rpc(f"http://{anvil.address}", RPC_TIMEOUT_S))
+            yield cls(rpc, block, await _control(rpc, "evm_snapshot"))
 
     async def execute(self, sender: Address, to: Address, data: bytes, value_wei: int = 0) -> dict[str, Any]:
         """Execute a call from any account, and return its JSON-RPC receipt. Raises RpcRefusedError if it reverts."""
         call = {"from": str(sender), "to": str(to), "data": "0x" + data.hex(), "value": hex(value_wei)}
         call |= {"gas": hex(MAX_SIMULATION_GAS)}
-        rpc = self.anvil.rpc
+        rpc = self.rpc
         await rpc.request("eth_call", call, "latest")  # a receipt would not contain the revert reason
         # The account that executes a Safe's transaction pays the gas, so the Safe's balance must not.
         await rpc.request("anvil_setNextBlockBaseFeePerGas", "0x0")
@@ -70,9 +76,16 @@ class Fork:
             raise RpcRefusedError({"code": 3, "message": "execution reverted"})
         return receipt
 
-    async def rewind(self) -> None:
-        """Undo all calls. This works once."""
-        await self.anvil.request("evm_revert", self._snapshot)
+    async def rewind(self, later_s: int) -> None:
+        """Undo all calls, and mine an empty block `later_s` seconds after the real block. This works once."""
+        await _control(self.rpc, "evm_revert", self._snapshot)
+        head = await _control(self.rpc, "eth_getBlockByNumber", "latest", False)
+        await _control(self.rpc, "evm_setNextBlockTimestamp", hex(int(head["timestamp"], 16) + later_s))
+        await _control(self.rpc, "anvil_mine", "0x1")
+
+    async def has_code(self, address: Address) -> bool:
+        """Return True if a contract is deployed at the address. Raises ChainError."""
+        return bool(await _control(self.rpc, "eth_getCode", str(address), "latest") != "0x")
 
     async def request(self, real: RpcConnection, method: str, parameters: Sequence[Any]) -> Any:
         """Answer a read with the state after the calls so far.
@@ -82,13 +95,20 @@ class Fork:
         query = parameters[0] if method == "eth_getLogs" else {}
         first, last = (query.get(name, "latest") for name in ("fromBlock", "toBlock"))
         if not first.startswith("0x") or int(first, 16) > self.block:
-            return await self.anvil.rpc.request(method, *parameters)
+            return await self.rpc.request(method, *parameters)
         if last.startswith("0x") and int(last, 16) <= self.block:
             return await real.request(method, query)
         past = await real.request(method, query | {"toBlock": hex(self.block)})
-        if int(await self.anvil.rpc.request("eth_blockNumber"), 16) == self.block:
+        if int(await self.rpc.request("eth_blockNumber"), 16) == self.block:
             return past
-        return [*past, *await self.anvil.rpc.request(method, query | {"fromBlock": hex(self.block + 1)})]
+        return [*past, *await self.rpc.request(method, query | {"fromBlock": hex(self.block + 1)})]
+
+
+async def _control(rpc: RpcConnection, method: str, *parameters: Any) -> Any:
+    try:
+        return await rpc.request(method, *parameters)
+    except RpcRefusedError as error:
+        raise ChainError(Reason.TRANSACTION_FAILED, f"{method}: {error}") from error
 
 
 @asynccontextmanager

@@ -1,0 +1,15 @@
+"""Makes untrusted text safe to show on a terminal."""
+
+C0, DELETE, C1 = range(0x20), 0x7F, range(0x80, 0xA0)
+BIDI_CONTROLS, LINE_SEPARATORS = (*range(0x202A, 0x202F), *range(0x2066, 0x206A)), (0x2028, 0x2029)
+"""Unicode characters that can disturb terminal output: controls that change the text direction, and line separators."""
+CONTROL_CHAR_REPLACEMENTS = {
+    code: "\N{REPLACEMENT CHARACTER}"
+    for code in (*C0, DELETE, *C1, *BIDI_CONTROLS, *LINE_SEPARATORS)
+    if chr(code) not in "\t\n"
+}
+
+
+def sanitize_for_terminal(text: str) -> str:
+    """Replace control characters, which could move the cursor, access the clipboard or reorder text on a terminal."""
+    return text.translate(CONTROL_CHAR_REPLACEMENTS)

@@ -1,0 +1,102 @@
+"""Writes a Safe's batches as files for its Transaction Builder."""
+
+import json
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from hourglass.chain.safe import SafeCall, builder_file
+from hourglass.common.keccak import keccak
+from hourglass.common.terminal_text import sanitize_for_terminal
+from hourglass.errors import HourglassError
+from hourglass.operations.progress import Progress
+from hourglass.operations.safe.caveats import caveats_of
+from hourglass.operations.safe.simulation import Batch, Simulation
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import Address
+
+NAME_HASH_BYTES = 4
+
+
+@dataclass(frozen=True, slots=True)
+class SafeBatch:
+    """Calls that a Safe can execute on one chain as one transaction. They were simulated, and nothing was sent."""
+
+    chain_id: int
+    """The ID of the chain on which the Safe must execute the batch."""
+    file: Path
+    """The file to import into the Safe's Transaction Builder."""
+    calldata_file: Path
+    """The same calls as plain text, for review and for other tools."""
+    calls: tuple[SafeCall, ...]
+    """The calls in order, each with `to`, `value_wei`, `data` and `description`."""
+    caveats: tuple[str, ...]
+    """Warnings for the signers about the state that the batch depends on."""
+    block: int
+    """The number of the block whose state the simulation used."""
+    gas: int
+    """The gas that the Safe's transaction used in the simulation."""
+
+
+async def write_batches(
+    simulation: Simulation, folder: Path, progress: Progress
+) -> tuple[list[SafeBatch], HourglassError | None]:
+    """Close a simulation, verify each chain's calls as a transaction of the Safe, and write them.
+
+    Returns the batches, and the error of the last chain whose calls failed the verification. Such a chain does not
+    affect the other chains' files. Raises ConfigError if a file cannot be written.
+    """
+    simulation.close()
+    safe, batches, failure = simulation.safe, list[Batch](), None
+    for chain in simulation.chains.values():
+        try:
+            batches += await progress.during("Verifying the batch", chain.verify())
+        except HourglassError as error:
+            failure = error
+    return [write_batch(batch, safe, folder / _file_name(batch, safe)) for batch in batches], failure
+
+
+def call_fields(call: SafeCall) -> dict[str, str]:
+    """Return a call as it appears in the calldata file."""
+    return {
+        "to": str(call.to),
+        "value": str(call.value_wei),
+        "data": "0x" + call.data.hex(),
+        "call": call.description,
+    }
+
+
+def _file_name(batch: Batch, safe: Address) -> str:
+    """Return a name that depends on the calls, so that no other command overwrites a file that awaits signatures."""
+    calls = [(str(call.to), call.value_wei, call.data.hex()) for call in batch.calls]
+    digest = keccak(bytes(safe) + json.dumps(calls).encode())[:NAME_HASH_BYTES].hex()
+    part = f"-part{batch.part}" if batch.parts > 1 else ""
+    return f"safe-{batch.chain_id}{part}-{digest}.json"
+
+
+def write_batch(batch: Batch, safe: Address, file: Path) -> SafeBatch:
+    """Write a batch's Transaction Builder file and its plain calldata. Raises ConfigError.
+
+    The file's name must match `hourglass.releases.selection.SAFE_BATCHES`.
+    """
+    caveats = [*batch.caveats, *caveats_of(batch.calls)]
+    if batch.parts > 1:
+        caveats.append(
+            f"The calls exceed the limits of one transaction. This is part {batch.part} of {batch.parts}: execute "
+            "the parts in order. Each part is atomic, but the whole is not."
+        )
+    description = "\n".join([*(call.description for call in batch.calls), *caveats])
+    contents = builder_file(batch.chain_id, safe, batch.calls, description, int(time.time()))
+    calldata_file, calls = file.with_suffix(".txt"), map(call_fields, batch.calls)
+    plain = "\n".join("".join(f"{name}: {value}\n" for name, value in call.items()) for call in calls)
+    try:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(json.dumps(contents, indent=2) + "\n", "utf-8")
+        calldata_file.write_text(sanitize_for_terminal(plain), "utf-8")
+    except OSError as error:
+        raise invalid_config_error(
+            f"{error.filename or file} cannot be written: {error.strerror}."
+        ) from error
+    return SafeBatch(
+        batch.chain_id, file, calldata_file, tuple(batch.calls), tuple(caveats), batch.block, batch.gas
+    )
