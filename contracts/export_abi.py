@@ -10,6 +10,8 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from released_builds import UndecidedBuildError, bytecode_to_deploy
+
 CONTRACTS = Path(__file__).resolve().parent
 PACKAGE_DATA = CONTRACTS.parent / "hourglass" / "chain" / "abi"
 FOR_PROJECTS = CONTRACTS.parent / "hourglass" / "templates" / "contracts"
@@ -135,7 +137,8 @@ def exported(name: str) -> str:
     """Return the JSON text of a contract's data file, which holds the ABI and the creation bytecode.
 
     The ABI includes the entries of delegate-call targets, and errors that bubble up from other contracts. The output is
-    deterministic: the compiler appends no metadata, and the ABI keeps the compiler's order.
+    deterministic: the compiler appends no metadata, and the ABI keeps the compiler's order. The bytecode is
+    that of a released build if builds.toml says so. Raises UndecidedBuildError.
     """
     artifact = _artifact(name)
     if artifact["bytecode"]["object"] == "0x":
@@ -147,7 +150,8 @@ def exported(name: str) -> str:
         abi += [entry for entry in _artifact(other)["abi"] if entry["type"] in {"function", "event", "error"}]
     for other in ERRORS_THROUGH.get(name, ()):
         abi += [entry for entry in _artifact(other)["abi"] if entry["type"] == "error"]
-    data = {"abi": _each_once(abi), "bytecode": artifact["bytecode"]["object"]}
+    abi = _each_once(abi)
+    data = {"abi": abi, "bytecode": bytecode_to_deploy(name, abi, artifact["bytecode"]["object"])}
     return json.dumps(data, indent=1) + "\n"
 
 
@@ -186,9 +190,16 @@ def main() -> int:
     """Compile the contracts, and write the package's ABI files and the project templates' contracts."""
     compile_contracts()
     PACKAGE_DATA.mkdir(exist_ok=True)
+    undecided = []
     for name in EXPORTED:
-        (PACKAGE_DATA / f"{name}.json").write_text(exported(name), "utf-8")
-        sys.stdout.write(f"{name}.json\n")
+        try:
+            (PACKAGE_DATA / f"{name}.json").write_text(exported(name), "utf-8")
+            sys.stdout.write(f"{name}.json\n")
+        except UndecidedBuildError as error:
+            undecided.append(f"{error}\n")
+    if undecided:
+        sys.stderr.writelines(undecided)
+        return 1
     for path, text in for_projects().items():
         (FOR_PROJECTS / path).parent.mkdir(parents=True, exist_ok=True)
         (FOR_PROJECTS / path).write_text(text, "utf-8")

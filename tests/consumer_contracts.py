@@ -1,11 +1,8 @@
 """Contracts that take certified results, deployed and named on a local chain as a workflow's creator would."""
 
-import json
-from pathlib import Path
-
-from eth_abi.abi import encode
 from fee_vaults import create
 
+from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract, SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
@@ -15,7 +12,6 @@ from hourglass.extensions.delivery.contracts.receivers import RESULT_CONSUMER_IN
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex, WorkflowId
 
 GAS_LIMIT = 300_000
-FIXTURES = Path(__file__).parents[1] / "contracts" / "test" / "fixtures"
 BURNER = bytes.fromhex("60003560e01c6301ffc9a714601057fe5b60043560e01c63ffffffff18151560005260206000f3")
 """Says that it takes results (ERC-165), and uses up all gas that it gets for one."""
 RECEIVER = bytes.fromhex(
@@ -43,17 +39,14 @@ async def deploy_receiver(chain: EvmChain, admin: SigningAccount) -> Address:
 
 async def deploy_first_deliveries(chain: EvmChain, admin: SigningAccount) -> Address:
     """The first release of `Deliveries`, which lets strangers have consumers written for CRE act."""
-    code = json.loads((FIXTURES / "deliveries-first.json").read_text("utf-8"))["Deliveries"]
-    return await create(
-        chain, admin, bytes.fromhex(code[2:]) + encode(["address"], [str(chain.state_machine)])
-    )
+    code = Build("Deliveries", "babd88a9").contract.encode_creation_code(str(chain.state_machine))
+    return await create(chain, admin, code)
 
 
 async def deploy_first_remote_deliveries(chain: EvmChain, admin: SigningAccount, *terms: object) -> Address:
     """The first release of `RemoteDeliveries`, which has no limits and takes reports without an expiry."""
-    code = json.loads((FIXTURES / "remote-deliveries-first.json").read_text("utf-8"))["RemoteDeliveries"]
-    arguments = encode(load_contract("RemoteDeliveries").constructor, terms)
-    return await create(chain, admin, bytes.fromhex(code[2:]) + arguments)
+    code = Build("RemoteDeliveries", "f1ac5e8d").contract.encode_creation_code(*terms)
+    return await create(chain, admin, code)
 
 
 def _returning(code: bytes) -> bytes:

@@ -32,8 +32,14 @@ def forge_alone(forge: Path) -> Iterator[Path]:
 
 
 @pytest.fixture(scope="session")
-def export_abi() -> ModuleType:
-    """contracts/export_abi.py, which is in no package."""
+def released_builds() -> ModuleType:
+    """contracts/released_builds.py, which is in no package."""
+    return _module("released_builds")
+
+
+@pytest.fixture(scope="session")
+def export_abi(released_builds: ModuleType) -> ModuleType:
+    """contracts/export_abi.py, which is in no package and imports released_builds.py."""
     return _module("export_abi")
 
 

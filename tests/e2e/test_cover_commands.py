@@ -14,9 +14,9 @@ from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.cli.common.network import load_network, load_paying_account
 from hourglass.cli.common.sending import create_payer
 from hourglass.extensions.insurance.contract import (
+    FIRST_VERSION,
+    SECOND_VERSION,
     EvmCover,
-    first_version_contract,
-    second_version_contract,
     started_execution_id,
 )
 from hourglass.operations.progress import Progress
@@ -39,9 +39,9 @@ async def sell_as_the_first_version(network: Path) -> str:
     account = load_paying_account(config)
     async with EvmChain.connect(config.chain) as chain:
         sender = create_payer(account, chain, config, Progress()).sender
-        code = first_version_contract().encode_creation_code(str(chain.state_machine))
+        code = FIRST_VERSION.contract.encode_creation_code(str(chain.state_machine))
         await deploy_if_missing(chain, sender, code)
-        cover = EvmCover(chain, compute_create2_address(code), first_version_contract())
+        cover = EvmCover(chain, compute_create2_address(code), FIRST_VERSION.contract)
         workflow = await chain.latest_workflow(account.address, "covered")
         assert workflow is not None
         ether = 10**18
@@ -102,10 +102,10 @@ async def offer_in_the_second_version(network: Path) -> None:
     async with EvmChain.connect(config.chain) as chain:
         sender = create_payer(account, chain, config, Progress()).sender
         await deploy_if_missing(
-            chain, sender, second_version_contract().encode_creation_code(str(chain.state_machine))
+            chain, sender, SECOND_VERSION.contract.encode_creation_code(str(chain.state_machine))
         )
         cover, workflow = (
-            await EvmCover.find_second_version(chain),
+            (await EvmCover.find_earlier(chain))[SECOND_VERSION],
             await chain.latest_workflow(account.address, "covered"),
         )
         assert cover is not None

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from e2e.test_stolen_creator_key import DELAY_S, Drill, start_drill
 
+from hourglass.chain.builds import builds_of, identify_code
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.gas_deposits import GasDeposits
-from hourglass.cli.doctor.released_contracts import Build, identify_build
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
@@ -119,7 +119,9 @@ async def test_chosen_keys_reach_two_chains_through_an_upgrade_and_a_stop(tmp_pa
                 await chain.code(Address.parse(one))
                 for one in (drill.feeds[index], adapters[index]["adapter"])
             ]
-            assert [identify_build(code) for code in codes] == [Build("KeyedFeed"), Build("KeyedFeedAdapter")]
+            assert [identify_code(code) for code in codes] == [
+                builds_of(name)[-1] for name in ("KeyedFeed", "KeyedFeedAdapter")
+            ]
 
         assert "with --key" in await drill.refusal("stream", "oracle", "--feed", drill.feeds[0])
         by_hand = "--feed", drill.feeds[1], "--key", "K1", "--key", "K12", "--once", *drill.chain_options[1]

@@ -7,11 +7,14 @@ import {Test} from "./Test.sol";
 abstract contract EarlierReleases is Test {
     /// @dev An implementation, with a registry and conditions of its own.
     function release030() internal returns (address) {
-        string memory json = vm.readFile("test/fixtures/release-0.3.0.json");
-        address conditions = _created(vm.parseJsonBytes(json, ".TriggerConditions"));
-        address registry = _created(vm.parseJsonBytes(json, ".WorkflowRegistry"));
-        bytes memory machineCode = vm.parseJsonBytes(json, ".WorkflowStateMachine");
-        return _created(bytes.concat(machineCode, abi.encode(registry, conditions)));
+        address conditions = _created(_codeOf("TriggerConditions"));
+        address registry = _created(_codeOf("WorkflowRegistry"));
+        return _created(bytes.concat(_codeOf("WorkflowStateMachine"), abi.encode(registry, conditions)));
+    }
+
+    function _codeOf(string memory name) private view returns (bytes memory) {
+        string memory path = string.concat("../hourglass/chain/released/570094b/", name, ".json");
+        return vm.parseJsonBytes(vm.readFile(path), ".bytecode");
     }
 
     function _created(bytes memory code) private returns (address account) {

@@ -25,7 +25,8 @@ contract ReplacedVaultTest is Flows {
 
     /// @dev The first version, as it is deployed.
     function _schedules() private returns (Schedules schedules) {
-        bytes memory code = vm.parseJsonBytes(vm.readFile("test/fixtures/schedules-first.json"), ".bytecode");
+        string memory json = vm.readFile("../hourglass/chain/released/babd88a9/Schedules.json");
+        bytes memory code = vm.parseJsonBytes(json, ".bytecode");
         code = bytes.concat(code, abi.encode(machine));
         assembly {
             schedules := create(0, add(code, 0x20), mload(code))

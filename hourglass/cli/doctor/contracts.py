@@ -6,6 +6,7 @@ from functools import partial
 from pathlib import Path
 
 from hourglass.chain import decoding
+from hourglass.chain.builds import identify_deployment
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
@@ -13,7 +14,13 @@ from hourglass.chain.destination_config import WatchedChainConfig
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.tables.operator_sets import max_table_age
 from hourglass.chain.upgrades import VERSIONS
-from hourglass.cli.doctor.released_contracts import NO_TABLE_AGE, OLD_STATE_MACHINE, Flaw, identify_build
+from hourglass.cli.doctor.released_contracts import (
+    NO_TABLE_AGE,
+    OLD_STATE_MACHINE,
+    REPLACED_BUILDS,
+    Flaw,
+    is_assessed,
+)
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
 from hourglass.cli.schedule.renewals import can_reject_tables, explain_missing_cover
@@ -177,27 +184,17 @@ class _ContractScanner:
         is_destination, results = chain is not self.source_chain, []
         for address in addresses:
             place = f"{address} on chain {chain.chain_id}" if is_destination else str(address)
-            code = await self._read_identifying_code(chain, address)
-            if not code:
+            if not await chain.has_code(address):
                 results.append(unclear(f"There is no contract at {place}.", advice="Check the address."))
-            elif (build := identify_build(code)) is None:
+            elif (build := await identify_deployment(chain, address)) is None or not is_assessed(build):
                 self.unknown.append(place)
-            elif build.flaw is None or (build.flaw.only_on_destination and not is_destination):
+            elif (flaw := REPLACED_BUILDS.get(build)) is None or (
+                flaw.only_on_destination and not is_destination
+            ):
                 self.current.append(build.name)
             else:
-                results.append(_outdated_warning(build.flaw, f"{build.name} at {place}"))
+                results.append(_outdated_warning(flaw, f"{build.name} at {place}"))
         return results
-
-    async def _read_identifying_code(self, chain: EvmChain, address: Address) -> bytes:
-        """Read the bytecode that shows which release a contract comes from.
-
-        This is normally the contract's own bytecode. The bytecode of `Schedules` does not distinguish releases, so the
-        contract returned by its `eventSchedule()` is read instead.
-        """
-        schedules = self.config.schedules
-        if chain is self.source_chain and schedules is not None and address == Address.parse(schedules):
-            (address,) = await chain.view(load_contract("Schedules"), address, "eventSchedule")
-        return await chain.code(address)
 
 
 async def find_consumers(

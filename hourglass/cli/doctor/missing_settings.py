@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator
 from functools import partial
 from typing import Any
 
+from hourglass.chain.builds import builds_of
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import FACTORY, compute_create2_address
@@ -45,8 +46,9 @@ async def check_missing_contract_settings(resources: NodeResources) -> AsyncIter
         return
     chain = resources.chain.get()
     candidates = [
-        compute_create2_address(load_contract(name).encode_creation_code(str(chain.state_machine)))
+        build.create2_address(str(chain.state_machine))
         for name in missing
+        for build in reversed(builds_of(name))
     ]
     if config.reports is not None:
         reports = Address.parse(config.reports)

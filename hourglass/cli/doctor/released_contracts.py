@@ -1,12 +1,8 @@
-"""Bytecode fingerprints and known flaws of the contracts in earlier releases. Does no I/O.
-
-When a released contract's bytecode changes, add the old build's `fingerprint` here. Otherwise `doctor` reports
-deployments of the old build as unknown.
-"""
+"""The known flaws of the contracts' released builds. Does no I/O."""
 
 from dataclasses import dataclass
 
-from hourglass.chain.code_identity import find_bundled_contract_name, fingerprint
+from hourglass.chain.builds import Build
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,14 +13,6 @@ class Flaw:
     remedy: str
     only_on_destination: bool = False
     """True if the flaw affects only deployments on a destination chain."""
-
-
-@dataclass(frozen=True, slots=True)
-class Build:
-    """A released build of a contract, and its known flaw, if any."""
-
-    name: str
-    flaw: Flaw | None = None
 
 
 REDEPLOY_ADVICE = (
@@ -74,62 +62,36 @@ BLOCKED_BY_NUMBER = Flaw(
     only_on_destination=True,
 )
 
-RELEASED_BUILDS = {
-    # 570094b
-    "06feced1976d7d0dace29bdaf6a92e7b": Build("EquivocationJudge", ONE_ROUND_JUDGE),
-    # babd88a9
-    "2b1ebc6bdfe6536dfc90ac28b0b2b805": Build("EquivocationJudge", ONE_ROUND_JUDGE),
-    "0e466e6bfcd776819c94a2154d096ae6": Build("Deliveries", UNCHECKED_STARTERS),
-    "2d6d5afb4ed1ba7f44d032c69edd17ea": Build("Schedules", EARLY_STARTS),
-    "5a4de371e638051caebe486c8f18a3a4": Build("FixedCall", CANCELLED_ALARM),
-    "00a244157e0a591b27094812f1bc4a69": Build("PriceFeed", OLD_RESULTS),
-    "d48dce872c33d07bfcf3a9f57fca48f0": Build("WorkflowStarter", OLD_RESULTS),
-    "64f06bd26577efc619964d3ea5c604ba": Build("Freezer", OLD_RESULTS),
-    "0724d73e934235e6094ea1ea465a2f23": Build("Governor", OLD_RESULTS),
-    "34cbd0b72cbd4a9f21ecd05b068bdc1c": Build("Treasury", OLD_RESULTS),
-    # f1ac5e8d
-    "8e7548b3e22258d683e24ad04c4fa01b": Build("Deliveries"),
-    "d630d8baa386881cdab9fe8e194e213d": Build("Reports"),
-    "9bf10d05694a7707ba555e856f71d4d5": Build("Schedules", EARLY_STARTS),
-    "5800590d884af21c34794d5db2519ea3": Build("StreamFeed", UNLIMITED_FEED),
-    "b14bbed2b83650f85346b6d9c8c10eef": Build("RemoteDeliveries", UNLIMITED_REPORTS),
-    "9b50f57dce51fec1e9302d9895ee1a0b": Build("FixedCall", CANCELLED_ALARM),
-    "a6124cd159617682c8a264b7e7066b05": Build("RemoteFixedCall", CANCELLED_ALARM),
-    "36de505fc6fb4d219f2f718c7cc6c32f": Build("PriceFeed", BLOCKED_BY_NUMBER),
-    "34cec2c132094c263017b33d89d72342": Build("RemotePriceFeed", BLOCKED_BY_NUMBER),
-    "d027c980f98313b2ba246e386d11a2eb": Build("Treasury", BLOCKED_BY_NUMBER),
-    "f54ca1cf420bb42eeef6f96e8e9fd673": Build("WorkflowStarter"),
-    "d8ce91bf15ccb592422500dc38766a13": Build("RemoteWorkflowStarter"),
-    "468b8eb2c9a4decf20030be180c53019": Build("Freezer"),
-    "a54205253de37803922852267e55f860": Build("Governor"),
+REPLACED_BUILDS: dict[Build, Flaw | None] = {
+    Build("EquivocationJudge", "570094b"): ONE_ROUND_JUDGE,
+    Build("EquivocationJudge", "babd88a9"): ONE_ROUND_JUDGE,
+    Build("Deliveries", "babd88a9"): UNCHECKED_STARTERS,
+    Build("Schedules", "babd88a9"): EARLY_STARTS,
+    Build("FixedCall", "babd88a9"): CANCELLED_ALARM,
+    Build("PriceFeed", "babd88a9"): OLD_RESULTS,
+    Build("WorkflowStarter", "babd88a9"): OLD_RESULTS,
+    Build("Freezer", "babd88a9"): OLD_RESULTS,
+    Build("Governor", "babd88a9"): OLD_RESULTS,
+    Build("Treasury", "babd88a9"): OLD_RESULTS,
+    Build("Deliveries", "f1ac5e8d"): None,
+    Build("Schedules", "f1ac5e8d"): EARLY_STARTS,
+    Build("StreamFeed", "f1ac5e8d"): UNLIMITED_FEED,
+    Build("RemoteDeliveries", "f1ac5e8d"): UNLIMITED_REPORTS,
+    Build("FixedCall", "f1ac5e8d"): CANCELLED_ALARM,
+    Build("RemoteFixedCall", "f1ac5e8d"): CANCELLED_ALARM,
+    Build("PriceFeed", "f1ac5e8d"): BLOCKED_BY_NUMBER,
+    Build("RemotePriceFeed", "f1ac5e8d"): BLOCKED_BY_NUMBER,
+    Build("Treasury", "f1ac5e8d"): BLOCKED_BY_NUMBER,
+    Build("WorkflowStarter", "f1ac5e8d"): None,
+    Build("RemoteWorkflowStarter", "f1ac5e8d"): None,
+    Build("Freezer", "f1ac5e8d"): None,
+    Build("Governor", "f1ac5e8d"): None,
+    Build("EquivocationJudge", "dbc3f360"): None,
 }
-"""Maps bytecode fingerprints to the released builds of contracts.
-
-For `Schedules`, the fingerprint is taken from the contract that its `eventSchedule()` function returns.
-"""
-CURRENT_CONTRACTS = (
-    *dict.fromkeys(build.name for build in RELEASED_BUILDS.values()),
-    "StreamFeedWithLimits",
-    "RemoteDeliveriesWithLimits",
-    "GuardedDeliveries",
-    "GuardedRemoteDeliveries",
-    "Guard",
-    "TrustPolicy",
-    "GuardedPriceFeed",
-    "GuardedFixedCall",
-    "GuardedFreezer",
-    "GuardedGovernor",
-    "GuardedTreasury",
-    "GuardedStreamFeed",
-    "KeyedFeed",
-    "KeyedFeedAdapter",
-)
-"""The names of the contracts whose current build `identify_build` recognizes."""
+"""The builds that the package no longer deploys, each with its flaw, or with None if it is still safe to use."""
+PROXY = "ERC1967Proxy"
 
 
-def identify_build(runtime_code: bytes) -> Build | None:
-    """Return the build with this runtime bytecode, or None if the bytecode matches no release."""
-    if (released := RELEASED_BUILDS.get(fingerprint(runtime_code))) is not None:
-        return released
-    name = find_bundled_contract_name(runtime_code, CURRENT_CONTRACTS)
-    return None if name is None else Build(name)
+def is_assessed(build: Build) -> bool:
+    """Return True if the build's flaws are known. A proxy's code says nothing about its implementation."""
+    return build in REPLACED_BUILDS or (build.is_current and build.name != PROXY)

@@ -23,7 +23,13 @@ from hourglass.cli.insurance.refused_executions import require_no_event, require
 from hourglass.cli.insurance.withdrawn_releases import require_announced, warn_about_withdrawn
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
-from hourglass.extensions.insurance.contract import CoverOffer, EvmCover, build_account_call
+from hourglass.extensions.insurance.contract import (
+    FIRST_VERSION,
+    SECOND_VERSION,
+    CoverOffer,
+    EvmCover,
+    build_account_call,
+)
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS
@@ -211,8 +217,7 @@ async def _find_insurance_contract(payer: Payer, contract: str | None) -> EvmCov
 
 async def _find_insurance_contracts(payer: Payer, contract: str | None) -> list[EvmCover]:
     """Return the insurance contract at the given address, or by default every deployed version."""
-    earlier = () if contract else (EvmCover.find_second_version, EvmCover.find_first_version)
-    covers = [cover for find in earlier if (cover := await find(payer.chain)) is not None]
+    covers = [] if contract else list((await EvmCover.find_earlier(payer.chain)).values())
     try:
         covers.insert(0, await _find_insurance_contract(payer, contract))
     except ConfigError:
@@ -238,12 +243,12 @@ async def _offer_row(cover: EvmCover, cover_offer: CoverOffer) -> dict[str, Any]
 
 async def _warn_about_legacy_offers(payer: Payer) -> None:
     """Warn an underwriter who still has open offers in an earlier version of the insurance contract."""
-    for find, flaw in (
-        (EvmCover.find_first_version, "after an execution has failed"),
-        (EvmCover.find_second_version, "for an execution that is certain to fail"),
+    earlier = await EvmCover.find_earlier(payer.chain)
+    for build, flaw in (
+        (FIRST_VERSION, "after an execution has failed"),
+        (SECOND_VERSION, "for an execution that is certain to fail"),
     ):
-        legacy_contract = await find(payer.chain)
-        offers = () if legacy_contract is None else await legacy_contract.list_offers()
+        offers = await earlier[build].list_offers() if build in earlier else ()
         free = sum(cover_offer.free_wei for cover_offer in offers if cover_offer.underwriter == payer.address)
         if free:
             print_note(

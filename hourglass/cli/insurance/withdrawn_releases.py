@@ -20,8 +20,7 @@ from hourglass.workflow.release import release_of
 
 async def require_uninsured(payer: Payer, versions: Sequence[RegisteredWorkflow]) -> None:
     """Raise ConfigError if any of these workflow versions has an open insurance offer or an insured execution."""
-    earlier = EvmCover.find_second_version, EvmCover.find_first_version
-    covers = [cover for find in earlier if (cover := await find(payer.chain)) is not None]
+    covers = list((await EvmCover.find_earlier(payer.chain)).values())
     with suppress(ConfigError):
         covers.append(await EvmCover.find(payer.chain))
     ids = {version.workflow_id for version in versions}

@@ -2,13 +2,12 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import cache
-from importlib import resources
 from typing import Any
 
+from hourglass.chain.builds import Build, find_earlier_deployments
 from hourglass.chain.calls import CallContract, Receipt
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import Contract, load_contract, read_contract
+from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import compute_create2_address
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
@@ -19,6 +18,8 @@ from hourglass.reasons import Reason
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, WorkflowId
 
+FIRST_VERSION, SECOND_VERSION = Build("ExecutionCover", "babd88a9"), Build("ExecutionCover", "f1ac5e8d")
+"""Replaced builds. They cannot be upgraded, and their deployments may still hold deposits and insurance."""
 BASIS_POINTS = 10_000
 LEGACY_READ_CONCURRENCY = 16
 """Number of offers that are read concurrently from the first version of the contract, which returns one per call."""
@@ -80,24 +81,14 @@ class EvmCover(DeployedContract):
         try:
             await cover.buyer_account_address(ZERO_ADDRESS)
         except RevertedError:
-            return cls(chain, address, first_version_contract())
+            return cls(chain, address, FIRST_VERSION.contract)
         return cover
 
     @classmethod
-    async def find_first_version(cls, chain: EvmChain) -> "EvmCover | None":
-        """Return a client for the contract's first version, or None if it is not deployed for this state machine."""
-        address = compute_create2_address(
-            first_version_contract().encode_creation_code(str(chain.state_machine))
-        )
-        return cls(chain, address, first_version_contract()) if await chain.has_code(address) else None
-
-    @classmethod
-    async def find_second_version(cls, chain: EvmChain) -> "EvmCover | None":
-        """Return a client for the second version of the insurance contract, or None if that version is not deployed."""
-        address = compute_create2_address(
-            second_version_contract().encode_creation_code(str(chain.state_machine))
-        )
-        return cls(chain, address, second_version_contract()) if await chain.has_code(address) else None
+    async def find_earlier(cls, chain: EvmChain) -> "dict[Build, EvmCover]":
+        """Return clients for the replaced builds that are deployed for this state machine, newest first."""
+        found = await find_earlier_deployments(chain, "ExecutionCover", str(chain.state_machine))
+        return {build: cls(chain, address, build.contract) for build, address in found.items()}
 
     # ── Offers ────────────────────────────────────────────────────────────────────────────────────────
 
@@ -105,7 +96,7 @@ class EvmCover(DeployedContract):
         """Return the offers for one workflow, or for all workflows, cheapest first."""
         found: list[CoverOffer] = []
         # Offers are numbered from 0 without gaps and are never removed.
-        is_first_version = self.contract is first_version_contract()
+        is_first_version = self.contract is FIRST_VERSION.contract
         size, page_from = (
             (LEGACY_READ_CONCURRENCY, self._read_legacy_page)
             if is_first_version
@@ -206,19 +197,3 @@ def build_account_call(account: Address, function: str, *arguments: object) -> C
 def creation_code(chain: EvmChain) -> bytes:
     """Return the creation code of the insurance contract for the chain's state machine."""
     return load_contract("ExecutionCover").encode_creation_code(str(chain.state_machine))
-
-
-@cache
-def first_version_contract() -> Contract:
-    """Load the first version of the `ExecutionCover` contract. Its deployments cannot be upgraded, so it stays
-    supported.
-    """
-    folder = resources.files("hourglass.extensions.insurance")
-    return read_contract(folder.joinpath("ExecutionCover-first.json").read_text("utf-8"))
-
-
-@cache
-def second_version_contract() -> Contract:
-    """Load the second version of `ExecutionCover`, whose deployments may still hold deposits and insurance."""
-    folder = resources.files("hourglass.extensions.insurance")
-    return read_contract(folder.joinpath("ExecutionCover-second.json").read_text("utf-8"))

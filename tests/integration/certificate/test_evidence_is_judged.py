@@ -15,9 +15,10 @@ from hourglass.certificate.evidence import Equivocation, Statement, build_statem
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.slots import Slot
+from hourglass.chain.builds import Build
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract, read_contract
+from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.equivocation_judge import Judge
 from hourglass.chain.transactions.sender import TransactionSender
@@ -31,7 +32,7 @@ from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Ref
 LIAR = 3
 """By index in the operator set."""
 ONLY = PhaseIndex(0)
-RELEASED_JUDGE = Path(__file__).parents[3] / "contracts" / "test" / "fixtures" / "judge-one-slot.json"
+RELEASED_JUDGE = Build("EquivocationJudge", "babd88a9")
 
 
 @asynccontextmanager
@@ -153,7 +154,7 @@ async def test_released_judge_still_takes_evidence_of_one_slot(
 ) -> None:
     async with network(shared_chain) as (anvil, deployed, chain):
         (registrar,) = await chain.view(load_contract("EquivocationJudge"), deployed.judge, "keyRegistrar")
-        code = read_contract(RELEASED_JUDGE.read_text("utf-8")).encode_creation_code(
+        code = RELEASED_JUDGE.contract.encode_creation_code(
             str(deployed.state_machine), str(registrar), str(deployed.operator_table)
         )
         script = await DeploymentScript.for_account(anvil, deployed.admin)

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from avs_launch import Launch, join, start_launch
 from real_safe import RealSafe, published
-from released_schedules import released
+from released_schedules import FIRST as FIRST_SCHEDULES
 from typer.testing import CliRunner
 
 from hourglass.avs.control import Strength, find_control
@@ -84,7 +84,7 @@ async def test_a_sound_avs_gets_an_a_until_it_decays(launch: Launch) -> None:
     await launch.source.request("anvil_setBalance", launch.address("aggregator"), "0x0")
     await launch.pass_time(30 * DAY_S)
     await launch.source.mine()
-    creation = released().encode_creation_code(str(addresses["state_machine"]))
+    creation = FIRST_SCHEDULES.contract.encode_creation_code(str(addresses["state_machine"]))
     sent = {"from": launch.address("deployer"), "data": "0x" + creation.hex()}
     old = await launch.source.request("eth_sendTransaction", sent)
     await launch.source.mine()

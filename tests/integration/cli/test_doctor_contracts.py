@@ -15,6 +15,7 @@ from released_machines import deploy_released, put_behind_proxy
 from shared_chain import SharedChain, evm
 from typer.testing import CliRunner
 
+from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract, SetMaxTableAge
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig, EigenLayerConfig
@@ -127,12 +128,12 @@ async def test_current_contracts_and_sound_released_ones_pass(network: Network) 
 
 
 @pytest.mark.parametrize(
-    "fixture", [released_schedules.FIRST, released_schedules.SECOND], ids=["first", "second"]
+    "build", [released_schedules.FIRST, released_schedules.SECOND], ids=["first", "second"]
 )
-async def test_released_contracts_in_settings_and_project_are_named(network: Network, fixture: Path) -> None:
+async def test_released_contracts_in_settings_and_project_are_named(network: Network, build: Build) -> None:
     machine = network.deployed.state_machine
     await put_behind_proxy(network.anvil, network.deployed, "0.5.0")
-    schedules = await released_schedules.deployed_beside(network.anvil, machine, fixture)
+    schedules = await released_schedules.deployed_beside(network.anvil, machine, build)
     judge, guard, feed = [
         await network.released(name) for name in ("EquivocationJudge", "FixedCall", "StreamFeed")
     ]

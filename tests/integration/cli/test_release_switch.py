@@ -32,7 +32,7 @@ from hourglass.client.registration import register
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.extensions.insurance.contract import EvmCover, second_version_contract
+from hourglass.extensions.insurance.contract import SECOND_VERSION, EvmCover
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.operations.payer import Payer
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
@@ -377,7 +377,7 @@ async def test_withdraw_sees_offers_in_an_earlier_insurance_contract(
     shared_chain: SharedChain, tmp_path: Path
 ) -> None:
     async with author_on(shared_chain, tmp_path) as author:
-        payer, abi = author.payer, second_version_contract()
+        payer, abi = author.payer, SECOND_VERSION.contract
         first = await author.publishing(1, "audit")()
         address, *_ = await payer.deploy(
             "ExecutionCover", abi.encode_creation_code(str(payer.chain.state_machine))
@@ -407,7 +407,7 @@ async def test_commands_keep_insurance_away_from_streams_and_events(
         workflow_id = (await author.publishing(1, "ticker")()).registrations["ticker"].workflow_id
         await author.run("deploy", "execution-cover")
         # Only earlier versions of the contract accept such an offer.
-        code = second_version_contract().encode_creation_code(author.payer.chain.state_machine)
+        code = SECOND_VERSION.contract.encode_creation_code(author.payer.chain.state_machine)
         address, _ = await author.payer.deploy("ExecutionCover", code)
         cover, earlier = await EvmCover.find(author.payer.chain, address), ("--contract", str(address))
         await author.payer.send(cover.build_call("offerFor", workflow_id, bytes(32), 1, 200, value_wei=10))

@@ -3,7 +3,6 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 from event_schedules import event_schedules
@@ -13,6 +12,7 @@ from released_schedules import deployed_beside
 from shared_chain import SharedChain
 
 from agent.starting_event_checks import StartingEventChecks
+from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.extensions.schedules.contracts import lists
@@ -52,7 +52,7 @@ EMITTER, MOVED = Address(b"\x07" * 20), b"\x4d" * 32
 
 @asynccontextmanager
 async def released(
-    shared: SharedChain, version: Path = FIRST_VERSION
+    shared: SharedChain, version: Build = FIRST_VERSION
 ) -> AsyncIterator[tuple[DevelopmentChain, ChainUnderTest, EvmSchedules]]:
     async with shared.as_deployed() as (anvil, deployed), open_anvil_chain(anvil, deployed) as world:
         assert isinstance(world.chain, EvmChain)
