@@ -18,7 +18,7 @@ from hourglass.bus.topology import MONITOR_PORT
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 
-pytestmark = [pytest.mark.containers, pytest.mark.soak, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.containers, pytest.mark.timeout(600)]
 
 BEAT = "tests/containers/workflows/beat.py:beat"
 DOWN_S = 30

@@ -43,7 +43,6 @@ def test_one_command_brings_up_a_network_of_containers_that_works(compose: Compo
     assert json.loads(compose("run", "--rm", "hourglass", *execute))["status"] == "COMPLETED"
 
 
-@pytest.mark.soak
 def test_restart_bus_replaces_every_server_and_keeps_the_answers(compose: Compose) -> None:
     servers = [name for name in NODES if name.startswith("nats-")]
     execute = ("workflow", "execute", "price-oracle-quick", "--input", "ETH/USD", "-o", "json")
@@ -72,7 +71,6 @@ def _oldest_answer(compose: Compose) -> str:
     return str(streams["RESPONSES"]["state"]["first_ts"])
 
 
-@pytest.mark.soak
 def test_prometheus_watches_every_node(compose: Compose, prometheus: int) -> None:
     compose("up", "-d")
     until = time.monotonic() + PATIENCE_S

@@ -16,7 +16,7 @@ from network_driver import NetworkDriver
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 
-pytestmark = [pytest.mark.containers, pytest.mark.soak, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.containers, pytest.mark.timeout(400)]
 
 ORACLE = "examples/price_oracle/workflow.py:quick"
 BEAT = "tests/containers/workflows/beat.py:beat"

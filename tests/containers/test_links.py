@@ -13,7 +13,7 @@ from containers import links
 from containers.links import slow_link
 from foreign_performer_image import built
 
-pytestmark = [pytest.mark.containers, pytest.mark.soak]
+pytestmark = pytest.mark.containers
 
 ECHO = Path(__file__).with_name("echo.py").read_text("utf-8")
 

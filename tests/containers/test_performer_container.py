@@ -20,7 +20,7 @@ from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
-pytestmark = [pytest.mark.containers, pytest.mark.soak]
+pytestmark = pytest.mark.containers
 
 OPERATOR, OTHER = Address(b"\x0a" * 20), Address(b"\x0b" * 20)
 PATIENCE_S = 60.0 * PATIENCE

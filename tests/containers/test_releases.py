@@ -24,7 +24,7 @@ from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow import abi
 from hourglass.workflow.authoring import Workflow
 
-pytestmark = [pytest.mark.containers, pytest.mark.soak, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.containers, pytest.mark.timeout(900)]
 
 OPERATORS = tuple(name for name in NODES if name.startswith("operator-"))
 RELEASES = ("/var/lib/hourglass/releases/", "/etc/hourglass/state/releases/")

@@ -5,7 +5,6 @@ import time
 from collections.abc import Callable
 
 import pytest
-import yaml
 from containers.conftest import FIGURE
 from containers.hosts import AGGREGATORS, OPERATORS, Hosts
 from containers.workflows.watch import OVER
@@ -14,29 +13,15 @@ from network_driver import NetworkDriver
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.series import decode_series
 
-pytestmark = [pytest.mark.containers, pytest.mark.soak, pytest.mark.timeout(500)]
+pytestmark = [pytest.mark.containers, pytest.mark.timeout(500)]
 
 WATCH = "tests/containers/workflows/watch.py:watch"
-
-
-NEW_SETTINGS = ("deliveries", "schedules", "releases")
-"""Of `chain`: the release before does not know them. Whoever upgrades adds them afterwards."""
-
-
-def forget_new_settings(hosts: Hosts, name: str) -> None:
-    (file,) = (hosts.folder / name).glob("a*.yaml")
-    settings = yaml.safe_load(file.read_text("utf-8"))
-    for setting in NEW_SETTINGS:
-        settings["chain"].pop(setting, None)
-    file.write_text(yaml.safe_dump(settings), "utf-8")
 
 
 async def test_rolling_upgrade_of_all_nodes_misses_no_tick(
     hosts: Hosts, driver: NetworkDriver, previous: str, record_property: Callable[[str, object], None]
 ) -> None:
     nodes = (*AGGREGATORS, *OPERATORS)
-    for name in nodes:
-        forget_new_settings(hosts, name)
     await asyncio.gather(*(asyncio.to_thread(hosts.replace, name, previous) for name in nodes))
     hosts.wait_until_up(*nodes)
     execution = await driver.execute(WATCH)
