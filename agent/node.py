@@ -103,9 +103,11 @@ async def run(
         membership_check = ReadinessCheck("operator sets", node.check_operator_sets, Reason.TABLE_UNAVAILABLE)
         missed_phases_check = ReadinessCheck("phases", node.io.missed_phases.check_ready, Reason.BUSY)
         duplicate_check = ReadinessCheck("bus key", node.other_agents.check_ready, Reason.BUSY)
+        workers_check = ReadinessCheck("workers", connections.workers.check_ready, Reason.BUSY)
+        own_checks = (journal, duplicate_check, membership_check, missed_phases_check, workers_check)
         readiness = Readiness(
             node.not_ready_reason,
-            (*dependencies.checks, journal, duplicate_check, membership_check, missed_phases_check),
+            (*dependencies.checks, *own_checks),
             node.io.missed_ticks.warnings,
         )
         exposition = MetricsExporter(

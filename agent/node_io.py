@@ -21,6 +21,7 @@ from agent.remote_deliveries import DestinationChains, WatchedChains
 from agent.report_reader import ReportReader
 from agent.self_check.missed_phases import MissedPhases
 from agent.self_check.missed_ticks import MissedTicks
+from agent.self_check.workers import WorkerCheck
 from agent.signer.port import OperatorSigner, SigningHistory
 from agent.signer.queue import SigningQueue
 from agent.slot_reader import SlotReader
@@ -80,6 +81,7 @@ class Connections:
     """Looks up who owns or trusts the accounts that start executions. If None, only a workflow's creator may start its
     streams or the executions that trigger it with `after`.
     """
+    workers: WorkerCheck = field(default_factory=WorkerCheck)
 
 
 @dataclass(slots=True)

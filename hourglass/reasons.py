@@ -637,6 +637,12 @@ class Reason(Enum):
         "The process ran out of memory or was killed, or a handler exited the interpreter.",
         "The agent restarts the process for the next request. See the agent's log for the process's last output.",
     )
+    WORKER_CANNOT_START = (
+        "worker_cannot_start", Fault.OPERATOR,
+        "The agent cannot run Python workflows, because its worker processes do not start.",
+        "A system call filter or a limit on processes, files or memory blocks them, or Python was moved or removed.",
+        "Under systemd, install this release's unit file and review its overrides. Otherwise, check the host's limits.",
+    )
     SANDBOX_UNAVAILABLE = (
         "sandbox_unavailable", Fault.OPERATOR,
         "The code must run in the sandbox, which this host cannot provide.",

@@ -32,10 +32,9 @@ from agent.performers.python_messages import (
 )
 from agent.performers.python_process import PythonProcess, start_process
 from agent.performers.source_files import hash_sources
-from agent.sandbox.confinement import Confinement
+from agent.sandbox.confinement import Confinement, require_confined
 from agent.sandbox.metering import metered
 from agent.sandbox.output import escape
-from agent.sandbox.support import require_confined
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ChainError, ConfigError, DefinitionError, HandlerError
 from hourglass.reasons import Reason
@@ -96,6 +95,8 @@ class PythonPerformer:
     """The definition hash of each workflow spec. Workflows that have only a task handler are omitted."""
     plain_definitions: dict[str, bytes | None] = field(default_factory=dict)
     """The hash that each workflow's definition would have if it did not name a release."""
+    landlock_abi: int = 0
+    """The Landlock ABI version that confines the worker, or 0 if the worker is not confined."""
     _poll_intervals: dict[tuple[bytes, int], int] = field(default_factory=dict)
     """The condition polling intervals that workflows specify, by definition hash and phase index."""
     _task_workflow_index: int | None = None
@@ -460,7 +461,7 @@ class PythonPerformer:
         try:
             async with asyncio.timeout(START_TIMEOUT_S):
                 if self.confinement is not None:
-                    require_confined(await worker.receive())
+                    self.landlock_abi = require_confined(await worker.receive())
                 if (message := await worker.receive()) is not None:
                     return parse_hello(message, len(self.specs))
         except TimeoutError:
@@ -469,7 +470,7 @@ class PythonPerformer:
             worker.kill_for_violation(f"The process sent {error}.")
         # Report a crash rather than a code error, because a retry may succeed, for example on a host that just booted.
         detail = worker.kill_reason or f"{failure_text}."
-        raise ConfigError(worker.failure_reason, f"{', '.join(self.specs)}: {detail}")
+        raise ConfigError(worker.failure_reason, f"{', '.join(self.specs) or 'Test worker'}: {detail}")
 
     def _adopt(self, hello: Hello, own_sources: dict[str, str] | None) -> None:
         """Record the workflows that a new worker has loaded. Raises ConfigError if loading failed."""

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 import msgpack
 from pydantic import BaseModel
@@ -110,6 +111,16 @@ class Confinement:
             if os.access(current := Path.cwd(), os.X_OK):
                 return current
         return Path(START_DIRECTORY)
+
+
+def require_confined(report: dict[str, Any] | None) -> int:
+    """Return the Landlock ABI version in the launcher's report. Raises ConfigError(SANDBOX_UNAVAILABLE)."""
+    match report:
+        case {"confined": int(abi)}:
+            return abi
+        case {"unconfined": str(cause)}:
+            raise ConfigError(Reason.SANDBOX_UNAVAILABLE, f"Cause: {cause}.")
+    raise ConfigError(Reason.SANDBOX_UNAVAILABLE, "The process exited before it was confined.")
 
 
 def confined_environment(configured: Mapping[str, str]) -> dict[str, str]:

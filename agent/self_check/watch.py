@@ -1,4 +1,4 @@
-"""Runs the periodic self-checks: operator set membership, key registration, duplicate agents and missed phases.
+"""Runs the periodic self-checks: operator sets, key registration, duplicate agents, missed phases and workers.
 
 Without these checks, a misconfiguration would surface only at the first phase, or never: an agent with a mistyped
 operator set address receives no requests.
@@ -34,9 +34,13 @@ log = structlog.get_logger(__name__)
 async def run_self_checks(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
     """Run the self-checks periodically until the node stops."""
     async with asyncio.TaskGroup() as group:
-        task = group.create_task(_run_checks_forever(chain, config, node))
+        tasks = (
+            group.create_task(_run_checks_forever(chain, config, node)),
+            group.create_task(node.connections.workers.watch(node.refusal_counts)),
+        )
         await node.stopping.wait()
-        task.cancel()
+        for task in tasks:
+            task.cancel()
 
 
 async def _run_checks_forever(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:

@@ -27,7 +27,8 @@ async def check_running_node(resources: NodeResources) -> AsyncIterator[CheckRes
     settings = resources.settings
     if isinstance(settings, SignerConfig) or settings.api is None or not settings.api.port:
         return
-    url = f"http://{settings.api.host}:{settings.api.port}"
+    # The images set an empty host, which stands for all addresses.
+    url = f"http://{settings.api.host or '127.0.0.1'}:{settings.api.port}"
     status = await asyncio.to_thread(fetch_status, url, _console_token(settings)) or {}
     if str(resources.keys.get().address) not in (status.get("agent"), status.get("aggregator")):
         return

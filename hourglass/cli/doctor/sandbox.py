@@ -5,8 +5,8 @@ import platform
 from collections.abc import AsyncIterator
 
 from agent.config import AgentConfig
+from agent.performers.probe import probe_sandbox
 from agent.sandbox.confinement import protected_paths, require_not_exposed, runtime_paths
-from agent.sandbox.support import probe_sandbox
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, passes, warns
 from hourglass.errors import ConfigError

@@ -86,7 +86,7 @@ async def with_sandbox(
 
     If this system does not support the sandbox, call `warn` and return the plan unchanged.
     """
-    from agent.sandbox.support import probe_sandbox
+    from agent.performers.probe import probe_sandbox
 
     try:
         await probe_sandbox()

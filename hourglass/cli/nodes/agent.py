@@ -15,6 +15,7 @@ from agent.performers.opening import open_performer
 from agent.releases.opening import follow_releases
 from agent.remote_deliveries import WatchedChains
 from agent.self_check.watch import run_self_checks
+from agent.self_check.workers import WorkerCheck
 from agent.signer.opening import open_signer
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.nats import NatsBus
@@ -92,5 +93,6 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
         )
         handlers = Handlers(performer, config.handler_timeout_s, files, releases)
         watched = WatchedChains(deliveries, remotes)
-        connections = Connections(chain, bus, signer, handlers, mailbox, watched, initiators)
+        workers = await WorkerCheck.start(config)
+        connections = Connections(chain, bus, signer, handlers, mailbox, watched, initiators, workers)
         await run_agent(config, connections, ready, stop.requested)

@@ -28,6 +28,7 @@ from system_tools import SYSTEMD_ANALYZE, require, unavailable
 from agent.config import AgentConfig
 from agent.performers.opening import open_performer
 from agent.performers.port import PerformerCall
+from agent.performers.probe import probe_sandbox
 from agent.performers.python import PythonPerformer
 from agent.performers.python_process import start_process
 from agent.sandbox.config import SandboxLimits
@@ -43,7 +44,6 @@ from agent.sandbox.quota import (
     TokenBucket,
     read_usage,
 )
-from agent.sandbox.support import probe_sandbox
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.cli.doctor.sandbox import check_sandbox

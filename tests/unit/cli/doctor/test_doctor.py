@@ -308,8 +308,9 @@ def test_a_full_disk_stops_a_node(free_mib: int, free_files: int, verdict: Check
     assert check_disk_space(cast(os.statvfs_result, disk)).verdict is verdict
 
 
+@pytest.mark.parametrize("host", ["127.0.0.1", ""])
 @pytest.mark.parametrize("reason", [None, Reason.BUS_KEY_SHARED])
-async def test_a_running_agent_that_shares_its_key_is_not_fit(reason: Reason | None) -> None:
+async def test_a_running_agent_that_shares_its_key_is_not_fit(reason: Reason | None, host: str) -> None:
     me = samples.OPERATORS[0]
 
     async def alone() -> None:
@@ -326,7 +327,7 @@ async def test_a_running_agent_that_shares_its_key_is_not_fit(reason: Reason | N
         return web.json_response(told, status=200 if told["ready"] else 503)
 
     async with listening(web.get("/status", status), web.get("/readyz", ready)) as url:
-        api = {"host": "127.0.0.1", "port": int(url.rpartition(":")[2])}
+        api = {"host": host, "port": int(url.rpartition(":")[2])}
         settings = AgentConfig.model_validate(AGENT | {"api": api})
         keys = OpenedResource("its keys", NodeKeys(me))
         examined = cast(NodeResources, SimpleNamespace(settings=settings, keys=keys))

@@ -8,7 +8,7 @@ import pytest
 from agent.egress.config import EgressConfig
 from agent.egress.egress import Egress
 from agent.egress.gateway import Gateway
-from agent.sandbox import support
+from agent.sandbox.confinement import require_confined
 from hourglass.cli.local.handler_access import parse_secrets, with_access, with_sandbox
 from hourglass.cli.project.dev_settings import DevConfig
 from hourglass.errors import ConfigError
@@ -74,9 +74,9 @@ async def test_system_without_a_sandbox_gets_a_warning(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     async def probe() -> int:
-        return support.require_confined({"unconfined": "Landlock is disabled"})
+        return require_confined({"unconfined": "Landlock is disabled"})
 
-    monkeypatch.setattr(support, "probe_sandbox", probe)
+    monkeypatch.setattr("agent.performers.probe.probe_sandbox", probe)
     warnings: list[str] = []
     assert (await with_sandbox(PLAN, tmp_path, warnings.append)).sandbox is None
     (warning,) = warnings

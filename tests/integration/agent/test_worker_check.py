@@ -1,0 +1,93 @@
+"""The agent's check that workers can start, with real worker processes."""
+
+import asyncio
+import sys
+from collections import Counter
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from pathlib import Path
+from types import SimpleNamespace
+from typing import cast
+
+import pytest
+from effort import PATIENCE
+
+from agent.config import AgentConfig
+from agent.performers.probe import probe_sandbox
+from agent.self_check import workers
+from agent.self_check.workers import WorkerCheck
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
+
+ONLY_RELEASES = cast("AgentConfig", SimpleNamespace(workflows=(), releases=object(), sandbox=None))
+ONLY_WORKFLOWS = cast("AgentConfig", SimpleNamespace(workflows=("workflow.py",), releases=None, sandbox=None))
+
+
+@asynccontextmanager
+async def watching(check: WorkerCheck) -> AsyncIterator[Counter[Reason]]:
+    """Run the check's loop at a fast pace, and yield the refusal counts that the loop reads."""
+    refusals: Counter[Reason] = Counter()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(workers, "POLL_INTERVAL_S", 0.01)
+        async with asyncio.TaskGroup() as tasks:
+            task = tasks.create_task(check.watch(refusals))
+            yield refusals
+            task.cancel()
+
+
+async def until(holds: Callable[[], object]) -> None:
+    async with asyncio.timeout(30 * PATIENCE):
+        while not holds():
+            await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize(
+    ("python", "reason"),
+    [("/nonexistent", Reason.WORKER_CANNOT_START), ("/bin/false", Reason.SANDBOX_UNAVAILABLE)],
+)
+async def test_agent_without_a_release_is_not_ready_until_workers_can_start(
+    monkeypatch: pytest.MonkeyPatch, python: str, reason: Reason
+) -> None:
+    with monkeypatch.context() as broken:
+        broken.setattr(sys, "executable", python)
+        check = await WorkerCheck.start(ONLY_RELEASES)
+    with pytest.raises(ConfigError) as caught:
+        await check.check_ready()
+    assert caught.value.reason is reason
+    async with watching(check):
+        await until(lambda: check.failure is None)
+    await check.check_ready()
+
+
+@pytest.mark.parametrize("config", [ONLY_RELEASES, ONLY_WORKFLOWS], ids=["releases", "workflows"])
+async def test_fault_that_begins_later_is_found(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, config: AgentConfig
+) -> None:
+    check = await WorkerCheck.start(config)
+    await check.check_ready()
+    monkeypatch.setattr(sys, "executable", str(tmp_path / "removed"))
+    async with watching(check) as refusals:
+        # Local workers keep running, so only a failed request gives a reason to probe.
+        refusals[Reason.PERFORMER_CRASHED] += len(config.workflows)
+        await until(lambda: check.failure)
+    assert check.failure is not None
+    assert check.failure.reason is Reason.WORKER_CANNOT_START
+
+
+async def test_crashes_of_a_release_cost_one_probe_and_leave_the_agent_ready(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    probes: list[int] = []
+
+    async def record_probe() -> None:
+        probes.append(await probe_sandbox())
+
+    monkeypatch.setattr(workers, "probe_sandbox", record_probe)
+    monkeypatch.setattr(workers, "POLLS_PER_PROBE", sys.maxsize)
+    check = WorkerCheck(has_releases=True, needs_sandbox=True)
+    async with watching(check) as refusals:
+        refusals[Reason.PERFORMER_CRASHED] += 1_000
+        await until(lambda: probes)
+        await asyncio.sleep(0.1)
+    assert len(probes) == 1
+    await check.check_ready()
