@@ -5,13 +5,12 @@ from enum import IntEnum
 
 from hourglass.avs.deployment import Site
 from hourglass.avs.steps.ownership import OWNER_ROLES
+from hourglass.chain.account_code import DELEGATION_PREFIX
 from hourglass.chain.roles import ROLES
 from hourglass.chain.safe import SAFE
 from hourglass.chain.timelock import Timelock
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
-DELEGATION_PREFIX = bytes.fromhex("ef0100")
-"""The start of an EIP-7702 account's code. The account's key keeps its full power."""
 FIRST_MODULE = Address((1).to_bytes(ADDRESS_BYTES, "big"))
 """The sentinel at which a Safe's list of modules starts."""
 MAX_DEPTH = 4

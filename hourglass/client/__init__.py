@@ -13,8 +13,8 @@ Example:
 
 from hourglass.client.client import Client
 from hourglass.client.execution import Execution
-from hourglass.client.registration import Registration
 from hourglass.client.results import Result
-from hourglass.client.streaming import Streamed
+from hourglass.operations.registration import Registration
+from hourglass.operations.streaming import Streamed
 
 __all__ = ["Client", "Execution", "Registration", "Result", "Streamed"]

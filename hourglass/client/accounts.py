@@ -12,12 +12,12 @@ if TYPE_CHECKING:
     from hourglass.chain.endpoints.web3_provider import Web3Requests
 
 
-def resolve_account(given: Any, requests: "Web3Requests") -> SigningAccount | None:
+def resolve_account(given: Any, requests: "Web3Requests | None") -> SigningAccount | None:
     """Convert the client's `account` argument to a signing account, or return None if there is no account.
 
     Raises ConfigError(KEY_UNUSABLE) for an invalid value. The message never includes the key.
     """
-    if given is None:
+    if given is None and requests is not None:
         given = requests.w3.eth.default_account or None
     if given is None:
         return None
@@ -26,7 +26,7 @@ def resolve_account(given: Any, requests: "Web3Requests") -> SigningAccount | No
     secret = getattr(given, "key", given)
     try:
         raw = bytes.fromhex(secret.removeprefix("0x")) if isinstance(secret, str) else bytes(secret)
-        if len(raw) == ADDRESS_BYTES:
+        if len(raw) == ADDRESS_BYTES and requests is not None:
             from hourglass.chain.endpoints.web3_provider import Web3Account
 
             return Web3Account(Address(raw), requests)

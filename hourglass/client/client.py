@@ -1,44 +1,41 @@
 """The `Client` class, which connects an application to one `WorkflowStateMachine` contract through web3.py."""
 
 import asyncio
+import os
 import sys
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing
-from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 import structlog
 
 from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
-from hourglass.chain.endpoints.new_blocks import HeadNotifier
-from hourglass.chain.endpoints.opening import require_web3
-from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
-from hourglass.chain.endpoints.urls import is_http, mask_url
-from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits
-from hourglass.client import registration as registering
 from hourglass.client.accounts import resolve_account
-from hourglass.client.connection import Connection
 from hourglass.client.cursor import Cursor
-from hourglass.client.execution import Execution, resolve_phase_index, start
-from hourglass.client.registration import Registration
+from hourglass.client.execution import Execution, resolve_phase_index
+from hourglass.client.progress import ClientProgress
 from hourglass.client.reports import SignedReport, fetch_signed_report
 from hourglass.client.results import Result, cursor_at_head, follow_results
-from hourglass.client.streaming import Streamed, chosen_keys, decode_streamed, verified_proofs
-from hourglass.errors import ChainError, ConfigError
+from hourglass.client.web3_chain import open_web3_chain
+from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
-from hourglass.extensions.delivery.contracts.reports import EvmReports
+from hourglass.operations.connection import Connection
+from hourglass.operations.network_config import NetworkConfig, network_of, read_access_token
+from hourglass.operations.payer import Payer, ReportingSender
+from hourglass.operations.registration import Registration, register
+from hourglass.operations.starting import start
+from hourglass.operations.streaming import Streamed, chosen_keys, decode_streamed, verified_proofs
 from hourglass.reasons import Reason
 from hourglass.records.sources import Sources
 from hourglass.releases.bundle import parse_digest
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainId, ExecutionId
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId
 from hourglass.workflow.keyed.tree import MerkleRoot
 from hourglass.workflow.release import release_of, with_release
 from hourglass.workflow.streams import Latest
@@ -135,6 +132,64 @@ class Client:
         self._stack = AsyncExitStack()
         self._opened: Connection | None = None
         self._requests: Web3Requests | None = None
+        self._network: NetworkConfig | None = None
+        self._progress = ClientProgress()
+
+    @classmethod
+    def from_network(
+        cls,
+        file: str | os.PathLike[str],
+        account: "SigningAccount | LocalAccount | str | bytes | None" = None,
+        *,
+        confirmations: int = 0,
+        on_progress: Callable[[str], None] | None = None,
+    ) -> Self:
+        """Create a client from a network file, as commands do.
+
+        The client uses the file's endpoints, contracts, destination chains, aggregators, bus and transaction limits.
+        It has no `w3`.
+
+        Args:
+            file: The network file, such as the `.hourglass/network.yaml` that `hourglass dev` writes. Pass only a file
+                that you trust: the client sends the secrets that it names to the servers that it names.
+            account: A private key, an eth-account account, or the result of `load_account`. Defaults to the file's
+                `key`; without one, the client is read-only.
+            confirmations: The number of confirmations that a result needs before it is returned.
+            on_progress: Receives the messages that a command would print, such as which operators are not ready yet.
+                By default, only warnings are logged.
+
+        Returns:
+            A client to use in `async with`.
+
+        Raises:
+            ConfigError: The file is missing or invalid, or its key or access token cannot be read.
+
+        Example:
+            ```python
+            async with Client.from_network(".hourglass/network.yaml", on_progress=print) as client:
+                await client.register(oracle, propose=True)
+            ```
+        """
+        from hourglass.chain.transactions.account import load_account
+        from hourglass.settings.loading import load_settings
+
+        network = load_settings(Path(file), NetworkConfig)
+        if account is None and network.key is not None:
+            account = load_account(network.key)
+        client = cls(
+            network.chain.rpc_url,
+            network.chain.state_machine,
+            account,
+            confirmations=confirmations,
+            poll_interval_s=network.chain.poll_interval_s,
+            aggregators=network.aggregators,
+            token=read_access_token(network),
+            names=network.names,
+            deliveries=network.chain.deliveries,
+            reports=network.chain.reports,
+        )
+        client._network, client._progress = network, ClientProgress(on_progress)
+        return client
 
     async def __aenter__(self) -> Self:
         """Connect to the chain.
@@ -143,26 +198,19 @@ class Client:
             ChainError: The endpoint is unreachable, or the state machine is not deployed at this address.
             ConfigError: web3.py is not installed, or `account` is invalid.
         """
-        require_web3("The client")
-        from hourglass.chain.endpoints.web3_provider import open_web3, subscribe_new_heads
-
         if not structlog.is_configured():
             # structlog writes to stdout by default, which belongs to the application.
             structlog.configure(logger_factory=lambda *_: structlog.PrintLogger(sys.stderr))
         async with AsyncExitStack() as stack:
-            requests = await stack.enter_async_context(open_web3(self._rpc, self._request_timeout_s))
-            chain = await _connect_chain(MonotonicReads(requests), self._state_machine)
-            if isinstance(self._rpc, str) and not is_http(self._rpc):
-                chain.head_notifier = HeadNotifier(
-                    [partial(subscribe_new_heads, self._rpc, self._request_timeout_s)]
+            if self._network is None:
+                chain, requests = await open_web3_chain(
+                    stack, self._rpc, self._state_machine, self._request_timeout_s
                 )
-                stack.push_async_callback(chain.head_notifier.close)
+            else:
+                connecting = EvmChain.connect(self._network.chain, monotonic=True)
+                chain, requests = await stack.enter_async_context(connecting), None
             account = resolve_account(self._account, requests)
-            sender = None
-            if account is not None:
-                spending = SpendingLimits(max_fee_gwei=self._max_fee_gwei)
-                timeout_s = self._transaction_timeout_s
-                sender = TransactionSender(chain, account, timeout_s=timeout_s, spending=spending)
+            sender = None if account is None else self._create_sender(chain, account)
             self._opened = Connection(
                 chain, sender, self._poll_interval_s, self._confirmations, self._sources
             )
@@ -177,21 +225,37 @@ class Client:
     @property
     def w3(self) -> "AsyncWeb3[Any]":
         """The underlying `AsyncWeb3`, for other calls on the same chain. Raises ConfigError if not connected."""
+        if self._network is not None:
+            raise ConfigError(
+                Reason.INVALID_CONFIG, "A client from a network file has no `w3`: create an `AsyncWeb3`."
+            )
         if self._requests is None:
             raise ConfigError(Reason.INVALID_CONFIG, NOT_CONNECTED_MESSAGE)
         return self._requests.w3
 
     async def register(
-        self, workflow: Workflow, trigger_sources: Sequence[str] = (), max_fee: str | None = None
+        self,
+        workflow: Workflow,
+        trigger_sources: Sequence[str] = (),
+        max_fee: str | None = None,
+        *,
+        propose: bool = False,
+        timeout_s: float = 600.0,
     ) -> Registration:
         """Register a workflow, unless the same definition and trigger sources are already its latest version.
 
-        In both cases, this also updates the workflow's consumer contracts and storage settings if they differ.
+        In both cases, this also updates the workflow's consumer contracts and storage settings if they differ. To
+        find deleted consumers on other chains, a client with `reports` searches that contract's events. A client from
+        `from_network` checks the file's `chains` instead.
 
         Args:
             workflow: The workflow to register.
             trigger_sources: Addresses that may trigger the workflow's CONDITIONAL phases.
             max_fee: The maximum registration fee, in ether or whole tokens, such as "0.01". None sets no limit.
+            propose: First propose the definition to its consumers' trust policies, and wait for its admission, as
+                `hourglass workflow register` does. Otherwise, such consumers reject a new version's results. Policies
+                on destination chains need a client from `from_network`.
+            timeout_s: With `propose`, the maximum time to wait for a policy's delay, in seconds.
 
         Returns:
             The workflow's ID and version, and whether a new version was created.
@@ -200,15 +264,21 @@ class Client:
             DefinitionError: The workflow is invalid.
             ConfigError: The client is read-only, the fee exceeds `max_fee`, the workflow has consumers and the
                 client lacks the `deliveries` or `reports` address, or the latest version is a release, which only
-                `hourglass release publish` updates.
+                `publish` updates. With reason `version_not_trusted`, a policy rejects the definition, or its delay ends
+                after `timeout_s`: the proposal stands, so call the method again when the delay has ended.
             ChainError: An RPC request or a transaction failed.
         """
-        chain, sender = self._connection.chain, self._connection.required_sender
-        sources = tuple(map(Address.parse, trigger_sources))
-        deliveries = None if self._deliveries is None else EvmDeliveries(chain, self._deliveries)
-        reports = None if self._reports is None else EvmReports(chain, self._reports)
-        return await registering.register(
-            chain, sender, workflow.compile(), sources, max_fee, deliveries=deliveries, reports=reports
+        payer, sources = self._payer, tuple(map(Address.parse, trigger_sources))
+        definition = workflow.compile()
+        if self._network is None:
+            self._require_delivery_contracts(definition)
+        return await register(
+            payer,
+            definition,
+            trigger_sources=sources,
+            max_fee=max_fee,
+            policy_timeout_s=timeout_s if propose else None,
+            search_destinations=self._network is None,
         )
 
     async def execute(
@@ -471,6 +541,31 @@ class Client:
             raise ConfigError(Reason.INVALID_CONFIG, NOT_CONNECTED_MESSAGE)
         return self._opened
 
+    @property
+    def _payer(self) -> Payer:
+        """The context for operations. Raises ConfigError if the client is read-only or not connected."""
+        chain, sender = self._connection.chain, self._connection.required_sender
+        assert isinstance(sender, ReportingSender)
+        return Payer(self._network or network_of(chain, self._deliveries, self._reports), chain, sender)
+
+    def _create_sender(self, chain: EvmChain, account: "SigningAccount") -> ReportingSender:
+        if self._network is not None:
+            return ReportingSender.for_network(chain, self._network, account, self._progress)
+        spending = SpendingLimits(max_fee_gwei=self._max_fee_gwei)
+        return ReportingSender(
+            chain, account, timeout_s=self._transaction_timeout_s, spending=spending, progress=self._progress
+        )
+
+    def _require_delivery_contracts(self, definition: WorkflowDefinition) -> None:
+        if definition.consumers and self._deliveries is None:
+            detail = (
+                f"{definition.name!r} has consumer contracts: set the address of the Deliveries contract."
+            )
+            raise ConfigError(Reason.INVALID_CONFIG, detail)
+        if definition.remote_consumers and self._reports is None:
+            detail = f"{definition.name!r} has consumers on another chain: set the address of the Reports contract."
+            raise ConfigError(Reason.INVALID_CONFIG, detail)
+
     async def _require_registered(
         self, workflow: Workflow, creator: str | None, version: int | None = None
     ) -> RegisteredWorkflow:
@@ -498,18 +593,3 @@ class Client:
             )
             raise ConfigError(Reason.UNKNOWN_NAME, detail)
         return registered
-
-
-async def _connect_chain(requests: RpcConnection, state_machine: Address) -> EvmChain:
-    """Connect to the state machine on the endpoint's chain. Raises ChainError(CONTRACT_MISSING) if it is absent."""
-    try:
-        chain_id = ChainId(int(await requests.request("eth_chainId"), 16))
-    except (RpcRefusedError, TypeError, ValueError) as error:
-        raise ChainError(
-            Reason.ENDPOINT_REFUSED, f"{mask_url(requests.url)} did not return a valid chain ID."
-        ) from error
-    chain = EvmChain(requests, chain_id, state_machine, load_contract("WorkflowStateMachine"))
-    if not await chain.start_block():
-        detail = f"{state_machine} on chain {chain_id} is not initialized: use the address of the proxy."
-        raise ChainError(Reason.CONTRACT_MISSING, detail)
-    return chain

@@ -6,24 +6,18 @@ from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from hourglass.certificate.digests import definition_hash
-from hourglass.chain.calls import CancelExecution, ExecuteWorkflow, Trigger
-from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.calls import CancelExecution, Trigger
 from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.chain.results import read_phase_result
-from hourglass.chain.tables.operator_sets import require_valid_tables
-from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.client.connection import Connection
 from hourglass.errors import ChainError, ConfigError, ExecutionError
-from hourglass.operations.fees import FeeCallback, ignore_fee, prepare_fee_payment
+from hourglass.operations.connection import Connection
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog
 from hourglass.records.explanation import Explanation, explain_execution
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import NoResultError
-from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution import OPEN, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 from hourglass.workflow.release import with_release
@@ -241,30 +235,6 @@ async def wait_until_ended(connection: Connection, execution_id: ExecutionId) ->
         return view_if_ended(await connection.confirmed_chain.execution(execution_id))
 
     return await connection.poll_until(read)
-
-
-async def start(
-    chain: EvmChain,
-    sender: TransactionSender,
-    workflow: RegisteredWorkflow,
-    payload: bytes,
-    max_fee: str | None = None,
-    tell: FeeCallback = ignore_fee,
-) -> ExecutionId:
-    """Pay the fee, start an execution and return its ID.
-
-    Raises ConfigError(FEE_NOT_MET) if the fee exceeds `max_fee`. Raises ChainError if a request fails, or with
-    TABLE_DISABLED if an operator table cannot currently certify results.
-    """
-    await require_valid_tables(chain, workflow)
-    vault, value_wei = await FeeVault.find(chain), 0
-    if vault is not None:
-        phases = len(workflow.definition.phases)
-        price = await vault.quote(workflow.workflow_id, sender.account.address, payload, phases)
-        value_wei, _ = await prepare_fee_payment(chain, sender, vault, price, max_fee, tell)
-    receipt = await sender.send(ExecuteWorkflow(workflow.workflow_id, payload, value_wei))
-    (started,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
-    return started.execution_id
 
 
 def resolve_phase_index(workflow: Workflow, phase: Phase[Any]) -> PhaseIndex:

@@ -12,12 +12,12 @@ from hourglass.chain.block_time import SETTLED_SPAN, measure_block_time_s
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Block, ExecutionView
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
-from hourglass.client.connection import Connection
 from hourglass.client.cursor import Cursor
 from hourglass.client.execution import Execution, resolve_phase_index
 from hourglass.common.keccak import keccak
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError
+from hourglass.operations.connection import Connection
 from hourglass.reasons import Reason
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow

@@ -1,5 +1,6 @@
 """The settings model of the network file, which commands and the client read."""
 
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from pydantic import Field, field_validator, model_validator
@@ -8,7 +9,12 @@ from hourglass.bus.config import BusConfig
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.destination_config import OtherChainConfig, check_destination_chains
 from hourglass.chain.transactions.account_config import KeyConfig
+from hourglass.secrets.files import read_plaintext_secret
 from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel
+from hourglass.workflow.identifiers import Address
+
+if TYPE_CHECKING:
+    from hourglass.chain.client import EvmChain
 
 
 class NetworkConfig(StrictModel):
@@ -48,3 +54,22 @@ class NetworkConfig(StrictModel):
     def for_destination(self, config: OtherChainConfig) -> "NetworkConfig":
         """Return these settings with a destination chain in place of the source chain."""
         return self.model_copy(update={"chain": config.to_chain_config()})
+
+
+def network_of(
+    chain: "EvmChain", deliveries: Address | None = None, reports: Address | None = None
+) -> NetworkConfig:
+    """Return the settings of a network of which only an open chain client and these contracts are known."""
+    config = ChainConfig(
+        rpc_url="http://localhost",  # unused, because the connection is already open
+        chain_id=chain.chain_id,
+        state_machine=str(chain.state_machine),
+        deliveries=None if deliveries is None else str(deliveries),
+        reports=None if reports is None else str(reports),
+    )
+    return NetworkConfig(chain=config)
+
+
+def read_access_token(network: NetworkConfig) -> str:
+    """Read the aggregators' access token, which is empty if none is set. Raises ConfigError(KEY_UNUSABLE)."""
+    return "" if network.token_file is None else read_plaintext_secret(network.token_file)

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 from operator import attrgetter
+from pathlib import Path
 from typing import Self
 
 from hourglass.chain.calls import Call, Receipt, SigningAccount
@@ -51,6 +52,8 @@ class Payer:
     """The addresses of the network's contracts, its destination chains and its bus."""
     chain: EvmChain
     sender: ReportingSender
+    project: Path | None = field(default=None, kw_only=True)
+    """The project whose trust policies operations consider. Default: the project that contains the current folder."""
 
     @property
     def address(self) -> Address:
@@ -65,9 +68,8 @@ class Payer:
     def on_destination(self, chain: EvmChain, config: OtherChainConfig) -> "Payer":
         """Return the same account on a destination chain, with that chain's transaction limits."""
         network = self.network.for_destination(config)
-        return Payer(
-            network, chain, self.sender.for_network(chain, network, self.sender.account, self.progress)
-        )
+        sender = self.sender.for_network(chain, network, self.sender.account, self.progress)
+        return Payer(network, chain, sender, project=self.project)
 
     async def send(self, call: Call, label: str = "Sending the transaction") -> Receipt:
         """Send a transaction and wait until it is mined. Raises ChainError."""

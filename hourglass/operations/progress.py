@@ -1,11 +1,13 @@
 """The callbacks through which an operation reports what it is doing."""
 
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import TypeVar
 
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.client import EvmChain
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.definition_warnings import Finding, Severity
 
 T = TypeVar("T")
 
@@ -15,6 +17,17 @@ class Progress:
 
     def note(self, text: str) -> None:
         """Receive a message for the user. A warning starts with "! "."""
+
+    def fee(self, amount: str) -> None:
+        """Receive a fee before it is paid."""
+        self.note(f"Fee: {amount}")
+
+    def findings(self, findings: Sequence[Finding], definition: WorkflowDefinition) -> None:
+        """Receive the findings of a workflow's review. Its warnings become messages."""
+        for finding in findings:
+            if finding.severity is Severity.WARNING:
+                phase = "" if finding.phase is None else f"phase {definition.phases[finding.phase].name!r}: "
+                self.note(f"! {phase}{finding.text} ({finding.rule})")
 
     def step(self, label: str) -> AbstractContextManager[None]:
         """Return a context manager that encloses a step that may take a while."""

@@ -13,10 +13,10 @@ from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.transactions.measured_gas import NON_SIGNER, STORE_HASHES, execution_gas, submission_gas
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices
-from hourglass.cli.workflow.network_checks import PlannedRegistration
 from hourglass.devtools.bench import gas as bench_gas
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
+from hourglass.operations.review.network_checks import PlannedRegistration
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import THIRD_PARTY, build_phase_definition, operator_registrations

@@ -12,11 +12,12 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract
 from hourglass.chain.fees.tokens import ERC20, Currency, balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault, Price
-from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.workflow.network_checks import PlannedRegistration
-from hourglass.client.execution import start
-from hourglass.client.registration import register
 from hourglass.errors import ConfigError
+from hourglass.operations.network_config import network_of
+from hourglass.operations.payer import Payer, ReportingSender
+from hourglass.operations.registration import register
+from hourglass.operations.review.network_checks import PlannedRegistration
+from hourglass.operations.starting import start
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import TWO_PHASES, ChainUnderTest
 from hourglass.workflow.identifiers import Address, WorkflowId
@@ -58,9 +59,11 @@ async def test_a_fee_in_a_token_is_approved_to_the_last_digit_and_taken(
 ) -> None:
     chain, token = vault.chain, await token_of(vault)
     assert await read_currency(chain, token) == Currency(token, "COIN", 18)
-    sender = TransactionSender(chain, world.admin)
+    sender = ReportingSender(chain, world.admin)
 
-    assert (await register(chain, sender, TWO_PHASES, max_fee="0.003")).fee == "0.003 COIN"
+    assert (
+        await register(Payer(network_of(chain), chain, sender), TWO_PHASES, max_fee="0.003")
+    ).fee == "0.003 COIN"
     workflow = await chain.latest_workflow(world.admin.address, TWO_PHASES.name)
     assert workflow is not None
     await start(chain, sender, workflow, b"payload", "0.02")
@@ -74,10 +77,10 @@ async def test_a_fee_in_a_token_is_approved_to_the_last_digit_and_taken(
 async def test_a_fee_above_the_limit_is_refused_before_anything_is_approved(
     world: ChainUnderTest, vault: FeeVault
 ) -> None:
-    sender = TransactionSender(vault.chain, world.admin)
+    sender = ReportingSender(vault.chain, world.admin)
     nonce = await vault.chain.next_nonce(world.admin.address)
     with pytest.raises(ConfigError) as caught:
-        await register(vault.chain, sender, TWO_PHASES, max_fee="0.002")
+        await register(Payer(network_of(vault.chain), vault.chain, sender), TWO_PHASES, max_fee="0.002")
     assert caught.value.reason is Reason.FEE_NOT_MET
     assert await vault.chain.next_nonce(world.admin.address) == nonce
 

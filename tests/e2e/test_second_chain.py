@@ -24,8 +24,6 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
 from hourglass.client import Client
-from hourglass.client.registration import register
-from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
 from hourglass.extensions.delivery.contracts.remote_deliveries import (
     EvmRemoteDeliveries,
@@ -33,6 +31,8 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import (
 )
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.status_client import fetch_remote_deliveries, fetch_report
+from hourglass.operations.payer import Payer, ReportingSender
+from hourglass.operations.registration import register
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.runtime.http_fetch import Request, fetch
@@ -89,12 +89,9 @@ class TwoChains:
             await self.play.network.anvil.request("evm_increaseTime", lead_s)
         there = Consumer(compute_create2_address(code), chain_id=self.remote.chain_id)
         first, *rest = definition.phases
+        payer = Payer(self.play.config, chain, ReportingSender(chain, admin))
         made = await register(
-            chain,
-            TransactionSender(chain, admin),
-            replace(definition, phases=(replace(first, remote_consumers=(there,)), *rest)),
-            deliveries=await open_deliveries(chain, self.play.config.chain),
-            reports=await open_reports(chain, self.play.config.chain),
+            payer, replace(definition, phases=(replace(first, remote_consumers=(there,)), *rest))
         )
         return made.workflow_id, there.account
 

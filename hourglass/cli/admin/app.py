@@ -4,6 +4,7 @@ from typing import Annotated, Any
 
 import typer
 
+from hourglass.chain.account_code import DELEGATION_PREFIX
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.roles import ROLES, has_role, logs_since_start, role_holders, role_name
@@ -15,7 +16,6 @@ from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.deploy.other_chains import DELEGATION_PREFIX
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.operations.payer import Payer
 from hourglass.operations.timelocked import choose_owner, send_as_owner

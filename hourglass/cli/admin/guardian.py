@@ -9,7 +9,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.timelock import Timelock
 from hourglass.cli.admin.every_chain import ChainsOption, Row, Site, finish, on_every_chain, payer_on
-from hourglass.cli.common.arguments import parse_address_argument, parse_hex_option
+from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output
 from hourglass.common.timestamps import format_timestamp
@@ -17,6 +17,7 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.operations.safe_mode import add_caveat
 from hourglass.operations.timelocked import send_as_owner
 from hourglass.reasons import Reason
+from hourglass.settings.hex_text import parse_hex_option
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import WORD_BYTES
 

@@ -9,12 +9,13 @@ from hourglass.chain.call_descriptions import describe_call
 from hourglass.chain.roles import role_holders
 from hourglass.chain.timelock import DONE, Operation, Timelock
 from hourglass.cli.admin.every_chain import Site, payer_on
-from hourglass.cli.common.arguments import parse_address_argument, parse_hex_option, parse_since
+from hourglass.cli.common.arguments import parse_address_argument, parse_since
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.common.timestamps import format_timestamp
+from hourglass.settings.hex_text import parse_hex_option
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import WORD_BYTES, ChainTime
 

@@ -16,6 +16,7 @@ from hourglass.cli.common.completion import (
 )
 from hourglass.errors import ChainError, ConfigError, DecodeError
 from hourglass.reasons import Reason
+from hourglass.settings.hex_text import try_decode_hex
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.durations import has_unit, whole_seconds
 from hourglass.workflow.identifiers import (
@@ -332,19 +333,3 @@ def read_file(path: Path, decode: Callable[[bytes], T], description: str, max_by
         return decode(data)
     except DecodeError as error:
         raise invalid_config_error(f"{path} is not {description}: {error.detail}") from error
-
-
-def parse_hex_option(text: str, option: str) -> bytes:
-    """Read 0x-hexadecimal bytes. Raises ConfigError(INVALID_CONFIG)."""
-    raw = try_decode_hex(text)
-    if raw is None:
-        raise invalid_config_error(f"{option} {text!r} is not hexadecimal.")
-    return raw
-
-
-def try_decode_hex(text: str) -> bytes | None:
-    """Decode hexadecimal digits, with or without 0x. Return None if the text is not valid hex."""
-    try:
-        return bytes.fromhex(text.removeprefix("0x"))
-    except ValueError:
-        return None

@@ -83,13 +83,6 @@ def is_trusted_network(path: Path) -> bool:
     return _local_network_folder(path) is not None or is_trusted(path)
 
 
-def read_access_token(network: "NetworkConfig") -> str:
-    """Read the aggregators' access token, which is empty if none is set. Raises ConfigError(KEY_UNUSABLE)."""
-    from hourglass.secrets.files import read_plaintext_secret
-
-    return "" if network.token_file is None else read_plaintext_secret(network.token_file)
-
-
 def _load_file(path: Path, was_found: bool) -> "NetworkConfig":
     from hourglass.operations.network_config import NetworkConfig
     from hourglass.settings.loading import check_settings, read_raw_settings

@@ -13,11 +13,10 @@ from hourglass.chain.tables.operator_sets import read_bn254_cutoff
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.chain.tasks.values import TaskHash
 from hourglass.cli.common.log_setup import set_up_lazy_logs
-from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.progress import update_progress
 from hourglass.errors import BusError
 from hourglass.extensions.delivery.contracts.execution_numbers import read_execution_count
-from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.network_config import NetworkConfig, read_access_token
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.chain import task_attempt
 from hourglass.records.event_log import EventLog

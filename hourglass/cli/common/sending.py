@@ -5,13 +5,14 @@ If the command later fails, the user is shown which transactions were already mi
 """
 
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager
 
 from hourglass.chain.call_descriptions import describe_call
 from hourglass.chain.calls import Call, Receipt, SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.cli.common.findings import print_warnings
 from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.network import load_paying_account
 from hourglass.cli.common.progress import show_progress, update_progress
@@ -20,6 +21,8 @@ from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.progress import Progress
 from hourglass.operations.safe.sender import SafeAccount, SafeSender
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.definition_warnings import Finding
 
 RERUN_SAFE_FUNCTIONS = frozenset(
     {
@@ -40,6 +43,10 @@ class TerminalProgress(Progress):
     def note(self, text: str) -> None:
         """Print a message."""
         print_note(text)
+
+    def findings(self, findings: Sequence[Finding], definition: WorkflowDefinition) -> None:
+        """Print the warnings in colour."""
+        print_warnings(findings, definition)
 
     def step(self, label: str) -> AbstractContextManager[None]:
         """Show a spinner during a step."""

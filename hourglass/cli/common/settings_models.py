@@ -30,7 +30,7 @@ MODELS = {
     "aggregator": ("aggregator.config", "AggregatorConfig"),
     "signer": ("agent.config", "SignerConfig"),
     "network": ("hourglass.operations.network_config", "NetworkConfig"),
-    "project": ("hourglass.cli.project.settings", "ProjectConfig"),
+    "project": ("hourglass.operations.project.settings", "ProjectConfig"),
     "avs": ("hourglass.avs.config", "AvsConfig"),
 }
 """The module and class of each settings model. They are imported lazily, because they pull in much of the codebase."""

@@ -1,1 +1,1 @@
-"""The `hourglass config` commands, which validate settings and print their schemas."""
+"""The commands of `hourglass config`."""

@@ -14,7 +14,6 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.releases import open_releases
-from hourglass.cli.common.abi_values import build_calldata
 from hourglass.cli.common.arguments import (
     DeployOnChain,
     FeedDescription,
@@ -52,13 +51,14 @@ from hourglass.cli.policy.choosing import (
     parse_period,
     require_policy_for,
 )
-from hourglass.cli.project.changes import changed_contract_message, changed_contracts
-from hourglass.cli.project.contracts import deploy_contracts, deploy_destination_contracts
-from hourglass.cli.project.references import read_references
-from hourglass.cli.project.settings import load_project, require_project
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
+from hourglass.operations.project.changes import changed_contract_message, changed_contracts
+from hourglass.operations.project.contracts import deploy_contracts, deploy_destination_contracts
+from hourglass.operations.project.references import read_references
+from hourglass.operations.project.settings import load_project, require_project
+from hourglass.settings.abi_values import build_calldata
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 
 app = typer.Typer()

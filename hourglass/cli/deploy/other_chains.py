@@ -4,6 +4,7 @@ from typing import Annotated
 
 import typer
 
+from hourglass.chain.account_code import is_contract_account
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import EndpointConfig
@@ -29,8 +30,6 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 from hourglass.workflow.phase_arguments import parse_threshold
 
 RPC_TIMEOUT_S = 10.0
-DELEGATION_PREFIX = bytes.fromhex("ef0100")
-"""The code prefix of an externally owned account that delegates to a contract (EIP-7702)."""
 
 
 async def reports(context: AccountContext, output: Output = Format.table) -> None:
@@ -208,9 +207,3 @@ async def resolve_destination_creator(
             "chain with --creator-there."
         )
     return None
-
-
-async def is_contract_account(chain: EvmChain, account: Address) -> bool:
-    """Return True if no private key controls the account. Raises ChainError."""
-    code = await chain.code(account)
-    return bool(code) and not code.startswith(DELEGATION_PREFIX)

@@ -5,6 +5,7 @@ from typing import Annotated
 import typer
 
 from hourglass.certificate.digests import workflow_id
+from hourglass.chain.account_code import is_contract_account
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.arguments import (
     CreatorOption,
@@ -16,7 +17,6 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.deploy.other_chains import is_contract_account
 from hourglass.cli.policy.choosing import MAX_SECONDS, parse_period, parse_release
 from hourglass.cli.policy.describing import describe_policy
 from hourglass.extensions.delivery.contracts.guards import read_guard_address

@@ -18,7 +18,6 @@ from hourglass.cli.common.arguments import (
     StreamOption,
     parse_payload,
     resolve_phase,
-    try_decode_hex,
 )
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.duration_options import duration_option
@@ -39,6 +38,7 @@ from hourglass.cli.policy.choosing import (
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.settings.hex_text import try_decode_hex
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import Consumer, PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, OperatorSetId, PhaseIndex

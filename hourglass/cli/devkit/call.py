@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from hourglass.cli.common.abi_values import encode_value
+from hourglass.settings.abi_values import encode_value
 from hourglass.settings.usage_errors import invalid_config_error
 
 

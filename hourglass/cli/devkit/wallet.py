@@ -16,9 +16,9 @@ from hourglass.chain.endpoints.lag import is_development_node
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.common.arguments import try_decode_hex
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.context import DevkitChain
+from hourglass.settings.hex_text import try_decode_hex
 from hourglass.settings.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, ChainId
 

@@ -8,7 +8,6 @@ from typing import Any
 from hourglass.chain.client import EvmChain
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.report_finality import last_final_block
-from hourglass.cli.common.network import read_access_token
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.guards import read_guard
@@ -16,7 +15,7 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import open_remot
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.reports_port import is_delivery_complete
 from hourglass.extensions.delivery.status_client import fetch_deliveries, fetch_feeds, fetch_remote_deliveries
-from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.network_config import NetworkConfig, read_access_token
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog
 from hourglass.workflow.definition import UNTIL_FINALIZED

@@ -8,13 +8,12 @@ import typer
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.arguments import ExecutionPrefix, resolve_execution_id
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.open_records import read_from_bus
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.executions.recorder import record
 from hourglass.monitoring.status_client import build_request
-from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.network_config import NetworkConfig, read_access_token
 from hourglass.replay.recording import Recording
 from hourglass.replay.recording_file import encode_recording
 from hourglass.runtime.http_fetch import HttpStatusError, fetch

@@ -13,7 +13,6 @@ import typer
 from hourglass.cli.common.arguments import (
     argument_or_option,
     parse_address_argument,
-    parse_hex_option,
     parse_since,
     resolve_execution_id,
     resolve_operator,
@@ -21,10 +20,11 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.completion import complete_executions, complete_operators
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.output import Format, Output, format_result, format_rows, print_rows
 from hourglass.cli.common.progress import await_with_progress, update_progress
 from hourglass.errors import HourglassError
+from hourglass.operations.network_config import read_access_token
+from hourglass.settings.hex_text import parse_hex_option
 
 # Each code path imports its own dependencies, to keep shell completion and the list view fast.
 if TYPE_CHECKING:
@@ -259,7 +259,7 @@ async def _read_phases(
     from hourglass.chain.tasks.mailbox import open_mailbox
     from hourglass.chain.tasks.values import TaskHash
     from hourglass.cli.executions.delivery_states import read_delivery_states
-    from hourglass.cli.release.history import short_digest
+    from hourglass.operations.releases.history import short_digest
     from hourglass.records.phase_rows import phase_rows, task_row
     from hourglass.workflow.release import release_of
 

@@ -21,14 +21,14 @@ from hourglass.cli.common.arguments import (
 )
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.log_setup import set_up_lazy_logs
-from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.output import Format, Output, print_wrapped
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.deploy.stream_feed import select_stream_phase
 from hourglass.cli.executions.feed_updates import FeedUpdater
-from hourglass.client.connection import Connection
-from hourglass.client.streaming import chosen_keys, verified_proofs
 from hourglass.errors import DefinitionError
+from hourglass.operations.connection import Connection
+from hourglass.operations.network_config import read_access_token
+from hourglass.operations.streaming import chosen_keys, verified_proofs
 from hourglass.records.result_text import decode_for_display
 from hourglass.records.sources import Sources
 from hourglass.settings.usage_errors import invalid_config_error

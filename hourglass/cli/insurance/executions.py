@@ -12,11 +12,6 @@ from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 
-def print_fee(fee: str) -> None:
-    """Print a fee before it is paid."""
-    print_note(f"Fee: {fee}")
-
-
 async def start_insured_execution(
     payer: Payer, workflow: RegisteredWorkflow, payload: bytes, amount_wei: int, max_fee: str | None
 ) -> ExecutionId:
@@ -36,7 +31,7 @@ async def start_insured_execution(
         phases = len(workflow.definition.phases)
         price = await vault.quote(workflow.workflow_id, account, payload, phases)
         fee_wei, _ = await prepare_fee_payment(
-            chain, payer.sender, vault, price, max_fee, print_fee, taken_by=account
+            chain, payer.sender, vault, price, max_fee, payer.progress.fee, taken_by=account
         )
     await _authorize_insurance_account(payer, workflow.creator, account)
     call = cover.build_start_call(offer, amount_wei, payload, fee_wei)

@@ -179,8 +179,8 @@ def dev(
     preload()
     # Import late, so that the checks above fail fast and the import overlaps with the network's startup.
     from hourglass.cli.local.handler_access import parse_secrets, with_access, with_sandbox
-    from hourglass.cli.project.dev_settings import DevConfig
-    from hourglass.cli.project.settings import find_project, load_project
+    from hourglass.operations.project.dev_settings import DevConfig
+    from hourglass.operations.project.settings import find_project, load_project
 
     served = tuple(
         str(Path(spec).resolve()) if ".py:" in spec or spec.endswith(".py") else spec

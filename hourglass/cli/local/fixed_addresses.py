@@ -10,11 +10,12 @@ import warnings
 from pathlib import Path
 
 from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
-from hourglass.cli.project.artifacts import compiled_contract
-from hourglass.cli.project.contracts import creation_code, read_local_references
-from hourglass.cli.project.policies import policy_code, with_project_references
-from hourglass.cli.project.settings import load_project
+from hourglass.cli.local.contracts import read_local_references
 from hourglass.errors import ChainError
+from hourglass.operations.project.artifacts import compiled_contract
+from hourglass.operations.project.contracts import creation_code
+from hourglass.operations.project.policies import policy_code, with_project_references
+from hourglass.operations.project.settings import load_project
 from hourglass.project.contract_addresses import LOCAL_CHAIN, placeholder_address, read_addresses
 from hourglass.project.foundry_output import foundry_output
 from hourglass.settings.usage_errors import invalid_config_error

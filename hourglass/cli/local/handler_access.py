@@ -12,7 +12,7 @@ from hourglass.workflow.declarations import is_secret_name
 from hourglass.workflow.permissions import Permissions, overlap
 
 if TYPE_CHECKING:
-    from hourglass.cli.project.dev_settings import DevConfig
+    from hourglass.operations.project.dev_settings import DevConfig
     from hourglass.testing.local_network import NetworkPlan
 
 PRICE_FEED_URL = "PRICE_FEED_URL"

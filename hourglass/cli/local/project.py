@@ -34,7 +34,7 @@ class LocalProject:
     @property
     def specs(self) -> tuple[str, ...]:
         """The specs (FILE.py or FILE.py:NAME) of the project's workflows."""
-        from hourglass.cli.project.settings import load_project
+        from hourglass.operations.project.settings import load_project
 
         return load_project(self.folder).specs(self.folder)
 
@@ -42,7 +42,7 @@ class LocalProject:
         """Deploy the project's contracts and run `prepare` from `story.py`. Must run before the nodes read the
         addresses.
         """
-        from hourglass.cli.project.contracts import deploy_locally
+        from hourglass.cli.local.contracts import deploy_locally
 
         for contract in await deploy_locally(self.folder, network):
             self.say(f"[dim]{escape(contract.name)} is at {contract.address}[/dim]")
@@ -61,8 +61,8 @@ class LocalProject:
 
     async def watch_contracts(self, network: "LocalNetwork") -> None:
         """Watch the project's files until cancelled, and report contracts that differ from their deployment."""
-        from hourglass.cli.project.changes import changed_contracts
-        from hourglass.cli.project.contracts import read_local_references
+        from hourglass.cli.local.contracts import read_local_references
+        from hourglass.operations.project.changes import changed_contracts
 
         references = await read_local_references(network.anvil, network.deployment)
         sources, last_modified, reported = (

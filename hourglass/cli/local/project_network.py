@@ -16,14 +16,13 @@ from hourglass.cli.local.dev import MAX_OPERATORS, SCHEDULE_DEPOSIT_ETHER, netwo
 from hourglass.cli.local.fixed_addresses import compile_if_changed, deploy_at_known_addresses
 from hourglass.cli.local.handler_access import with_access, with_sandbox
 from hourglass.cli.local.project import LocalProject
-from hourglass.cli.policy.admission import admit
-from hourglass.cli.project.settings import load_project
 from hourglass.cli.schedule.declared import start_declared_schedules
-from hourglass.client.connection import Connection
-from hourglass.client.execution import Execution, start
-from hourglass.client.registration import register
-from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
+from hourglass.client.execution import Execution
+from hourglass.operations.connection import Connection
 from hourglass.operations.payer import Payer, ReportingSender
+from hourglass.operations.project.settings import load_project
+from hourglass.operations.registration import register
+from hourglass.operations.starting import start
 from hourglass.project.workflow_files import load_workflow
 from hourglass.records.sources import Sources
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
@@ -135,10 +134,7 @@ async def start_project_network(
             if schedules and workflow.runs_by_itself:
                 await start_declared_schedules(config, workflow, SCHEDULE_DEPOSIT_ETHER)
             else:
-                definition = workflow.compile()
-                deliveries = await deliveries_client_or_none(definition, chain, config.chain)
-                await admit(Payer(config, chain, sender), definition, inf)
-                await register(chain, sender, definition, deliveries=deliveries)
+                await register(Payer(config, chain, sender), workflow.compile(), policy_timeout_s=inf)
         sources = Sources(
             config.aggregators, "", {str(address): name for address, name in config.names.items()}
         )

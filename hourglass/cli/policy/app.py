@@ -13,11 +13,11 @@ from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.policy.choosing import ReleaseOption, parse_release
 from hourglass.cli.policy.describing import describe_policy
-from hourglass.cli.policy.finding import project_policies
-from hourglass.cli.policy.intervals import objection_to_intervals
 from hourglass.common.keccak import keccak
 from hourglass.common.timestamps import format_timestamp
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
+from hourglass.operations.policies.finding import project_policies
+from hourglass.operations.policies.intervals import objection_to_intervals
 from hourglass.operations.timelocked import send_as_owner
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error

@@ -5,8 +5,9 @@ from typing import Annotated
 
 import typer
 
-from hourglass.cli.common.arguments import parse_duration_option, try_decode_hex
+from hourglass.cli.common.arguments import parse_duration_option
 from hourglass.errors import DefinitionError
+from hourglass.settings.hex_text import try_decode_hex
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import WORD_BYTES
 from hourglass.workflow.phase_arguments import parse_threshold

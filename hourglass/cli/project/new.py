@@ -96,7 +96,7 @@ def write_project(folder: Path, template: str) -> None:
 def _add_contracts(folder: Path) -> None:
     """Install the Solidity library, and copy the sources and Foundry artifacts of the project's contracts."""
     # Import lazily, so that `hourglass demo` can start its network before pydantic is loaded.
-    from hourglass.cli.project.settings import load_project
+    from hourglass.operations.project.settings import load_project
 
     project = load_project(folder)
     specs = *project.all_contracts.values(), *project.destination_contracts.values()

@@ -15,7 +15,7 @@ from hourglass.operations.safe_mode import is_for_safe
 from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
-    from hourglass.cli.release.switching import SwitchOptions
+    from hourglass.operations.releases.switching import SwitchOptions
 
 app = typer.Typer()
 
@@ -66,8 +66,9 @@ def build(
     The same source gives the same digest on every machine. Nothing is published. A published bundle is public, so check
     the list of files, and adjust it with `release.include` and `release.exclude` in hourglass.yaml.
     """
-    from hourglass.cli.project.settings import require_project
-    from hourglass.cli.release.building import build_project, show_bundle, write_bundle
+    from hourglass.cli.release.bundle_output import show_bundle, write_bundle
+    from hourglass.operations.project.settings import require_project
+    from hourglass.operations.releases.building import build_project
 
     folder = require_project()
     bundle = build_project(folder)
@@ -149,9 +150,9 @@ async def publish(
     Run the command again to resume after an interruption, or to restore the bundle on a wiped bus. Exits with 4 if a
     wait times out, and with 1 if the replacement of a stream cannot start.
     """
-    from hourglass.cli.project.settings import require_project
     from hourglass.cli.release.publishing import publish_project
-    from hourglass.cli.release.switching import show_switch
+    from hourglass.cli.release.switch_output import show_switch, switch_exit_code
+    from hourglass.operations.project.settings import require_project
 
     folder, options = (
         require_project(),
@@ -167,7 +168,7 @@ async def publish(
         renewal_deposit=renewal_deposit,
     )
     show_switch(switch, output)
-    raise typer.Exit(switch.exit_code(options))
+    raise typer.Exit(switch_exit_code(switch, options))
 
 
 @app.command()
@@ -194,12 +195,12 @@ async def rollback(
     if a wait times out, and with 1 if the replacement of a stream cannot start.
     """
     from hourglass.cli.release.rollback import roll_back
-    from hourglass.cli.release.switching import show_switch
+    from hourglass.cli.release.switch_output import show_switch, switch_exit_code
 
     options = _switch_options(wait, timeout_s, force, skip_policies, trigger_source, max_fee)
     switch = await roll_back(await context.payer(), digest, project, options)
     show_switch(switch, output)
-    raise typer.Exit(switch.exit_code(options))
+    raise typer.Exit(switch_exit_code(switch, options))
 
 
 @app.command()
@@ -244,8 +245,8 @@ async def withdraw(
     the insurance, let the execution fail, and collect the payout.
     """
     from hourglass.cli.insurance.withdrawn_releases import require_uninsured
-    from hourglass.cli.release.history import require_releases, short_digest
     from hourglass.cli.release.status import load_history
+    from hourglass.operations.releases.history import require_releases, short_digest
 
     payer, history = await context.payer(), await load_history(context, None)
     entry = history.find(digest)
@@ -270,7 +271,7 @@ def _switch_options(
     trigger_sources: list[str] | None,
     max_fee: str | None,
 ) -> "SwitchOptions":
-    from hourglass.cli.release.switching import SwitchOptions
+    from hourglass.operations.releases.switching import SwitchOptions
 
     addresses = tuple(parse_address_argument(text) for text in trigger_sources or () if text != "none")
     return SwitchOptions(

@@ -18,26 +18,27 @@ from hourglass.chain.releases import (
     Announcement,
     EvmReleases,
 )
+from hourglass.cli.common.findings import print_warnings
 from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.open_records import open_optional_bus
 from hourglass.cli.common.progress import await_with_progress, update_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.project.changes import review_contracts
-from hourglass.cli.project.settings import load_project
-from hourglass.cli.release.building import build_project
-from hourglass.cli.release.history import require_releases, short_digest
 from hourglass.cli.release.schedule_checks import check_schedules
-from hourglass.cli.release.switching import Switch, SwitchOptions, switch_to
 from hourglass.cli.schedule.account import open_schedule_account
 from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules, parse_limits
 from hourglass.cli.schedule.renewals import require_renewals
-from hourglass.cli.workflow.network_checks import PlannedRegistration
-from hourglass.cli.workflow.review import offline_findings, print_warnings
 from hourglass.errors import BusError, ConfigError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
+from hourglass.operations.project.changes import review_contracts
+from hourglass.operations.project.settings import load_project
+from hourglass.operations.releases.building import build_project
+from hourglass.operations.releases.history import require_releases, short_digest
+from hourglass.operations.releases.switching import Switch, SwitchOptions, switch_to
+from hourglass.operations.review.network_checks import PlannedRegistration
+from hourglass.operations.review.offline import offline_findings
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle

@@ -6,13 +6,13 @@ from typing import TypeVar
 
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.release.history import read_history, require_releases, short_digest
 from hourglass.cli.release.publishing import open_bus
 from hourglass.cli.release.schedule_checks import check_schedules
-from hourglass.cli.release.switching import Switch, SwitchOptions, switch_to
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.operations.payer import Payer
+from hourglass.operations.releases.history import read_history, require_releases, short_digest
+from hourglass.operations.releases.switching import Switch, SwitchOptions, switch_to
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow, TriggerMode, WorkflowDefinition
 from hourglass.workflow.release import release_of
@@ -27,7 +27,9 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
     `switch_to`.
     """
     releases = await require_releases(payer.chain, payer.network.chain)
-    history = await await_with_progress("Reading the releases", read_history(releases, payer.address))
+    history = await await_with_progress(
+        "Reading the releases", read_history(releases, payer.address, payer.progress)
+    )
     target = history.rollback_target(project) if digest is None else history.find(digest)
     versions = {version.definition.name: version for version in history.versions_of(target.digest)}
     if not versions:

@@ -11,11 +11,11 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.open_records import read_from_bus
 from hourglass.cli.common.output import Format, print_rows, print_wrapped
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.project.settings import find_project
-from hourglass.cli.release.history import ReleaseHistory, read_history, require_releases, short_digest
 from hourglass.cli.release.publishing import load_workflows
-from hourglass.cli.release.readiness import Readiness, operators_of, read_agent_notes, read_quorums
 from hourglass.common.timestamps import format_timestamp
+from hourglass.operations.project.settings import find_project
+from hourglass.operations.releases.history import ReleaseHistory, read_history, require_releases, short_digest
+from hourglass.operations.releases.readiness import Readiness, operators_of, read_agent_notes, read_quorums
 from hourglass.workflow.definition import WorkflowDefinition
 
 NO_BUS_CONSEQUENCE = "So it is unknown which operators have a release ready."
@@ -25,7 +25,9 @@ NO_RELEASES = "There are no releases. → hourglass release publish"
 async def load_history(context: Context, creator: str | None) -> ReleaseHistory:
     """Read the releases of this creator, or by default of the context's account. Raises ConfigError or ChainError."""
     releases = await require_releases(await context.chain(), context.network.chain)
-    return await await_with_progress("Reading the releases", read_history(releases, context.address(creator)))
+    return await await_with_progress(
+        "Reading the releases", read_history(releases, context.address(creator), context.progress)
+    )
 
 
 def show_list(history: ReleaseHistory, output: Format) -> None:

@@ -6,8 +6,9 @@ from pathlib import Path
 import typer
 
 from hourglass.cli.common.output import Format, print_wrapped
-from hourglass.cli.project.settings import load_project, require_project
-from hourglass.cli.release.building import build_project, bundle_fields
+from hourglass.cli.release.bundle_output import bundle_fields
+from hourglass.operations.project.settings import load_project, require_project
+from hourglass.operations.releases.building import build_project
 from hourglass.releases.build import rebuild_bundle
 from hourglass.releases.bundle import Bundle, open_bundle, parse_digest
 from hourglass.releases.diff import diff_bundles

@@ -13,7 +13,6 @@ from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.policy.starters import allow_in_policies
 from hourglass.cli.schedule.account import open_schedule_account
 from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules, parse_limits
 from hourglass.cli.schedule.funding import print_existing_schedule_warnings
@@ -35,6 +34,7 @@ from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
+from hourglass.operations.policies.starters import allow_in_policies
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.events import WorkflowExecutionStarted

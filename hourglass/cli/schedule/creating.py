@@ -13,7 +13,6 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.policy.starters import allow_in_policies
 from hourglass.cli.schedule.account import ScheduleAccount
 from hourglass.cli.schedule.funding import print_funding_warnings
 from hourglass.cli.schedule.renewals import cover_scheduled_streams, require_renewals
@@ -24,6 +23,7 @@ from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether, is_active
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.policies.starters import allow_in_policies
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error

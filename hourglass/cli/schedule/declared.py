@@ -4,13 +4,10 @@ from math import inf
 from typing import Any
 
 from hourglass.cli.common.sending import open_silent_payer
-from hourglass.cli.policy.admission import admit
 from hourglass.cli.schedule.account import open_schedule_account
 from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules, parse_limits
-from hourglass.client.registration import register
-from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
-from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.registration import register
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.release import release_of, with_release
 
@@ -28,10 +25,7 @@ async def start_declared_schedules(
         if latest is not None and with_release(latest.definition, None) == definition:
             # Schedules need no new version, so keep the release that the latest version may name.
             definition = with_release(definition, release_of(latest.definition))
-        deliveries = await deliveries_client_or_none(definition, payer.chain, network.chain)
-        reports = await reports_client_or_none(definition, payer.chain, network.chain)
-        await admit(payer, definition, inf)
-        await register(payer.chain, payer.sender, definition, deliveries=deliveries, reports=reports)
+        await register(payer, definition, policy_timeout_s=inf)
         terms = parse_limits(network, ether, None, None)
         creator = ScheduleCreator(account, account.address, workflow.name, *terms)
         rows = await creator.create(WorkflowStartRules.from_workflow(workflow), again=True)

@@ -8,7 +8,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.tokens import balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.policy.starters import allow_in_policies, explain_unlisted_starter
+from hourglass.cli.common.sending import TerminalProgress
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
@@ -22,6 +22,7 @@ from hourglass.extensions.schedules.contracts.renewals import (
 from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
+from hourglass.operations.policies.starters import allow_in_policies, explain_unlisted_starter
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ExecutionId
@@ -109,7 +110,9 @@ async def explain_missing_cover(
     )
     if shortfall:
         return f"{gap}, because the renewal account {account.address} {shortfall}."
-    unlisted = await explain_unlisted_starter(chain, network, creator, definition, account.address)
+    unlisted = await explain_unlisted_starter(
+        chain, network, creator, definition, account.address, TerminalProgress()
+    )
     return unlisted and f"A replacement of {definition.name} would not reach every feed. {unlisted}"
 
 

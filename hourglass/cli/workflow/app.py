@@ -18,7 +18,6 @@ from hourglass.cli.common.arguments import (
     WorkflowSpecArgument,
     parse_address_argument,
     parse_execution_id,
-    parse_hex_option,
     parse_payload,
 )
 from hourglass.cli.common.context import AccountContext
@@ -31,6 +30,7 @@ from hourglass.cli.common.screen import print_note
 from hourglass.cli.workflow.graph import graph
 from hourglass.errors import HourglassError
 from hourglass.operations.safe_mode import is_for_safe
+from hourglass.settings.hex_text import parse_hex_option
 from hourglass.settings.usage_errors import invalid_config_error
 
 app = typer.Typer()
@@ -128,15 +128,14 @@ async def register(
     This command does not distribute code. If the latest version is a release and any bundled file has changed, it
     refuses: use `release publish`.
     """
-    from hourglass.cli.insurance.executions import print_fee
-    from hourglass.cli.policy.admission import admit, resume_advice
-    from hourglass.cli.project.changes import review_contracts
-    from hourglass.cli.release.local_source import definition_to_register
-    from hourglass.cli.workflow.review import offline_findings, print_warnings
+    from hourglass.cli.common.findings import print_warnings
     from hourglass.cli.workflow.serving_operators import check_serving_operators
-    from hourglass.client.registration import register
     from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
-    from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
+    from hourglass.operations.policies.admission import AdmissionPendingError, resume_advice
+    from hourglass.operations.project.changes import review_contracts
+    from hourglass.operations.registration import register
+    from hourglass.operations.releases.local_source import definition_to_register
+    from hourglass.operations.review.offline import offline_findings
     from hourglass.project.workflow_files import load_workflow
 
     # Load the network first, so that the workflow's contract addresses resolve on the network's chain.
@@ -153,17 +152,23 @@ async def register(
     print_warnings(
         await review_contracts(payer.chain, definition, payer.address, deliveries_address), definition
     )
-    reports = await reports_client_or_none(definition, payer.chain, network.chain)
-    if not skip_policies and (waiting := await admit(payer, definition, 0.0 if is_for_safe() else timeout_s)):
+    policy_timeout_s = 0.0 if is_for_safe() else timeout_s
+    try:
+        registration = await register(
+            payer,
+            definition,
+            trigger_sources=triggers,
+            max_fee=max_fee,
+            again=again,
+            drop_release=without_release,
+            policy_timeout_s=None if skip_policies else policy_timeout_s,
+        )
+    except AdmissionPendingError as pending:
         if output is Format.json:
-            proposals = [proposal.as_json() for proposal in waiting]
+            proposals = [proposal.as_json() for proposal in pending.proposals]
             show_record(output, {"workflow": definition.name, "registered": False, "proposals": proposals})
-        print_note(resume_advice(waiting))
-        raise typer.Exit(Exit.FINE if is_for_safe() else Exit.TIMEOUT)
-    destination_chain_ids = [chain.chain_id for chain in network.chains]
-    options = triggers, max_fee, again, print_fee, deliveries, reports, destination_chain_ids
-    registering = register(payer.chain, payer.sender, definition, *options, drop_release=without_release)
-    registration = await await_with_progress(f"Registering {definition.name}", registering)
+        print_note(resume_advice(pending.proposals))
+        raise typer.Exit(Exit.FINE if is_for_safe() else Exit.TIMEOUT) from None
     with suppress(HourglassError):  # the workflow is already registered, so a failed check is not an error
         print_warnings(
             await check_serving_operators(payer.chain, network, definition, payer.address, without=""),

@@ -11,10 +11,10 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, format_result, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.insurance.executions import print_fee
-from hourglass.client.connection import Connection
-from hourglass.client.execution import start, wait_until_ended
+from hourglass.client.execution import wait_until_ended
+from hourglass.operations.connection import Connection
 from hourglass.operations.payer import Payer
+from hourglass.operations.starting import start
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution import ExecutionStatus
@@ -33,7 +33,7 @@ async def start_execution(
     Raises ConfigError(UNKNOWN_NAME) or ConfigError(FEE_NOT_MET).
     """
     workflow = await require_latest_workflow(payer.chain, creator or payer.address, name)
-    return await start(payer.chain, payer.sender, workflow, payload, max_fee, print_fee)
+    return await start(payer.chain, payer.sender, workflow, payload, max_fee, payer.progress.fee)
 
 
 async def require_latest_workflow(chain: EvmChain, creator: Address, name: str) -> RegisteredWorkflow:

@@ -1,6 +1,5 @@
 """Reviews a workflow before registration: its definition, handler code, contracts and the network's state."""
 
-import linecache
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -12,35 +11,29 @@ from rich.text import Text
 from hourglass.chain.client import EvmChain
 from hourglass.chain.registration import require_hash_storage
 from hourglass.cli.common.arguments import parse_address_argument
+from hourglass.cli.common.findings import MARKS
 from hourglass.cli.common.network import load_paying_account
-from hourglass.cli.common.screen import err, out, parse_markup
-from hourglass.cli.project.changes import review_contracts
-from hourglass.cli.project.settings import unknown_contracts
-from hourglass.cli.release.local_source import definition_on_network
+from hourglass.cli.common.screen import out, parse_markup
 from hourglass.cli.schedule.renewals import explain_missing_cover
 from hourglass.cli.workflow.feed_review import review_feed_kinds
-from hourglass.cli.workflow.network_checks import Costs, PlannedRegistration, RegistrationReview
 from hourglass.cli.workflow.serving_operators import check_serving_operators
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.receivers import UNPROTECTED_CONSUMER_WARNING
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.project.changes import review_contracts
+from hourglass.operations.releases.local_source import definition_on_network
+from hourglass.operations.review.network_checks import Costs, PlannedRegistration, RegistrationReview
+from hourglass.operations.review.offline import offline_findings
 from hourglass.project.workflow_files import load_workflow
-from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.code_review.review import review_code
-from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
-from hourglass.workflow.definition_warnings import Finding, Severity, find_definition_warnings
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.drawing.diagram import HASH_ONLY
-from hourglass.workflow.identifiers import Address, PhaseIndex
+from hourglass.workflow.identifiers import Address
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.stake_tolerance import ManipulationMethod, StakeTolerance, stake_tolerance
 from hourglass.workflow.value_codecs import ValueType
-
-MARKS = {"error": "[red]✗[/red]", "warning": "[yellow]![/yellow]", "fine": "[green]✓[/green]"}
-NO_TRIGGER_SOURCE_MESSAGE = (
-    "Only the state machine's own trigger sources can trigger this phase: add yours with --trigger-source."
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,35 +181,6 @@ async def _check_hash_storage(chain: EvmChain, definition: WorkflowDefinition) -
     except ConfigError as error:
         return (Finding(Severity.ERROR, error.reason.code, f"{error.detail} {error.advice}"),)
     return ()
-
-
-def print_warnings(findings: Sequence[Finding], definition: WorkflowDefinition) -> None:
-    """Print the findings that are warnings to stderr."""
-    for finding in findings:
-        if finding.severity.value != "warning":
-            continue
-        prefix = (
-            "" if finding.phase is None else f"phase {escape(repr(definition.phases[finding.phase].name))}: "
-        )
-        err.print(
-            parse_markup(f"{MARKS['warning']} {prefix}{escape(finding.text)} [dim]({finding.rule})[/dim]")
-        )
-
-
-def offline_findings(
-    workflow: Workflow, definition: WorkflowDefinition, triggers: tuple[Address, ...]
-) -> list[Finding]:
-    """Run the checks that need no network: the definition, trigger sources, handler code and contract names."""
-    unknown = [Finding(Severity.WARNING, "unknown_contract", text) for text in unknown_contracts()]
-    findings = list(find_definition_warnings(workflow, definition))
-    for index, phase in enumerate(definition.phases):
-        if phase.options.trigger_mode is TriggerMode.SOURCE and not triggers:
-            findings.append(
-                Finding(Severity.WARNING, "no_trigger_source", NO_TRIGGER_SOURCE_MESSAGE, PhaseIndex(index))
-            )
-    in_code = review_code(workflow, lambda file: "".join(linecache.getlines(file)))
-    findings += [Finding(Severity.WARNING, issue.rule.name, str(issue), issue.phase) for issue in in_code]
-    return findings + unknown
 
 
 # ── JSON output ───────────────────────────────────────────────────────────────────────────────────────

@@ -9,9 +9,9 @@ from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.open_records import read_from_bus
-from hourglass.cli.release.readiness import read_agent_notes
-from hourglass.cli.workflow.network_checks import operator_sets_of
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.releases.readiness import read_agent_notes
+from hourglass.operations.review.network_checks import operator_sets_of
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address, OperatorSetId, PhaseIndex, StakeWeight

@@ -17,22 +17,22 @@ from hourglass.chain.calls import CancelExecution, Trigger
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import PhaseView
-from hourglass.cli.common.arguments import fetch_execution_workflow, parse_hex_option, resolve_phase
+from hourglass.cli.common.arguments import fetch_execution_workflow, resolve_phase
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.network import read_access_token
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.executions.status import fetch_network_approvals
 from hourglass.cli.insurance.executions import build_insured_cancel_call
 from hourglass.cli.schedule.renewals import build_replacement_cancel_call
-from hourglass.cli.workflow.approver_checks import KEYS_ONLY_MESSAGE, supports_contract_approvals
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.monitoring.status_client import send_approval
-from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.network_config import NetworkConfig, read_access_token
 from hourglass.operations.payer import Payer
+from hourglass.operations.review.approver_checks import KEYS_ONLY_MESSAGE, supports_contract_approvals
 from hourglass.reasons import Reason
 from hourglass.records.approvals import multisig_conditions, parse_approvals
 from hourglass.secrets.files import decode_text
+from hourglass.settings.hex_text import parse_hex_option
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.approval_encoding import (
     APPROVAL_GAS,

@@ -15,15 +15,15 @@ from typing import Any
 from hourglass.chain.codec import load_contract
 from hourglass.cli.deploy.other_chains import find_verifier
 from hourglass.cli.workflow.executing import require_latest_workflow, start_execution
-from hourglass.client.connection import Connection
 from hourglass.client.execution import wait_until_ended
-from hourglass.client.streaming import verified_proofs
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench import stream_memory, stream_readers
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.overhead import cpu_ms
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
+from hourglass.operations.connection import Connection
 from hourglass.operations.payer import Payer
+from hourglass.operations.streaming import verified_proofs
 from hourglass.records.sources import Sources
 from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.testing.anvil import Anvil

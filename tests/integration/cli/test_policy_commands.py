@@ -128,7 +128,7 @@ async def test_an_upgrade_cannot_change_a_keyed_interval_by_accident(
     await team.as_creator(*register, write(5))
     policy = await team.deploy_policy()
     monkeypatch.setattr(
-        "hourglass.cli.policy.finding.project_policies", lambda _: {"Policy": Address.parse(policy)}
+        "hourglass.operations.policies.finding.project_policies", lambda *_: {"Policy": Address.parse(policy)}
     )
     with pytest.raises(ConfigError, match="interval of 'prices' from 5 s to 1 s"):
         await team.as_creator(*register, write(1))

@@ -23,18 +23,19 @@ from hourglass.cli.app import app
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
-from hourglass.cli.release.handover import StreamMover
 from hourglass.cli.release.publishing import load_workflows, publish_project
 from hourglass.cli.release.rollback import roll_back
-from hourglass.cli.release.switching import Switch, SwitchOptions
-from hourglass.client.execution import start
-from hourglass.client.registration import register
+from hourglass.cli.release.switch_output import switch_exit_code
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.insurance.contract import SECOND_VERSION, EvmCover
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.operations.payer import Payer
+from hourglass.operations.registration import register
+from hourglass.operations.releases.handover import StreamMover
+from hourglass.operations.releases.switching import Switch, SwitchOptions
+from hourglass.operations.starting import start
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 from hourglass.workflow.release import release_of
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
@@ -272,7 +273,7 @@ async def test_an_empty_schedule_does_not_block_the_handover_of_other_streams(
         switch = await roll_back(payer, None, None, FORCED)
         assert [step.state for step in switch.handovers] == ["failed", "replaced"]
         assert "DepositTooSmall" in switch.handovers[0].detail
-        assert switch.exit_code(FORCED) is Exit.FAILED
+        assert switch_exit_code(switch, FORCED) is Exit.FAILED
         assert not await StreamMover(payer, faulty)._is_running(own)
 
 
@@ -449,6 +450,6 @@ async def test_rollback_from_local_files_returns_to_the_last_release(
         await author.publishing(1, "audit")()
         last = await author.publishing(2, "audit")()
         (local,) = load_workflows(tmp_path / "release-2")
-        await register(payer.chain, payer.sender, local.compile(), drop_release=True)
+        await register(payer, local.compile(), drop_release=True)
         for _ in range(2):
             assert (await roll_back(payer, None, None, FORCED)).digest == last.digest

@@ -18,8 +18,8 @@ from typer.testing import CliRunner
 from hourglass import approved_by, contract_approval
 from hourglass.certificate.ecdsa import address_of
 from hourglass.cli.app import app
-from hourglass.cli.workflow.approver_checks import check_approvers
 from hourglass.errors import ConfigError, RevertedError
+from hourglass.operations.review.approver_checks import check_approvers
 from hourglass.testing.chain_under_test import FIRST, ChainUnderTest, build_phase_definition, open_anvil_chain
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition

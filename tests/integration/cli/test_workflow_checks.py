@@ -14,9 +14,9 @@ from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.measured_gas import STORE_HASHES, execution_gas, submission_gas
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES
-from hourglass.cli.workflow.network_checks import PlannedRegistration, RegistrationReview
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
+from hourglass.operations.review.network_checks import PlannedRegistration, RegistrationReview
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FOREIGN_AVS,

@@ -30,9 +30,15 @@ from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.chain.transactions.measured_gas import NON_SIGNER_LIMIT
 from hourglass.cli.app import app
 from hourglass.cli.common.context import Context
-from hourglass.client.connection import Connection
-from hourglass.client.streaming import Streamed, StreamVerifier, chosen_keys, decode_streamed, verified_proofs
 from hourglass.errors import ConfigError, RefusedError
+from hourglass.operations.connection import Connection
+from hourglass.operations.streaming import (
+    Streamed,
+    StreamVerifier,
+    chosen_keys,
+    decode_streamed,
+    verified_proofs,
+)
 from hourglass.records.sources import Sources
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.execution import ExecutionStatus
@@ -111,7 +117,7 @@ class OneExecution:
 @pytest.fixture(autouse=True)
 def accepted_tables(monkeypatch: pytest.MonkeyPatch) -> None:
     """`OneExecution` has no verifier contract. test_renewals.py disables a table on a real chain."""
-    monkeypatch.setattr("hourglass.client.streaming.TableChecker.accepts", AsyncMock(return_value=True))
+    monkeypatch.setattr("hourglass.operations.streaming.TableChecker.accepts", AsyncMock(return_value=True))
 
 
 async def number_of(_: ExecutionId) -> int:
@@ -278,7 +284,9 @@ async def test_operators_of_a_past_execution_cannot_sign_a_later_value() -> None
 
 
 async def test_a_signed_future_time_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("hourglass.client.streaming.time", SimpleNamespace(time=lambda: samples.STARTED_AT))
+    monkeypatch.setattr(
+        "hourglass.operations.streaming.time", SimpleNamespace(time=lambda: samples.STARTED_AT)
+    )
     await checks_of().check(proof_at(60))
     with pytest.raises(RefusedError, match="in the future"):
         await checks_of().check(proof_at(61))
@@ -431,7 +439,7 @@ def set_clocks(monkeypatch: pytest.MonkeyPatch, local_s: int, chain_s: int) -> N
         return SimpleNamespace(timestamp=samples.STARTED_AT + chain_s)
 
     clock = SimpleNamespace(time=lambda: samples.STARTED_AT + local_s, thread_time=lambda: 0.0)
-    monkeypatch.setattr("hourglass.client.streaming.time", clock)
+    monkeypatch.setattr("hourglass.operations.streaming.time", clock)
     monkeypatch.setattr(OneExecution, "head", head)
 
 

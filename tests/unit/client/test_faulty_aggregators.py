@@ -15,7 +15,7 @@ from web_server import listening
 
 from hourglass import Context, Workflow, key_id
 from hourglass.certificate.stream_proofs import StreamProof
-from hourglass.client import streaming
+from hourglass.operations import streaming
 from hourglass.workflow.keyed.tree import KeyedTree
 from hourglass.workflow.streams import StreamFormat, StreamValue
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from hourglass.certificate.stream_proofs import StreamProof
-from hourglass.client import streaming
-from hourglass.client.streaming import _LatestValue
+from hourglass.operations import streaming
+from hourglass.operations.streaming import _LatestValue
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Attempt, ChainTime, Round, Tick
 from hourglass.workflow.streams import StreamValue
 

@@ -27,8 +27,8 @@ from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
 from hourglass import Workflow
 from hourglass.cli.app import app
-from hourglass.cli.project.settings import ProjectConfig
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.project.settings import ProjectConfig
 
 ROOT = Path(__file__).parents[3]
 PAGES = [ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").rglob("*.md"))]

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from hourglass.cli.project.contracts import creation_code
 from hourglass.errors import ConfigError, DefinitionError
+from hourglass.operations.project.contracts import creation_code
 from hourglass.project.contract_addresses import (
     CHAIN,
     LOCAL_CHAIN,

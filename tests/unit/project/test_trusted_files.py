@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from hourglass.chain.anvil.installation import find_anvil
-from hourglass.cli.project.settings import find_project
 from hourglass.errors import ConfigError
+from hourglass.operations.project.settings import find_project
 from hourglass.project.trusted_files import is_trusted, trust
 from hourglass.project.workflow_files import load_file
 from hourglass.reasons import Reason

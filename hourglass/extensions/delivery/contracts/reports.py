@@ -11,6 +11,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.deployed_contract import FollowedContract
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, DeliveryArguments
 from hourglass.extensions.delivery.contracts.reports_port import ConsumerRegistration, LoggedRemoteConsumerSet
 from hourglass.extensions.delivery.contracts.view_cache import ViewCache
@@ -54,6 +55,17 @@ class EvmReports(FollowedContract[LoggedRemoteConsumerSet]):
         found = await self._recent.read_one(self, "consumerOf", workflow_id, phase_index, chain_id)
         account, _, named_at, _ = found
         return ConsumerRegistration(account, named_at)
+
+    async def destinations_of(self, workflow_id: WorkflowId) -> set[ChainId]:
+        """Return the chains on which a workflow version has ever had a consumer, from the contract's events."""
+        chain, topics = self.chain, (self.contract.event_topic("RemoteConsumerSet"), workflow_id)
+        read = partial(chain.logs_matching, self.address, topics)
+        first, last = await chain.start_block(), (await chain.head()).number
+        return {
+            ChainId(int.from_bytes(log.topics[-1], "big"))
+            async for _, logs in read_in_ranges(read, first, last, size=sparse_search_range_size())
+            for log in logs
+        }
 
     async def report_of(self, chain_id: ChainId, arguments: DeliveryArguments) -> Sequence[Any]:
         """Return the ABI-decoded cross-chain report of a result for the destination chain `chain_id`."""

@@ -34,9 +34,6 @@ from hourglass.chain.tables.acceptance import TableChecker
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.common.sending import TerminalProgress, create_payer
-from hourglass.cli.policy import finding
-from hourglass.cli.release.handover import StreamMover
-from hourglass.client import streaming
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, RefusedError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
@@ -50,7 +47,10 @@ from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount, Renewals, open_renewals
 from hourglass.extensions.schedules.jobs import renewals as renewal_job
+from hourglass.operations import streaming
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.policies import finding
+from hourglass.operations.releases.handover import StreamMover
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import build_phase_definition
@@ -585,7 +585,7 @@ async def test_a_policy_that_does_not_list_the_account_is_reported(
         code = policy_creation_code(PolicyAccounts(guard, bob, alice.address, [alice.address]), rules, TICKER)
         await deploy_if_missing(world.home, TransactionSender(world.home, alice), code)
         policies = {world.home.chain_id: {"Policy": (policy := compute_create2_address(code))}}
-        monkeypatch.setattr(finding, "project_policies", lambda chain_id: policies.get(chain_id, {}))
+        monkeypatch.setattr(finding, "project_policies", lambda chain_id, _: policies.get(chain_id, {}))
         _, notes = await world.run(ALICE, "schedule renewals ticker --deposit 1")
         remedy = f"policy allow-starter {policy} {(await world.renewal_account(ALICE)).address}"
         assert remedy in notes

@@ -4,8 +4,8 @@ import pytest
 from eth_abi.abi import encode
 from eth_hash.auto import keccak
 
-from hourglass.cli.common.abi_values import build_calldata
 from hourglass.errors import ConfigError
+from hourglass.settings.abi_values import build_calldata
 
 
 @pytest.mark.parametrize(

@@ -7,8 +7,8 @@ from eth_abi.abi import encode
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.cli.common.abi_values import encode_value
 from hourglass.errors import ConfigError
+from hourglass.settings.abi_values import encode_value
 
 ADDRESS = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8"
 TYPED: st.SearchStrategy[tuple[str, Any]] = st.deferred(

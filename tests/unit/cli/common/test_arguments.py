@@ -11,12 +11,12 @@ from hourglass.chain.config import ChainConfig
 from hourglass.cli.common.arguments import (
     parse_address_argument,
     parse_execution_id,
-    parse_hex_option,
     parse_payload,
     resolve_execution_id,
     resolve_phase,
 )
 from hourglass.errors import ConfigError
+from hourglass.settings.hex_text import parse_hex_option
 from hourglass.testing.chain_under_test import build_phase_definition
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ExecutionId

@@ -10,8 +10,8 @@ from agent.egress.egress import Egress
 from agent.egress.gateway import Gateway
 from agent.sandbox.confinement import require_confined
 from hourglass.cli.local.handler_access import parse_secrets, with_access, with_sandbox
-from hourglass.cli.project.dev_settings import DevConfig
 from hourglass.errors import ConfigError
+from hourglass.operations.project.dev_settings import DevConfig
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan
 from hourglass.testing.mock_server import serve_mock
 from hourglass.testing.node_files import NodeFolder

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from hourglass.chain.create2 import compute_create2_address
-from hourglass.cli.project.artifacts import compiled_contract
-from hourglass.cli.project.contracts import creation_code
-from hourglass.cli.project.settings import load_project
 from hourglass.errors import ConfigError
+from hourglass.operations.project.artifacts import compiled_contract
+from hourglass.operations.project.contracts import creation_code
+from hourglass.operations.project.settings import load_project
 from hourglass.workflow.abi import encode
 from hourglass.workflow.identifiers import Address
 

@@ -11,8 +11,8 @@ import pytest
 from hourglass.chain.create2 import compute_create2_address
 from hourglass.cli.local import project as local_project
 from hourglass.cli.local.project import LocalProject
-from hourglass.cli.project.changes import changed_contracts
-from hourglass.cli.project.contracts import create2_salt, creation_code
+from hourglass.operations.project.changes import changed_contracts
+from hourglass.operations.project.contracts import create2_salt, creation_code
 from hourglass.project.contract_addresses import LOCAL_CHAIN, write_addresses
 from hourglass.workflow.identifiers import Address
 
@@ -55,9 +55,7 @@ async def test_a_running_network_says_what_to_compile_and_to_restart(
 ) -> None:
     monkeypatch.setattr(local_project, "POLL_INTERVAL_S", 0.01)
     said: list[str] = []
-    monkeypatch.setattr(
-        "hourglass.cli.project.contracts.read_local_references", AsyncMock(return_value=NAMED)
-    )
+    monkeypatch.setattr("hourglass.cli.local.contracts.read_local_references", AsyncMock(return_value=NAMED))
     network = cast("Any", SimpleNamespace(anvil=SimpleNamespace(chain_id=LOCAL_CHAIN), deployment=None))
     telling = asyncio.create_task(LocalProject(project, said.append).watch_contracts(network))
 

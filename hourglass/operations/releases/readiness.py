@@ -15,8 +15,8 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.workflow.network_checks import operator_sets_of
 from hourglass.common.timestamps import format_timestamp
+from hourglass.operations.review.network_checks import operator_sets_of
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, BasisPoints, OperatorSetId
 from messages.releases import ReleaseState, ReleaseStatus, decode_release_state

@@ -1,19 +1,19 @@
 """Lists a new schedule in the trust policies that name their own starters."""
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.common.screen import print_note
-from hourglass.cli.policy.finding import consumers_in, find_policies, open_policies
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
+from hourglass.operations.policies.finding import consumers_in, find_policies, open_policies
+from hourglass.operations.progress import Progress
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 
 
 async def allow_in_policies(payer: Payer, workflow: RegisteredWorkflow, starter: Address) -> None:
-    """Allow a starter in each policy that the account owns, and print the command for the owners of the others."""
+    """Allow a starter in each policy that the account owns, and report the command for the owners of the others."""
     consumers = await _registered_consumers(payer.chain, payer.network, workflow)
     async with open_policies(payer, workflow.definition.name, consumers, is_strict=False) as policies:
         for found in policies:
@@ -25,7 +25,7 @@ async def allow_in_policies(payer: Payer, workflow: RegisteredWorkflow, starter:
                 payer.progress.mark_rerun_safe()
                 continue
             remedy = await _describe_remedy(policy, starter, payer.chain)
-            print_note(
+            payer.progress.note(
                 f"! The consumers of policy {policy} reject this schedule's executions until {remedy}."
             )
 
@@ -36,12 +36,15 @@ async def explain_unlisted_starter(
     creator: Address,
     definition: WorkflowDefinition,
     starter: Address,
+    progress: Progress,
 ) -> str:
     """Return a sentence for each of the workflow's policies that rejects the starter, or "" if none does."""
     consumers = consumers_in(definition)
     if (workflow := await chain.latest_workflow(creator, definition.name)) is not None:
         consumers += await _registered_consumers(chain, network, workflow)
-    async with find_policies(chain, network, definition.name, consumers, is_strict=False) as policies:
+    async with find_policies(
+        chain, network, definition.name, consumers, progress, is_strict=False
+    ) as policies:
         sentences = [
             f"The consumers of policy {policy} reject it until {await _describe_remedy(policy, starter, chain)}."
             for policy in policies

@@ -10,8 +10,8 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.execution_events import find_block_at_time
 from hourglass.chain.releases import Announcement, EvmReleases, open_releases
-from hourglass.cli.common.progress import update_progress
 from hourglass.errors import ConfigError
+from hourglass.operations.progress import Progress
 from hourglass.reasons import Reason
 from hourglass.releases.text import quoted
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
@@ -138,13 +138,15 @@ async def require_releases(chain: EvmChain, config: ChainConfig) -> EvmReleases:
     return releases
 
 
-async def read_history(releases: EvmReleases, creator: Address) -> ReleaseHistory:
+async def read_history(releases: EvmReleases, creator: Address, progress: Progress) -> ReleaseHistory:
     """Read a creator's releases and versions. Raises ChainError."""
     chain, announcements = releases.chain, await releases.announcements(creator)
     versions = []
     if announcements:
         topics = (None, [creator.rjust(WORD_BYTES, b"\0")])
-        async for logged in events_since(chain, announcements[0].announced_at, "WorkflowRegistered", topics):
+        async for logged in events_since(
+            chain, announcements[0].announced_at, "WorkflowRegistered", topics, progress
+        ):
             event = logged.event
             if isinstance(event, WorkflowRegistered) and (version := await chain.workflow(event.workflow_id)):
                 versions.append(version)
@@ -152,7 +154,11 @@ async def read_history(releases: EvmReleases, creator: Address) -> ReleaseHistor
 
 
 async def events_since(
-    chain: EvmChain, since: ChainTime, name: str, indexed: Sequence[Sequence[bytes] | None]
+    chain: EvmChain,
+    since: ChainTime,
+    name: str,
+    indexed: Sequence[Sequence[bytes] | None],
+    progress: Progress,
 ) -> AsyncIterator[LoggedEvent]:
     """Yield the state machine's events with this name. `indexed` lists the accepted values of each indexed field."""
     topics = [
@@ -166,7 +172,7 @@ async def events_since(
 
     first, last = await find_block_at_time(chain, since), (await chain.head()).number
     async for start, events in read_in_ranges(read, first, last, size=sparse_search_range_size()):
-        update_progress(start - first, last + 1 - first)
+        progress.advance(start - first, last + 1 - first)
         for logged in events:
             yield logged
 

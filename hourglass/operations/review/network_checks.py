@@ -15,10 +15,10 @@ from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.measured_gas import STORE_HASHES, execution_gas, submission_gas
 from hourglass.chain.transactions.simulation import simulate
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices_or_default
-from hourglass.cli.workflow.approver_checks import check_approvers
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
+from hourglass.operations.review.approver_checks import check_approvers
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity

@@ -5,11 +5,11 @@ from pathlib import Path
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.create2 import compute_create2_address
-from hourglass.cli.project.contracts import create2_salt, creation_code
-from hourglass.cli.project.policies import policy_code, with_project_references
-from hourglass.cli.project.references import References, read_references
-from hourglass.cli.project.settings import load_project
 from hourglass.errors import ConfigError
+from hourglass.operations.project.contracts import create2_salt, creation_code
+from hourglass.operations.project.policies import policy_code, with_project_references
+from hourglass.operations.project.references import References, read_references
+from hourglass.operations.project.settings import load_project
 from hourglass.project.contract_addresses import (
     ADDRESSES,
     LOCAL_CHAIN,

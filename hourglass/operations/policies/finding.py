@@ -3,9 +3,9 @@
 from collections.abc import AsyncIterator, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
+from pathlib import Path
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.common.screen import print_note
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
@@ -13,6 +13,7 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import open_remot
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
+from hourglass.operations.progress import Progress
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ChainId
@@ -20,7 +21,7 @@ from hourglass.workflow.identifiers import Address, ChainId
 
 @dataclass(frozen=True, slots=True)
 class FoundPolicy:
-    """A policy, and the command's account on the policy's chain."""
+    """A policy, and the payer on the policy's chain."""
 
     policy: TrustPolicy
     payer: Payer
@@ -36,8 +37,16 @@ def consumers_in(definition: WorkflowDefinition) -> list[Consumer]:
 async def open_policies(
     payer: Payer, name: str, consumers: Iterable[Consumer], *, is_strict: bool
 ) -> AsyncIterator[list[FoundPolicy]]:
-    """Yield the policies that `find_policies` finds, each with the command's account on its chain."""
-    async with find_policies(payer.chain, payer.network, name, consumers, is_strict=is_strict) as policies:
+    """Yield the policies that `find_policies` finds, each with the payer on its chain."""
+    async with find_policies(
+        payer.chain,
+        payer.network,
+        name,
+        consumers,
+        payer.progress,
+        is_strict=is_strict,
+        project=payer.project,
+    ) as policies:
         payers = {payer.chain.chain_id: payer}
         chains = {policy.chain.chain_id: policy.chain for policy in policies}
         for other in payer.network.chains:
@@ -48,7 +57,14 @@ async def open_policies(
 
 @asynccontextmanager
 async def find_policies(
-    chain: EvmChain, network: NetworkConfig, name: str, consumers: Iterable[Consumer], *, is_strict: bool
+    chain: EvmChain,
+    network: NetworkConfig,
+    name: str,
+    consumers: Iterable[Consumer],
+    progress: Progress,
+    *,
+    is_strict: bool,
+    project: Path | None = None,
 ) -> AsyncIterator[list[TrustPolicy]]:
     """Yield the policies for the workflow `name` that these consumers use, or that its project has deployed.
 
@@ -63,33 +79,37 @@ async def find_policies(
         by_chain.setdefault(consumer.chain_id or source_id, []).append(consumer.account)
     destinations = {other.chain_id: other for other in network.chains}
     for chain_id in by_chain.keys() - {source_id, *destinations}:
-        print_note(
+        progress.note(
             f"! Chain {chain_id} is not in `chains`, so its consumers' trust policies were not checked."
         )
     async with AsyncExitStack() as stack:
-        found += await _policies_on(chain, name, by_chain.get(source_id, ()))
+        found += await _policies_on(chain, name, by_chain.get(source_id, ()), project)
         for chain_id, other in destinations.items():
-            if chain_id not in by_chain and not project_policies(chain_id):
+            if chain_id not in by_chain and not project_policies(chain_id, project):
                 continue
             remote = await stack.enter_async_context(
                 open_remote_deliveries(other.to_chain_config(), monotonic=True)
             )
             try:
                 await remote.read_config()
-                found += await _policies_on(remote.chain, name, by_chain.get(chain_id, ()))
+                found += await _policies_on(remote.chain, name, by_chain.get(chain_id, ()), project)
             except ChainError as error:
                 if is_strict and await _has_guard(chain, network):
                     error.detail += (
                         " Its trust policies cannot be read. Pass --skip-policies to register anyway."
                     )
                     raise
-                print_note(f"! The trust policies on chain {chain_id} were not checked. {error.detail}")
+                progress.note(f"! The trust policies on chain {chain_id} were not checked. {error.detail}")
         yield found
 
 
-async def _policies_on(chain: EvmChain, name: str, consumers: Iterable[Address]) -> list[TrustPolicy]:
+async def _policies_on(
+    chain: EvmChain, name: str, consumers: Iterable[Address], project: Path | None
+) -> list[TrustPolicy]:
     candidates = [await policy_of(chain, consumer) for consumer in dict.fromkeys(consumers)]
-    candidates += [await policy_at(chain, address) for address in project_policies(chain.chain_id).values()]
+    candidates += [
+        await policy_at(chain, address) for address in project_policies(chain.chain_id, project).values()
+    ]
     policies = {policy.address: policy for policy in candidates if policy is not None}
     return [
         policy
@@ -98,11 +118,11 @@ async def _policies_on(chain: EvmChain, name: str, consumers: Iterable[Address])
     ]
 
 
-def project_policies(chain_id: int) -> dict[str, Address]:
-    """Return the addresses of the current project's `policies` on one chain."""
-    from hourglass.cli.project.settings import find_project, load_project
+def project_policies(chain_id: int, project: Path | None = None) -> dict[str, Address]:
+    """Return the addresses of a project's `policies` on one chain. The default is the current project."""
+    from hourglass.operations.project.settings import find_project, load_project
 
-    if (folder := find_project()) is None or not (names := load_project(folder).policies):
+    if (folder := project or find_project()) is None or not (names := load_project(folder).policies):
         return {}
     return {name: address for name, address in read_addresses(folder, chain_id).items() if name in names}
 

@@ -2,38 +2,28 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from yaml import SafeLoader
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.config import ChainConfig
 from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
-from hourglass.chain.destination_config import OtherChainConfig
-from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.common.abi_values import parse_value
-from hourglass.cli.common.screen import print_note
-from hourglass.cli.project.artifacts import compiled_contract
-from hourglass.cli.project.policies import policy_code, require_separate_owner, with_project_references
-from hourglass.cli.project.references import References, read_references
-from hourglass.cli.project.settings import load_project
 from hourglass.common.keccak import keccak
-from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
+from hourglass.operations.payer import ReportingSender
+from hourglass.operations.project.artifacts import compiled_contract
+from hourglass.operations.project.policies import policy_code, require_separate_owner, with_project_references
+from hourglass.operations.project.references import References, read_references
+from hourglass.operations.project.settings import load_project
 from hourglass.operations.safe_mode import is_simulated
 from hourglass.project.contract_addresses import ADDRESSES, LOCAL_CHAIN, read_addresses, write_addresses
+from hourglass.settings.abi_values import parse_value
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.abi import AbiType, parse_type
 from hourglass.workflow.identifiers import Address
 
-if TYPE_CHECKING:
-    from hourglass.testing.anvil import Anvil
-    from hourglass.testing.deployment import Deployment
-    from hourglass.testing.local_network import LocalNetwork
-
-POLL_S = 0.05
 HASHED_TEXT = re.compile(r"keccak\((.*)\)")
 OCTAL = re.compile(r"[+-]?0[0-9_]+")
 
@@ -49,7 +39,7 @@ class DeployedProjectContract:
 
 
 async def deploy_contracts(
-    folder: Path, chain: EvmChain, sender: TransactionSender, deliveries: Address | None
+    folder: Path, chain: EvmChain, sender: ReportingSender, deliveries: Address | None
 ) -> list[DeployedProjectContract]:
     """Deploy the project's contracts that have no address on this chain. On a local chain, also redeploy changed ones.
 
@@ -68,7 +58,7 @@ async def deploy_contracts(
 
 
 async def deploy_destination_contracts(
-    folder: Path, source: EvmChain, sender: TransactionSender, deliveries: Address
+    folder: Path, source: EvmChain, sender: ReportingSender, deliveries: Address
 ) -> list[DeployedProjectContract]:
     """Deploy the project's `destination_contracts` on the sender's chain, as `deploy_contracts` does.
 
@@ -88,7 +78,7 @@ class _Deployer:
 
     folder: Path
     chain: EvmChain
-    sender: TransactionSender
+    sender: ReportingSender
     references: References
 
     async def deploy(
@@ -116,7 +106,7 @@ class _Deployer:
                     write_addresses(folder, chain.chain_id, known)
             deployed.append(DeployedProjectContract(name, known[name], gas_used))
         if is_simulated():
-            print_note(
+            sender.progress.note(
                 f"→ After the Safe has executed the batch, run this command again to update {ADDRESSES}."
             )
         return deployed
@@ -133,40 +123,6 @@ class _Deployer:
                 policy = None if address is None else await policy_at(self.chain, address)
                 if policy is not None and (objection := await policy.objection_to_reporters(deliveries)):
                     raise invalid_config_error(objection)
-
-
-async def deploy_locally(folder: Path, network: "LocalNetwork") -> list[DeployedProjectContract]:
-    """Deploy the project's contracts on a local network. The network's nodes do not have to be running yet.
-
-    If the network has a second chain, the destination contracts are deployed there.
-    """
-    deployment, config = network.deployment, local_chain_config(network.anvil, network.deployment)
-    async with EvmChain.connect(config) as chain:
-        sender = TransactionSender.from_config(chain, deployment.admin, config)
-        deployed = await deploy_contracts(folder, chain, sender, deployment.deliveries)
-        if network.second is None or not load_project(folder).destination_contracts:
-            return deployed
-        config = OtherChainConfig(**network.second.settings()).to_chain_config()
-        async with open_remote_deliveries(config) as remote:
-            sender = TransactionSender.from_config(remote.chain, deployment.admin, config)
-            others = await deploy_destination_contracts(folder, chain, sender, remote.address)
-    return deployed + [replace(other, name=f"{other.name} on chain {config.chain_id}") for other in others]
-
-
-def local_chain_config(anvil: "Anvil", deployment: "Deployment") -> ChainConfig:
-    """Return the settings with which to connect to a local network's source chain."""
-    return ChainConfig(
-        rpc_url=anvil.rpc_url,
-        chain_id=anvil.chain_id,
-        state_machine=str(deployment.state_machine),
-        poll_interval_s=POLL_S,
-    )
-
-
-async def read_local_references(anvil: "Anvil", deployment: "Deployment") -> References:
-    """Return the values of the `$name` references on a local network's source chain. Raises ChainError."""
-    async with EvmChain.connect(local_chain_config(anvil, deployment)) as chain:
-        return await read_references(chain, deployment.admin.address, deployment.deliveries)
 
 
 def create2_salt(name: str) -> bytes:

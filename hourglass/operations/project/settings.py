@@ -9,8 +9,8 @@ from typing import Annotated, Any
 
 from pydantic import Field, model_validator
 
-from hourglass.cli.project.dev_settings import DevConfig
-from hourglass.cli.project.policy_settings import PolicyConfig
+from hourglass.operations.project.dev_settings import DevConfig
+from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.project.contract_addresses import ADDRESSES, PROJECT, project_folder, requested_contracts
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.releases.config import ReleaseConfig

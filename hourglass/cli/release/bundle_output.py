@@ -1,4 +1,4 @@
-"""Builds a project's bundle from its `hourglass.yaml`, and prints or saves it."""
+"""Prints or saves a project's bundle."""
 
 import hashlib
 import json
@@ -9,17 +9,10 @@ from typing import Any
 import typer
 
 from hourglass.cli.common.output import Format, print_error, print_rows, show_record
-from hourglass.cli.project.settings import load_project
-from hourglass.releases.build import build_bundle
+from hourglass.operations.project.settings import load_project
 from hourglass.releases.bundle import Bundle
 from hourglass.releases.selection import would_select
 from hourglass.settings.usage_errors import invalid_config_error
-
-
-def build_project(folder: Path) -> Bundle:
-    """Build the bundle of the project in this folder. Raises ReleaseError, ConfigError or DefinitionError."""
-    project = load_project(folder)
-    return build_bundle(folder, project.workflows, project.release)
 
 
 def write_bundle(bundle: Bundle, file: Path, folder: Path) -> None:

@@ -20,10 +20,10 @@ from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.client import EvmChain
 from hourglass.chain.port import PhaseView
 from hourglass.chain.tables.acceptance import TableChecker, TableId
-from hourglass.client.connection import Connection
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
 from hourglass.errors import ConfigError, RefusedError
+from hourglass.operations.connection import Connection
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.identifiers import Attempt, ChainTime, ExecutionId, PhaseIndex

@@ -11,14 +11,12 @@ from dataclasses import dataclass, field
 from math import inf
 
 from hourglass.certificate.digests import definition_hash
-from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.screen import print_note
-from hourglass.cli.policy.finding import FoundPolicy, consumers_in, open_policies
-from hourglass.cli.policy.intervals import objection_to_intervals
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import PolicyState
 from hourglass.operations.payer import Payer
+from hourglass.operations.policies.finding import FoundPolicy, consumers_in, open_policies
+from hourglass.operations.policies.intervals import objection_to_intervals
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 
@@ -121,7 +119,9 @@ class Admission:
 
         If a delay ends later than the timeout, the proposals that are still waiting are returned at once.
         """
-        return await await_with_progress("Waiting for trust policies", self._wait(_now() + timeout_s))
+        return await self.creator.progress.during(
+            "Waiting for trust policies", self._wait(_now() + timeout_s)
+        )
 
     async def _wait(self, deadline: float) -> list[Proposal]:
         while True:
@@ -136,20 +136,20 @@ class Admission:
     async def _explain(self, proposal: Proposal, state: PolicyState) -> None:
         policy, name = proposal.found.policy, proposal.definition.name
         if state.pending not in (None, proposal.hash):
-            print_note(
+            self.creator.progress.note(
                 f"! Policy {policy} admits another definition at {format_timestamp(state.admitted_at)}, and then "
                 "retires this one. If that proposal is not wanted, ask the guardian to veto it."
             )
         if proposal.ready_at - _now() <= QUIET_WAIT_S:
             return
-        print_note(
+        self.creator.progress.note(
             f"Policy {policy} admits the new definition of {name} at {format_timestamp(proposal.admitted_at)}, "
             "unless the guardian vetoes it."
         )
         latest = await self.creator.chain.latest_workflow(self.creator.address, name)
         if latest is not None and latest.definition_hash == state.current:
             retired_at = format_timestamp(proposal.admitted_at + state.rules.overlap_s)
-            print_note(
+            self.creator.progress.note(
                 f"  It trusts version {latest.version} until {retired_at}: finish the upgrade before then."
             )
 
@@ -172,11 +172,25 @@ async def open_admission(
         yield admission
 
 
-async def admit(payer: Payer, definition: WorkflowDefinition, timeout_s: float) -> list[Proposal]:
-    """Propose a definition and wait for its admission. Return the proposals that wait beyond the timeout."""
+class AdmissionPendingError(ConfigError):
+    """A definition was proposed, and a policy's delay ends later than the caller waits."""
+
+    def __init__(self, proposals: Sequence[Proposal]) -> None:
+        last = format_timestamp(max(proposal.admitted_at for proposal in proposals))
+        super().__init__(
+            Reason.VERSION_NOT_TRUSTED,
+            f"The definition is proposed, and a trust policy admits it at {last}. "
+            "Nothing was registered: register it again then.",
+        )
+        self.proposals = proposals
+
+
+async def admit(payer: Payer, definition: WorkflowDefinition, timeout_s: float) -> None:
+    """Propose a definition and wait for its admission. Raises AdmissionPendingError if that exceeds the timeout."""
     async with open_admission(payer, [definition]) as admission:
         await admission.propose()
-        return await admission.wait(timeout_s)
+        if waiting := await admission.wait(timeout_s):
+            raise AdmissionPendingError(waiting)
 
 
 def resume_advice(waiting: Sequence[Proposal]) -> str:

@@ -14,21 +14,18 @@ from typing import Literal
 from hourglass.certificate.digests import workflow_id
 from hourglass.chain.calls import CancelExecution
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.cli.common.network import read_access_token
-from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.screen import print_note
-from hourglass.cli.insurance.executions import print_fee
-from hourglass.cli.release.history import events_since
-from hourglass.client.connection import Connection
-from hourglass.client.execution import start
-from hourglass.client.streaming import verified_proofs
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.extensions.schedules.contracts.renewals import is_renewal_account
+from hourglass.operations.connection import Connection
 from hourglass.operations.fees import check_fee_limit
+from hourglass.operations.network_config import read_access_token
 from hourglass.operations.payer import Payer
+from hourglass.operations.releases.history import events_since
 from hourglass.operations.safe_mode import is_simulated
+from hourglass.operations.starting import start
+from hourglass.operations.streaming import verified_proofs
 from hourglass.records.sources import Sources
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -115,9 +112,9 @@ class StreamMover:
             return outcomes + [
                 Handover(old.execution_id, "kept", replacements[old.payload], detail) for old in moving
             ]
-        print_note(f"Waiting for the first certified values of version {self.latest.version}.")
+        self.payer.progress.note(f"Waiting for the first certified values of version {self.latest.version}.")
         waiting = self._live_payloads({old.payload for old in moving}, timeout_s)
-        live = await await_with_progress("Handing over the streams", waiting)
+        live = await self.payer.progress.during("Handing over the streams", waiting)
         for old in moving:
             if old.payload in live:
                 await self._cancel(old)
@@ -147,7 +144,9 @@ class StreamMover:
         )
         since = ChainTime(max(0, (await chain.head()).timestamp - longest_s))
         starters: dict[Address, Starter | None] = {}
-        async for logged in events_since(chain, since, "WorkflowExecutionStarted", (None, list(versions))):
+        async for logged in events_since(
+            chain, since, "WorkflowExecutionStarted", (None, list(versions)), self.payer.progress
+        ):
             if not isinstance(event := logged.event, WorkflowExecutionStarted):
                 continue
             if event.initiator not in starters:
@@ -197,7 +196,9 @@ class StreamMover:
         schedules = await open_schedules(payer.chain, payer.network.chain) if is_scheduled else None
         # A replacement outlasts the old execution, so a skipping or waiting schedule could lose an occurrence to it.
         if schedules is None or not await schedules.allows_overlaps(old.initiator):
-            return await start(payer.chain, payer.sender, self.latest, old.payload, self.max_fee, print_fee)
+            return await start(
+                payer.chain, payer.sender, self.latest, old.payload, self.max_fee, payer.progress.fee
+            )
         if self.max_fee is not None and (vault := await FeeVault.find(payer.chain)) is not None:
             phases = len(self.latest.definition.phases)
             price = await vault.quote(self.latest.workflow_id, old.initiator, old.payload, phases)

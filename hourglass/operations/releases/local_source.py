@@ -4,9 +4,9 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.releases import open_releases
-from hourglass.cli.project.settings import find_project
-from hourglass.cli.release.building import build_project
 from hourglass.errors import ConfigError, ReleaseError
+from hourglass.operations.project.settings import find_project
+from hourglass.operations.releases.building import build_project
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.cli.common.arguments import parse_hex_option
+from hourglass.settings.hex_text import parse_hex_option
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.abi import AbiType, encode, parse_type
 from hourglass.workflow.abi_signatures import parse_function_signature

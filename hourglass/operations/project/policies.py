@@ -1,10 +1,7 @@
 """Builds the trust policies of a project, and the references that its consumers need."""
 
+from hourglass.chain.account_code import is_contract_account
 from hourglass.chain.client import EvmChain
-from hourglass.cli.deploy.other_chains import is_contract_account
-from hourglass.cli.project.policy_settings import PolicyConfig
-from hourglass.cli.project.references import References
-from hourglass.cli.project.settings import ProjectConfig
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.trust_policy import (
     PolicyAccounts,
@@ -12,6 +9,9 @@ from hourglass.extensions.delivery.contracts.trust_policy import (
     default_overlap_s,
     policy_creation_code,
 )
+from hourglass.operations.project.policy_settings import PolicyConfig
+from hourglass.operations.project.references import References
+from hourglass.operations.project.settings import ProjectConfig
 from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.durations import whole_seconds

@@ -1,5 +1,6 @@
 """Checks whether contract accounts (ERC-1271) that a workflow lists as approvers can approve on this network."""
 
+from hourglass.chain.account_code import DELEGATION_PREFIX
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.errors import ChainError, RevertedError
@@ -12,8 +13,6 @@ from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import WORD_BYTES, Address, PhaseIndex
 
 RULE = "contract_approver"
-DELEGATION_PREFIX = bytes.fromhex("ef0100")
-"""The code prefix of an EIP-7702 delegated account. Such an account can still sign with its key."""
 KEYS_ONLY_MESSAGE = (
     "this network's TriggerConditions accepts approvals from keys only. Upgrade the state machine to 0.6.0 "
     "(`hourglass deploy upgrade`), or list a key."

@@ -1,0 +1,59 @@
+"""Deploys a project's contracts on a local network."""
+
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
+from hourglass.operations.payer import ReportingSender
+from hourglass.operations.project.contracts import (
+    DeployedProjectContract,
+    deploy_contracts,
+    deploy_destination_contracts,
+)
+from hourglass.operations.project.references import References, read_references
+from hourglass.operations.project.settings import load_project
+
+if TYPE_CHECKING:
+    from hourglass.testing.anvil import Anvil
+    from hourglass.testing.deployment import Deployment
+    from hourglass.testing.local_network import LocalNetwork
+
+POLL_S = 0.05
+
+
+async def deploy_locally(folder: Path, network: "LocalNetwork") -> list[DeployedProjectContract]:
+    """Deploy the project's contracts on a local network. The network's nodes do not have to be running yet.
+
+    If the network has a second chain, the destination contracts are deployed there.
+    """
+    deployment, config = network.deployment, local_chain_config(network.anvil, network.deployment)
+    async with EvmChain.connect(config) as chain:
+        sender = ReportingSender.from_config(chain, deployment.admin, config)
+        deployed = await deploy_contracts(folder, chain, sender, deployment.deliveries)
+        if network.second is None or not load_project(folder).destination_contracts:
+            return deployed
+        config = OtherChainConfig(**network.second.settings()).to_chain_config()
+        async with open_remote_deliveries(config) as remote:
+            sender = ReportingSender.from_config(remote.chain, deployment.admin, config)
+            others = await deploy_destination_contracts(folder, chain, sender, remote.address)
+    return deployed + [replace(other, name=f"{other.name} on chain {config.chain_id}") for other in others]
+
+
+def local_chain_config(anvil: "Anvil", deployment: "Deployment") -> ChainConfig:
+    """Return the settings with which to connect to a local network's source chain."""
+    return ChainConfig(
+        rpc_url=anvil.rpc_url,
+        chain_id=anvil.chain_id,
+        state_machine=str(deployment.state_machine),
+        poll_interval_s=POLL_S,
+    )
+
+
+async def read_local_references(anvil: "Anvil", deployment: "Deployment") -> References:
+    """Return the values of the `$name` references on a local network's source chain. Raises ChainError."""
+    async with EvmChain.connect(local_chain_config(anvil, deployment)) as chain:
+        return await read_references(chain, deployment.admin.address, deployment.deliveries)

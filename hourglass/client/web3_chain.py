@@ -1,0 +1,49 @@
+"""Connects the client to a state machine through web3.py."""
+
+from contextlib import AsyncExitStack
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
+from hourglass.chain.endpoints.new_blocks import HeadNotifier
+from hourglass.chain.endpoints.opening import require_web3
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
+from hourglass.chain.endpoints.urls import is_http, mask_url
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address, ChainId
+
+if TYPE_CHECKING:
+    from hourglass.chain.endpoints.web3_provider import AsyncWeb3, Web3Requests
+
+
+async def open_web3_chain(
+    stack: AsyncExitStack, rpc: "str | AsyncWeb3[Any]", state_machine: Address, timeout_s: float
+) -> "tuple[EvmChain, Web3Requests]":
+    """Open a connection that `stack` closes. Raises ChainError, or ConfigError if web3.py is not installed."""
+    require_web3("The client")
+    from hourglass.chain.endpoints.web3_provider import open_web3, subscribe_new_heads
+
+    requests = await stack.enter_async_context(open_web3(rpc, timeout_s))
+    chain = await _connect_chain(MonotonicReads(requests), state_machine)
+    if isinstance(rpc, str) and not is_http(rpc):
+        chain.head_notifier = HeadNotifier([partial(subscribe_new_heads, rpc, timeout_s)])
+        stack.push_async_callback(chain.head_notifier.close)
+    return chain, requests
+
+
+async def _connect_chain(requests: RpcConnection, state_machine: Address) -> EvmChain:
+    """Connect to the state machine on the endpoint's chain. Raises ChainError(CONTRACT_MISSING) if it is absent."""
+    try:
+        chain_id = ChainId(int(await requests.request("eth_chainId"), 16))
+    except (RpcRefusedError, TypeError, ValueError) as error:
+        raise ChainError(
+            Reason.ENDPOINT_REFUSED, f"{mask_url(requests.url)} did not return a valid chain ID."
+        ) from error
+    chain = EvmChain(requests, chain_id, state_machine, load_contract("WorkflowStateMachine"))
+    if not await chain.start_block():
+        detail = f"{state_machine} on chain {chain_id} is not initialized: use the address of the proxy."
+        raise ChainError(Reason.CONTRACT_MISSING, detail)
+    return chain

@@ -1,0 +1,160 @@
+"""Registers a workflow definition on-chain, unless it is already the latest version."""
+
+from dataclasses import dataclass
+
+from hourglass.certificate.digests import definition_hash
+from hourglass.chain.calldata import encode_calldata
+from hourglass.chain.calls import RegisterWorkflow
+from hourglass.chain.fees.vault import FeeVault, Price
+from hourglass.chain.registration import register as register_next
+from hourglass.chain.registration import require_hash_storage, sync_hash_only_phases
+from hourglass.errors import ChainError, ConfigError
+from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none, set_consumers
+from hourglass.extensions.delivery.contracts.remote_consumers import (
+    reports_client_or_none,
+    set_remote_consumers,
+)
+from hourglass.extensions.delivery.contracts.reports import EvmReports
+from hourglass.operations.fees import prepare_fee_payment
+from hourglass.operations.payer import Payer
+from hourglass.operations.policies.admission import admit
+from hourglass.project.contract_addresses import check_addresses_match_chain
+from hourglass.reasons import Reason
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.events import WorkflowRegistered
+from hourglass.workflow.identifiers import Address, ChainId, WorkflowId
+from hourglass.workflow.release import release_of
+
+
+@dataclass(frozen=True, slots=True)
+class Registration:
+    """The outcome of `Client.register`.
+
+    Attributes:
+        workflow_id: The 32-byte ID of this version of the workflow.
+        version: The version number among the creator's workflows with this name.
+        definition_hash: The hash of the registered definition.
+        gas_used: The gas used by the transactions that registered and configured the workflow.
+    """
+
+    workflow_id: WorkflowId
+    version: int
+    definition_hash: bytes
+    is_new: bool
+    """True if a new version was created. False if the definition was already the latest version."""
+    gas_used: int
+    fee: str = ""
+    """The fee paid, with its currency. Empty if no version was created or the network has no fee vault."""
+
+
+async def register(
+    payer: Payer,
+    definition: WorkflowDefinition,
+    *,
+    trigger_sources: tuple[Address, ...] = (),
+    max_fee: str | None = None,
+    again: bool = False,
+    drop_release: bool = False,
+    policy_timeout_s: float | None = None,
+    search_destinations: bool = False,
+) -> Registration:
+    """Register a definition unless it is already the latest version, and make the version's consumers match it.
+
+    Args:
+        payer: The creator.
+        definition: The definition, with its consumers on all chains.
+        trigger_sources: The addresses that may trigger conditional phases.
+        max_fee: The maximum fee, in ether or whole tokens.
+        again: Register a new version even if nothing has changed.
+        drop_release: Allow a definition without a release to replace a released version. Schedules switch to a new
+            version at once, and operators that have only the release could not run that version.
+        policy_timeout_s: If set, first propose the definition to its consumers' trust policies, and wait this long
+            for its admission.
+        search_destinations: Also search the chain's events for destination chains with a consumer to remove. By
+            default, only the network's `chains` are checked.
+
+    Raises:
+        AdmissionPendingError: A trust policy's delay ends after `policy_timeout_s`.
+        ConfigError: The fee exceeds `max_fee` (FEE_NOT_MET), the contract is too old (CONTRACT_OUTDATED), consumers
+            need a contract that the network lacks (INVALID_CONFIG), `drop_release` is needed (RELEASE_DIFFERS), or a
+            policy rejects the definition (VERSION_NOT_TRUSTED).
+        ChainError: An RPC request or a transaction failed.
+    """
+    chain, sender = payer.chain, payer.sender
+    deliveries = await deliveries_client_or_none(definition, chain, payer.network.chain)
+    reports = await reports_client_or_none(definition, chain, payer.network.chain)
+    consumers = b"".join(consumer.account for consumer in definition.consumers.values())
+    registration = encode_calldata(chain.machine, RegisterWorkflow(definition, trigger_sources))
+    check_addresses_match_chain(registration + consumers, chain.chain_id)
+    await require_hash_storage(chain, definition)
+    # All checks precede the proposal, which starts the retirement of the current definition.
+    latest = await _replaceable_version(payer, definition, drop_release)
+    if policy_timeout_s is not None:
+        await admit(payer, definition, policy_timeout_s)
+        latest = await _replaceable_version(payer, definition, drop_release)
+    with payer.progress.step(f"Registering {definition.name}"):
+        if latest is not None and not again and is_already_registered(latest, definition, trigger_sources):
+            gas_used = await sync_hash_only_phases(sender, latest.workflow_id, definition)
+            if gas_used is not None:
+                destinations = {other.chain_id for other in payer.network.chains}
+                if search_destinations and reports is not None:
+                    destinations |= await _past_destinations(payer, reports, latest.workflow_id)
+                gas_used += await set_consumers(sender, deliveries, latest.workflow_id, definition)
+                gas_used += await set_remote_consumers(
+                    sender, reports, latest.workflow_id, definition, destinations
+                )
+                return _build_registration(latest, False, gas_used)
+        value_wei, fee = await _prepare_fee(payer, max_fee)
+        registered = await register_next(sender, definition, trigger_sources, value_wei)
+        consumer_gas = await set_consumers(sender, deliveries, registered.event.workflow_id, definition)
+        consumer_gas += await set_remote_consumers(sender, reports, registered.event.workflow_id, definition)
+    return _build_registration(registered.event, True, registered.gas_used + consumer_gas, fee)
+
+
+async def _replaceable_version(
+    payer: Payer, definition: WorkflowDefinition, drop_release: bool
+) -> RegisteredWorkflow | None:
+    """Return the workflow's latest version. Raises ConfigError if the definition would drop its release unasked."""
+    latest = await payer.chain.latest_workflow(payer.address, definition.name)
+    if latest is not None and release_of(latest.definition) and not (release_of(definition) or drop_release):
+        detail = (
+            f"Version {latest.version} of {definition.name!r} is a release, and this definition has no code."
+        )
+        raise ConfigError(Reason.RELEASE_DIFFERS, detail)
+    return latest
+
+
+async def _past_destinations(payer: Payer, reports: EvmReports, workflow_id: WorkflowId) -> set[ChainId]:
+    """Return the chains on which a version has had a consumer. Pruned logs cause a warning."""
+    try:
+        return await reports.destinations_of(workflow_id)
+    except ChainError as error:
+        payer.progress.note(
+            f"! Deleted consumers on other chains were not removed, because their events cannot be read. {error.detail}"
+        )
+        return set()
+
+
+async def _prepare_fee(payer: Payer, max_fee: str | None) -> tuple[int, str]:
+    """Return the wei to send with a registration, and the fee as text."""
+    if (vault := await FeeVault.find(payer.chain)) is None:
+        return 0, ""
+    schedule = await vault.fee_schedule()
+    price = Price(schedule.token, schedule.workflow_fee)
+    return await prepare_fee_payment(payer.chain, payer.sender, vault, price, max_fee, payer.progress.fee)
+
+
+def is_already_registered(
+    latest: RegisteredWorkflow, definition: WorkflowDefinition, sources: tuple[Address, ...]
+) -> bool:
+    """Return True if the workflow's latest version already has the same definition, release and trigger sources."""
+    has_same_hash = latest.definition_hash == definition_hash(definition)
+    return has_same_hash and set(latest.authorized_triggers) == set(sources)
+
+
+def _build_registration(
+    workflow: RegisteredWorkflow | WorkflowRegistered, is_new: bool, gas_used: int, fee: str = ""
+) -> Registration:
+    return Registration(
+        workflow.workflow_id, workflow.version, workflow.definition_hash, is_new, gas_used, fee
+    )

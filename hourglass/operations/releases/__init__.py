@@ -1,0 +1,1 @@
+"""Builds, publishes and rolls back releases, and hands running streams over to them."""

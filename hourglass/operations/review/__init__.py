@@ -1,0 +1,1 @@
+"""The checks that a workflow passes before its registration is paid for."""

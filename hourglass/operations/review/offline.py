@@ -1,0 +1,30 @@
+"""Reviews a workflow without a network."""
+
+import linecache
+
+from hourglass.operations.project.settings import unknown_contracts
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.code_review.review import review_code
+from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
+from hourglass.workflow.definition_warnings import Finding, Severity, find_definition_warnings
+from hourglass.workflow.identifiers import Address, PhaseIndex
+
+NO_TRIGGER_SOURCE_MESSAGE = (
+    "Only the state machine's own trigger sources can trigger this phase: add yours with --trigger-source."
+)
+
+
+def offline_findings(
+    workflow: Workflow, definition: WorkflowDefinition, triggers: tuple[Address, ...]
+) -> list[Finding]:
+    """Run the checks that need no network: the definition, trigger sources, handler code and contract names."""
+    unknown = [Finding(Severity.WARNING, "unknown_contract", text) for text in unknown_contracts()]
+    findings = list(find_definition_warnings(workflow, definition))
+    for index, phase in enumerate(definition.phases):
+        if phase.options.trigger_mode is TriggerMode.SOURCE and not triggers:
+            findings.append(
+                Finding(Severity.WARNING, "no_trigger_source", NO_TRIGGER_SOURCE_MESSAGE, PhaseIndex(index))
+            )
+    in_code = review_code(workflow, lambda file: "".join(linecache.getlines(file)))
+    findings += [Finding(Severity.WARNING, issue.rule.name, str(issue), issue.phase) for issue in in_code]
+    return findings + unknown
