@@ -1,6 +1,6 @@
 """Compiles the contracts and writes their ABIs and bytecode into the Python package. Run with `make abi`.
 
-The script needs only the standard library, forge and solc (`npm ci` in this folder).
+The script needs forge and solc (`npm ci` in this folder). Only the catalogue also needs the Python package.
 """
 
 import json
@@ -76,6 +76,7 @@ EXPORTED = (
     "TransportedTables",
     "EquivocationJudge",
 )
+"""The bundled contracts. The catalogue, and with it every description of a call or an error, follows from this list."""
 CONTRACTS_FOR_PROJECTS = (
     "consumers/GuardedPriceFeed",
     "consumers/GuardedFixedCall",
@@ -165,8 +166,16 @@ def for_projects() -> dict[str, str]:
     return files
 
 
+def documented() -> dict[str, dict[str, Any]]:
+    """Return the exported contracts' artifacts, for their ABIs and NatSpec, which are the same in every profile."""
+    return {name: _read_artifact(CONTRACTS / "out", name) for name in EXPORTED}
+
+
 def _artifact(name: str) -> dict[str, Any]:
-    folder = CONTRACTS / "out" / ("dense" if name in DENSE else "")
+    return _read_artifact(CONTRACTS / "out" / ("dense" if name in DENSE else ""), name)
+
+
+def _read_artifact(folder: Path, name: str) -> dict[str, Any]:
     path = folder / f"{name}.sol" / f"{name}.json"
     artifact: dict[str, Any] = json.loads(path.read_text("utf-8"))
     return artifact
@@ -187,7 +196,9 @@ def _type(entry: dict[str, Any]) -> str:
 
 
 def main() -> int:
-    """Compile the contracts, and write the package's ABI files and the project templates' contracts."""
+    """Compile the contracts, and write the package's ABI files, its catalogue and the project templates' contracts."""
+    from export_catalogue import CATALOGUE, catalogue  # type: ignore[import-not-found,unused-ignore]
+
     compile_contracts()
     PACKAGE_DATA.mkdir(exist_ok=True)
     undecided = []
@@ -200,6 +211,7 @@ def main() -> int:
     if undecided:
         sys.stderr.writelines(undecided)
         return 1
+    CATALOGUE.write_text(catalogue(documented()), "utf-8")
     for path, text in for_projects().items():
         (FOR_PROJECTS / path).parent.mkdir(parents=True, exist_ok=True)
         (FOR_PROJECTS / path).write_text(text, "utf-8")

@@ -6,16 +6,9 @@ from typing import Any
 
 from hourglass.avs.changes import Change
 from hourglass.avs.deployment import (
-    KEYS,
-    MACHINE,
-    MANAGER,
-    PERMISSIONS,
-    REGISTRAR,
-    TABLE_REGISTRY,
-    TIMELOCK,
     Site,
 )
-from hourglass.chain.codec import decode_error_from_contracts
+from hourglass.chain.catalogue import decode_bundled_error
 from hourglass.chain.decoding import format_contract_error
 from hourglass.chain.endpoints.rpc import RpcRefusedError, isolated
 from hourglass.chain.other_errors import decode_external_error
@@ -26,17 +19,6 @@ from hourglass.reasons import Reason
 
 CALL_GAS, CALL_SLOTS = 130_000, 4
 """A typical configuration call, for endpoints that cannot simulate."""
-CALLED_CONTRACTS = (
-    MACHINE,
-    MANAGER,
-    PERMISSIONS,
-    KEYS,
-    TABLE_REGISTRY,
-    REGISTRAR,
-    TIMELOCK,
-    "StreamMeter",
-    "Guard",
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +82,7 @@ def _decode_result(result: dict[str, Any]) -> tuple[int, bytes]:
 
 
 def _refusal(change: Change, data: bytes) -> ConfigError:
-    name, fields = decode_error_from_contracts(CALLED_CONTRACTS, data) or decode_external_error(data)
+    name, fields = decode_bundled_error(data) or decode_external_error(data)
     error = format_contract_error(name or f"0x{data[:4].hex()}", fields)
     detail = f"On chain {change.chain_id}, the call to {change.description} would revert with {error}."
     return ConfigError(Reason.INVALID_CONFIG, detail)

@@ -4,7 +4,7 @@ Selectors and types are precomputed from the bundled ABI, because agents encode 
 """
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from importlib import resources
@@ -52,11 +52,11 @@ class Contract:
             self._add_abi_entry(entry)
 
     def _add_abi_entry(self, entry: dict[str, Any]) -> None:
-        inputs = tuple(_canonical_type(parameter) for parameter in entry.get("inputs", ()))
+        inputs = tuple(canonical_type(parameter) for parameter in entry.get("inputs", ()))
         signature = f"{entry.get('name')}({','.join(inputs)})".encode()
         match entry["type"]:
             case "function":
-                outputs = tuple(_canonical_type(parameter) for parameter in entry["outputs"])
+                outputs = tuple(canonical_type(parameter) for parameter in entry["outputs"])
                 selector = keccak(signature)[:SELECTOR_BYTES]
                 self._functions[entry["name"]] = _Function(selector, inputs, outputs)
             case "event":
@@ -65,8 +65,8 @@ class Contract:
                 event = _Event(
                     entry["name"],
                     tuple(parameter["name"] for parameter in indexed + plain),
-                    tuple(map(_canonical_type, indexed)),
-                    tuple(map(_canonical_type, plain)),
+                    tuple(map(canonical_type, indexed)),
+                    tuple(map(canonical_type, plain)),
                 )
                 self._events[keccak(signature)] = event
                 self._named_events[event.name] = keccak(signature), event
@@ -173,11 +173,17 @@ def _decode_fields(kinds: Sequence[str], data: bytes) -> tuple[Any, ...]:
     )
 
 
-def _canonical_type(entry: dict[str, Any]) -> str:
+def canonical_signature(entry: dict[str, Any]) -> str:
+    """Return the signature of an ABI's function, event or error, from which its selector is computed."""
+    return f"{entry['name']}({','.join(map(canonical_type, entry['inputs']))})"
+
+
+def canonical_type(entry: dict[str, Any]) -> str:
+    """Return the type of an ABI's parameter, with each struct written as a tuple."""
     kind: str = entry["type"]
     if not kind.startswith("tuple"):
         return kind
-    parts = ",".join(_canonical_type(part) for part in entry["components"])
+    parts = ",".join(canonical_type(part) for part in entry["components"])
     return f"({parts}){kind.removeprefix('tuple')}"
 
 
@@ -210,9 +216,3 @@ def load_contract(name: str) -> Contract:
     return read_contract(
         resources.files("hourglass.chain").joinpath("abi", f"{name}.json").read_text("utf-8")
     )
-
-
-def decode_error_from_contracts(contracts: Iterable[str], data: bytes) -> tuple[str, tuple[Any, ...]] | None:
-    """Decode revert data with the first of the named contracts that defines the error. Returns None if none does."""
-    errors = (load_contract(name).decode_error(data) for name in contracts)
-    return next((error for error in errors if error[0]), None)

@@ -1,5 +1,6 @@
 """The state machine's roles, and the accounts that hold them."""
 
+from hourglass.chain.catalogue import find_role
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import ChainLog
@@ -18,8 +19,9 @@ ROLES = {
 
 
 def role_name(role: bytes) -> str:
-    """Return a role's name, or its ID if the state machine has no such role."""
-    return next((name for name, known in ROLES.items() if known == role), "0x" + role.hex())
+    """Return a role's name, or its ID if no bundled contract has such a role."""
+    names = (name for name, known in ROLES.items() if known == role)
+    return next(names, None) or find_role(role) or "0x" + role.hex()
 
 
 async def has_role(chain: EvmChain, role: bytes, account: Address) -> bool:

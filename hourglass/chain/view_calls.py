@@ -5,7 +5,8 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from hourglass.chain import decoding
-from hourglass.chain.codec import Contract, decode_error_from_contracts, load_contract
+from hourglass.chain.catalogue import decode_bundled_error
+from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.endpoints.provider_errors import (
     BLOCK_MISSING,
@@ -28,42 +29,6 @@ from hourglass.workflow.trigger_conditions import MultiSig
 
 T = TypeVar("T")
 
-COMPANION_CONTRACTS = (
-    "TaskMailbox",
-    "Deliveries",
-    "GuardedRemoteDeliveries",
-    "TimedSchedule",
-    "EventSchedule",
-    "RenewalAccount",
-    "ExecutionCover",
-    "CoverAccount",
-    "LocalCore",
-    "StreamFeed",
-    "GasDeposits",
-    "Releases",
-    "Guard",
-    "TrustPolicy",
-    "StreamMeter",
-    "TimelockController",
-    "LocalAllocationManager",
-    "LocalPermissionController",
-    "WorkflowAVSRegistrar",
-    "GuardedDeliveries",
-    "GuardedPriceFeed",
-    "GuardedFixedCall",
-    "GuardedStreamFeed",
-    "KeyedFeed",
-    "KeyedFeedAdapter",
-    "GuardedFreezer",
-    "GuardedGovernor",
-    "GuardedTreasury",
-    "StreamFeeVault",
-    "StreamFeedWithLimits",
-    "RemoteDeliveriesWithLimits",
-    "LocalKeyRegistrar",
-    "LocalCrossChainRegistry",
-)
-"""Other bundled contracts whose ABIs are used to decode custom errors."""
 UNKNOWN_ID_ERRORS = frozenset({"UnknownWorkflow", "UnknownExecution", "UnknownPhase"})
 """The state machine's errors for unknown IDs. They are treated as "not found" and not as failures."""
 UNNAMED_ERROR = "unknown"
@@ -242,7 +207,7 @@ class ContractCalls:
         lacks_state = any(fragment in str(error).lower() for fragment in BLOCK_MISSING)
         simulated = method == "eth_estimateGas" and error.code in SIMULATION_CODES and not lacks_state
         if error.is_revert or simulated:
-            name, fields = self._decode_error(error.data)
+            name, fields = decode_bundled_error(error.data) or decode_external_error(error.data)
             reason = reason_for_contract_error(name, fields)
             if not error.is_revert and mempool_rejection_reason(str(error)) is Reason.INSUFFICIENT_FUNDS:
                 # The contract was never called: the sender's balance is less than the value to send.
@@ -253,15 +218,6 @@ class ContractCalls:
             mempool_rejection_reason(str(error)) if method.startswith("eth_send") else Reason.ENDPOINT_REFUSED
         )
         return ChainError(reason, f"{mask_url(self.rpc.url)} on {method}: {error}")
-
-    def _decode_error(self, data: bytes) -> tuple[str, tuple[Any, ...]]:
-        """Decode revert data with the state machine's ABI, then other bundled ABIs, then external contracts' errors."""
-        name, fields = self.machine.decode_error(data)
-        return (
-            (name, fields)
-            if name
-            else decode_error_from_contracts(COMPANION_CONTRACTS, data) or decode_external_error(data)
-        )
 
 
 def block_hash_param(block: Block) -> dict[str, Any]:

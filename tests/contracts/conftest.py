@@ -52,6 +52,12 @@ def compiled(export_abi: ModuleType) -> ModuleType:
 
 
 @pytest.fixture(scope="session")
+def export_catalogue() -> ModuleType:
+    """contracts/export_catalogue.py, which is in no package."""
+    return _module("export_catalogue")
+
+
+@pytest.fixture(scope="session")
 def storage_layout() -> ModuleType:
     """contracts/storage_layout.py, which is in no package."""
     return _module("storage_layout")

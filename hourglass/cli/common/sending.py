@@ -8,7 +8,7 @@ import logging
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager
 
-from hourglass.chain.call_descriptions import describe_call
+from hourglass.chain.call_descriptions import summarize_call
 from hourglass.chain.calls import Call, Receipt, SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.destination_config import OtherChainConfig
@@ -66,11 +66,11 @@ class CommandProgress(TerminalProgress):
 
     def sending(self, call: Call, chain: EvmChain) -> None:
         """Print the call."""
-        print_note(f"On chain {chain.chain_id}: {describe_call(call, chain)[1]}")
+        print_note(f"On chain {chain.chain_id}: {summarize_call(call, chain)[1]}")
 
     def mined(self, call: Call, chain: EvmChain, receipt: Receipt) -> None:
         """Keep the call."""
-        function, text = describe_call(call, chain)
+        function, text = summarize_call(call, chain)
         self._mined.append(
             (f"{text} (transaction 0x{receipt.tx_hash.hex()})", function in RERUN_SAFE_FUNCTIONS)
         )

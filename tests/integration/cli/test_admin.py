@@ -91,7 +91,7 @@ async def test_role_changes_wait_in_the_timelock_and_can_be_cancelled_and_repeat
     kept, dropped = [(await user.do(*grant, each))["expected"]["operation"] for each in (NEWCOMER, OTHER)]
     listed = await user.ask("admin", "operations")
     assert [(row["operation"], row["state"]) for row in listed] == [(kept, "waiting"), (dropped, "waiting")]
-    assert f"grantRole(pauser, {NEWCOMER})" in listed[0]["calls"]
+    assert f"grantRole(role=pauser, account={NEWCOMER})" in listed[0]["calls"]
     with pytest.raises(ConfigError, match="is not ready until"):
         await user.propose("admin", "execute", kept)
 

@@ -3,7 +3,8 @@
 from collections.abc import Sequence
 from typing import Any
 
-from hourglass.chain.codec import ERROR_SELECTOR, SELECTOR_BYTES, decode_error_from_contracts, load_contract
+from hourglass.chain.catalogue import decode_bundled_error
+from hourglass.chain.codec import ERROR_SELECTOR, SELECTOR_BYTES, load_contract
 from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.decoding import format_contract_error
 from hourglass.chain.other_errors import decode_external_error
@@ -11,21 +12,6 @@ from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, Refusa
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES
 
-KNOWN_CONTRACTS = (
-    "Deliveries",
-    "PriceFeed",
-    "FixedCall",
-    "WorkflowStarter",
-    "WorkflowStateMachine",
-    "GuardedRemoteDeliveries",
-    "GuardedPriceFeed",
-    "Guard",
-    "TrustPolicy",
-    "Freezer",
-    "Governor",
-    "Treasury",
-)
-"""Contracts whose errors are decoded: the delivery contracts, the bundled consumers and the state machine."""
 OUTCOME_BY_ERROR = {
     "AlreadyDelivered": RefusalOutcome.DELIVERED,
     "OtherNumber": RefusalOutcome.MISCOUNTED,
@@ -98,7 +84,7 @@ def error_text(data: bytes) -> str:
 
 
 def _classify_consumer_error(reason: bytes) -> RefusalOutcome:
-    name, _ = decode_error_from_contracts(KNOWN_CONTRACTS, reason) or ("", ())
+    name, _ = decode_bundled_error(reason) or ("", ())
     # These errors of `Deliveries` can only come from a consumer that re-entered it, so they say nothing about this
     # delivery.
     found = OUTCOME_BY_ERROR.get(name, RefusalOutcome.TRY_AGAIN)
@@ -108,7 +94,7 @@ def _classify_consumer_error(reason: bytes) -> RefusalOutcome:
 
 
 def _decode_error(data: bytes) -> tuple[str, Sequence[Any]]:
-    return decode_error_from_contracts(KNOWN_CONTRACTS, data) or decode_external_error(data)
+    return decode_bundled_error(data) or decode_external_error(data)
 
 
 def _decode_error_string(data: bytes) -> str:

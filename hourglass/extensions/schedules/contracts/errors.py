@@ -1,13 +1,11 @@
 """Converts a schedule's revert data to the reason why no execution was started."""
 
-from hourglass.chain.codec import decode_error_from_contracts
+from hourglass.chain.catalogue import decode_bundled_error
 from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.decoding import format_contract_error
 from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartRejection
 from hourglass.reasons import Reason
 
-ERROR_SOURCES = ("TimedSchedule", "EventSchedule", "RenewalAccount", "WorkflowStateMachine")
-"""The contracts whose errors are decoded: the schedule types and the state machine that they call."""
 TERMINAL_ERRORS = frozenset(
     {"NotDue", "AlreadyStarted", "OtherEvent", "NothingToRestart", "RestartWindowClosed", "PayloadTooLarge"}
     | {"NoNewerTable"}
@@ -16,7 +14,7 @@ TERMINAL_ERRORS = frozenset(
 
 def decode_start_revert(data: bytes) -> StartRejection:
     """Decode the revert data of `start` or `pay` into a `StartRejection`."""
-    name, fields = decode_error_from_contracts(ERROR_SOURCES, data) or ("an unknown error", (data[:32],))
+    name, fields = decode_bundled_error(data) or ("an unknown error", (data[:32],))
     return StartRejection(
         reason_for_contract_error(name, fields),
         format_contract_error(name, fields),
