@@ -14,7 +14,7 @@ from hourglass.chain.port import PhaseView
 from hourglass.chain.registration import register
 from hourglass.chain.results import read_phase_result
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.executions.status import fetch_phase_reports
+from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.events import WorkflowExecutionStarted

@@ -12,8 +12,8 @@ from hourglass import key_id
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
-from hourglass.cli.project.new import write_project
 from hourglass.client import Client, Streamed
+from hourglass.operations.project.templates import write_project
 from hourglass.project.workflow_files import load_workflow
 
 GUIDE = "docs/developers/keyed-streams.md"

@@ -11,9 +11,9 @@ import pytest
 from foundry import COMPILER, forge
 from wheels import built_wheel, copied_source
 
-from hourglass.cli.project.new import templates, write_project
-from hourglass.cli.project.solidity import LIBRARY, install_library
 from hourglass.errors import ConfigError
+from hourglass.operations.project.solidity import LIBRARY, install_library
+from hourglass.operations.project.templates import templates, write_project
 
 READER = """pragma solidity ^0.8.30;
 

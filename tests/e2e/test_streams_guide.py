@@ -8,7 +8,7 @@ import pytest
 from commands import Shell, local_network, until
 from guides import blocks, done
 
-from hourglass.cli.project.new import write_project
+from hourglass.operations.project.templates import write_project
 
 GUIDE = "docs/developers/streams.md"
 pytestmark = pytest.mark.timeout(400)  # Ten commands, each a process of its own.

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from hourglass.cli.project.new import NAME_PLACEHOLDER, templates, write_project
 from hourglass.errors import ConfigError
 from hourglass.operations.project.contracts import creation_code
 from hourglass.operations.project.policies import policy_code, with_project_references
 from hourglass.operations.project.settings import load_project
+from hourglass.operations.project.templates import NAME_PLACEHOLDER, templates, write_project
 from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.identifiers import Address

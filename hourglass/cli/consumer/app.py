@@ -11,10 +11,10 @@ from hourglass.chain.quorum_limits import DAY_S
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.policy_fields import describe_bounds, describe_guard, describe_policy
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.consumer.deploying import check_call_permission, check_starter_balance
 from hourglass.cli.deploy.keyed_feed import parse_keys
-from hourglass.cli.policy.describing import describe_bounds, describe_guard, describe_policy
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer

@@ -5,8 +5,8 @@ from typing import Any
 
 from hourglass.cli.common.arguments import parse_payload, resolve_phase
 from hourglass.cli.common.context import Context
+from hourglass.cli.common.policy_argument import require_policy
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.policy.app import require_policy
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call, require_deliveries
 from hourglass.extensions.delivery.contracts.guards import read_guard_address

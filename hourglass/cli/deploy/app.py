@@ -23,6 +23,18 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.completion import complete_workflows
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.policy_options import (
+    BoundOptions,
+    ConnectOption,
+    InputOption,
+    MaxChangeOption,
+    NonPositiveOption,
+    PhaseOption,
+    PolicyOption,
+    StaleAfterOption,
+    parse_period,
+    require_policy_for,
+)
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.consumer.deploying import (
@@ -39,18 +51,6 @@ from hourglass.cli.deploy.other_chains import remote_deliveries, reports, resolv
 from hourglass.cli.deploy.policy import deploy_policy
 from hourglass.cli.deploy.stream_feed import stream_feed
 from hourglass.cli.deploy.upgrade import upgrade
-from hourglass.cli.policy.choosing import (
-    BoundOptions,
-    ConnectOption,
-    InputOption,
-    MaxChangeOption,
-    NonPositiveOption,
-    PhaseOption,
-    PolicyOption,
-    StaleAfterOption,
-    parse_period,
-    require_policy_for,
-)
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules

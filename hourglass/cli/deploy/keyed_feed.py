@@ -16,6 +16,13 @@ from hourglass.cli.common.arguments import (
 )
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.policy_options import (
+    BoundOptions,
+    ConnectOption,
+    MaxChangeOption,
+    NonPositiveOption,
+    StaleAfterOption,
+)
 from hourglass.cli.deploy.stream_feed import (
     DecimalsOption,
     FeedOptions,
@@ -24,13 +31,6 @@ from hourglass.cli.deploy.stream_feed import (
     TableAgeOption,
     deploy_feed,
     select_stream_phase,
-)
-from hourglass.cli.policy.choosing import (
-    BoundOptions,
-    ConnectOption,
-    MaxChangeOption,
-    NonPositiveOption,
-    StaleAfterOption,
 )
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
 from hourglass.operations.payer import Payer

@@ -16,9 +16,9 @@ from hourglass.cli.common.arguments import (
 )
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.policy_fields import describe_policy
+from hourglass.cli.common.policy_options import MAX_SECONDS, parse_period, parse_release
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.policy.choosing import MAX_SECONDS, parse_period, parse_release
-from hourglass.cli.policy.describing import describe_policy
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
 from hourglass.extensions.delivery.contracts.trust_policy import (
     PolicyAccounts,

@@ -22,11 +22,7 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.output import Format, Output, show_record
-from hourglass.cli.common.screen import print_note
-from hourglass.cli.consumer.subscribing import connect_consumer, require_policy_of
-from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
-from hourglass.cli.deploy.other_chains import find_verifier, require_verifier
-from hourglass.cli.policy.choosing import (
+from hourglass.cli.common.policy_options import (
     BoundOptions,
     ConnectOption,
     MaxChangeOption,
@@ -35,6 +31,10 @@ from hourglass.cli.policy.choosing import (
     StaleAfterOption,
     require_policy_for,
 )
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.consumer.subscribing import connect_consumer, require_policy_of
+from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
+from hourglass.cli.deploy.other_chains import find_verifier, require_verifier
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy

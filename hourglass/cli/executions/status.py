@@ -23,7 +23,6 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, format_result, format_rows, print_rows
 from hourglass.cli.common.progress import await_with_progress, update_progress
 from hourglass.errors import HourglassError
-from hourglass.operations.network_config import read_access_token
 from hourglass.settings.hex_text import parse_hex_option
 
 # Each code path imports its own dependencies, to keep shell completion and the list view fast.
@@ -258,7 +257,8 @@ async def _read_phases(
     """Read the phases of an execution, or the state of a TaskMailbox task."""
     from hourglass.chain.tasks.mailbox import open_mailbox
     from hourglass.chain.tasks.values import TaskHash
-    from hourglass.cli.executions.delivery_states import read_delivery_states
+    from hourglass.cli.common.aggregator_reports import fetch_phase_reports
+    from hourglass.cli.common.delivery_states import read_delivery_states
     from hourglass.operations.releases.history import short_digest
     from hourglass.records.phase_rows import phase_rows, task_row
     from hourglass.workflow.release import release_of
@@ -291,6 +291,7 @@ async def _add_approvals(
     phases: "Sequence[PhaseDefinition]",
 ) -> None:
     """Add the approval state to the rows of open phases that have a MULTI_SIG condition."""
+    from hourglass.cli.common.aggregator_reports import fetch_network_approvals
     from hourglass.records.approvals import approval_states, multisig_conditions, parse_approvals
 
     waiting = [row for row in rows if row["seconds left"] != "" and multisig_conditions(phases[row["phase"]])]
@@ -298,27 +299,3 @@ async def _add_approvals(
     for row in waiting:
         states = approval_states(phases[row["phase"]], parse_approvals(approvals, row["phase"]))
         row["approvals"] = [state.as_dict(network.names) for state in states]
-
-
-def fetch_network_approvals(network: "NetworkConfig", execution_id: "ExecutionId") -> list[dict[str, Any]]:
-    """Fetch the approvals that any of the network's aggregators has received for the execution."""
-    from hourglass.monitoring.status_client import fetch_approvals
-
-    token = read_access_token(network)
-    return [approval for url in network.aggregators for approval in fetch_approvals(url, execution_id, token)]
-
-
-def fetch_phase_reports(network: "NetworkConfig", execution_id: "ExecutionId") -> list[dict[str, Any]]:
-    """Fetch the reports on an execution's phases from all aggregators.
-
-    Every aggregator is asked, because each phase may be led by a different one. The result lists the aggregators in the
-    reverse of their configured order.
-    """
-    from concurrent.futures import ThreadPoolExecutor
-
-    from hourglass.monitoring.status_client import fetch_phases
-
-    token, urls = read_access_token(network), network.aggregators[::-1]
-    with ThreadPoolExecutor() as executor:
-        responses = executor.map(lambda url: fetch_phases(url, execution_id, token), urls)
-        return [phase for phases in responses for phase in phases or ()]

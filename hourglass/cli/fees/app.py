@@ -9,6 +9,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.streams import StreamMeter
 from hourglass.chain.fees.tokens import ETHER, read_currency
 from hourglass.chain.fees.vault import FeeVault
+from hourglass.cli.common.amounts import parse_ether_to_wei
 from hourglass.cli.common.arguments import (
     ExecutionArgument,
     fetch_execution_workflow,
@@ -40,8 +41,6 @@ VaultOption = Annotated[
 ]
 BPS_PER_PERCENT = 100
 NO_TOKEN = "ether"
-MAX_AMOUNT_WEI = 2**96 - 1
-"""The largest allowance that the fee vault can store: about 79 billion ether."""
 WEI_PER_GWEI = 10**9
 DAY_S = 86_400
 
@@ -253,14 +252,6 @@ async def allow(
         "a day": ETHER.format_amount(wei_per_day),
     }
     show_record(output, fields | {"left now": ETHER.format_amount(remaining_wei)})
-
-
-def parse_ether_to_wei(text: str) -> int:
-    """Parse an ether amount into wei. Raises ConfigError(INVALID_CONFIG) if the amount is invalid or too large."""
-    amount = ETHER.parse_amount(text)
-    if amount > MAX_AMOUNT_WEI:
-        raise invalid_config_error(f"{text} ether is more than the total supply of ether.")
-    return amount
 
 
 async def _price_fields(vault: FeeVault) -> dict[str, Any]:

@@ -9,13 +9,13 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.gas_deposits import CONTRACT, MAX_RELAYERS, WHOLE_BALANCE, GasDeposits, build_call
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.cli.common.amounts import parse_ether_to_wei
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.fees.app import parse_ether_to_wei
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address

@@ -6,6 +6,7 @@ import typer
 
 from hourglass.chain.fees.tokens import ETHER, read_currency
 from hourglass.chain.fees.vault import FeeVault
+from hourglass.cli.common.amounts import parse_ether_to_wei
 from hourglass.cli.common.arguments import (
     CreatorOption,
     ExecutionArgument,
@@ -18,9 +19,7 @@ from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.fees.app import parse_ether_to_wei
 from hourglass.cli.insurance.refused_executions import require_no_event, require_no_stream, warn_about_streams
-from hourglass.cli.insurance.withdrawn_releases import require_announced, warn_about_withdrawn
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.extensions.insurance.contract import (
@@ -31,6 +30,7 @@ from hourglass.extensions.insurance.contract import (
     build_account_call,
 )
 from hourglass.operations.payer import Payer
+from hourglass.operations.releases.insurance import require_announced, warn_about_withdrawn
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 

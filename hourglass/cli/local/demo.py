@@ -13,10 +13,10 @@ from rich.console import Group
 from rich.live import Live
 from rich.markup import escape
 
+from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.screen import out, parse_markup
 from hourglass.cli.common.signals import run_until_signal
-from hourglass.cli.executions.status import fetch_phase_reports
 from hourglass.cli.local.demo_progress import ExecutionProgress, progress_lines
 from hourglass.cli.local.dev import (
     SCHEDULE_DEPOSIT_ETHER,
@@ -28,7 +28,7 @@ from hourglass.cli.local.dev import (
     serve_example_prices,
 )
 from hourglass.cli.local.project import LocalProject
-from hourglass.cli.project.new import complete_template_name, templates, write_project
+from hourglass.operations.project.templates import complete_template_name, templates, write_project
 from hourglass.project.workflow_files import load_workflow
 from hourglass.records.event_log import EventLog
 from hourglass.records.phase_rows import phase_rows

@@ -11,8 +11,8 @@ from rich.markup import escape
 from hourglass.chain.client import EvmChain
 from hourglass.chain.past_events import AllEvents
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
+from hourglass.cli.common.delivery_states import fetch_delivery_reports
 from hourglass.cli.common.output import format_result
-from hourglass.cli.executions.delivery_states import fetch_delivery_reports
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
 from hourglass.operations.network_config import NetworkConfig

@@ -5,22 +5,20 @@ from typing import Annotated
 import typer
 
 from hourglass.certificate.digests import definition_hash
-from hourglass.chain.client import EvmChain
 from hourglass.cli.common.arguments import CreatorOption, parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.policy_argument import require_policy
+from hourglass.cli.common.policy_fields import describe_policy
+from hourglass.cli.common.policy_options import ReleaseOption, parse_release
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.policy.choosing import ReleaseOption, parse_release
-from hourglass.cli.policy.describing import describe_policy
 from hourglass.common.keccak import keccak
 from hourglass.common.timestamps import format_timestamp
-from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
-from hourglass.operations.policies.finding import project_policies
 from hourglass.operations.policies.intervals import objection_to_intervals
 from hourglass.operations.timelocked import send_as_owner
 from hourglass.project.workflow_files import load_workflow
-from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 from hourglass.workflow.release import release_of, with_release
@@ -179,19 +177,6 @@ async def allow_starter(
     step = await send_as_owner(payer, await policy.read_one("owner"), calls)
     fields = {"policy": str(policy.address), "starter": str(account), "allowed": not remove}
     show_record(output, fields | step.fields())
-
-
-async def require_policy(chain: EvmChain, text: str) -> TrustPolicy:
-    """Return the policy at an address, or the policy of the consumer there. Raises ConfigError or ChainError."""
-    address = project_policies(chain.chain_id).get(text) if not text.startswith("0x") else None
-    address = address or parse_address_argument(text)
-    policy = await policy_at(chain, address) or await policy_of(chain, address)
-    if policy is None:
-        raise unknown_name_error(
-            f"On chain {chain.chain_id}, {address} is neither a trust policy nor a consumer with one. Check the "
-            "address and --chain."
-        )
-    return policy
 
 
 async def _definition_to_propose(

@@ -1,9 +1,5 @@
-"""`hourglass solidity`: installs the Solidity interfaces, libraries and base contracts in a Foundry project."""
+"""`hourglass solidity`: installs the Solidity library in a Foundry project."""
 
-import posixpath
-import re
-import shutil
-from collections.abc import Collection
 from pathlib import Path
 from typing import Annotated
 
@@ -11,16 +7,8 @@ import typer
 
 from hourglass import __version__
 from hourglass.cli.common.screen import print_note
+from hourglass.operations.project.solidity import LIBRARY, install_library
 from hourglass.settings.usage_errors import invalid_config_error
-
-SOURCES = Path(__file__).resolve().parents[2] / "solidity"
-"""The contracts' sources. In a checkout, this is a link to contracts/src."""
-PUBLIC_FOLDERS = ("interfaces", "libraries", "consumers", "services")
-LIBRARY = Path("lib/hourglass")
-"""The library's folder in a project. Foundry maps `hourglass/` to its `src` subfolder without any setting."""
-VERSION_FILE = ".version"
-"""The file that records the installed version, and marks the folder as safe to replace."""
-IMPORT = re.compile(r'^(import [^;"]*")([^"]+)(";)', re.MULTILINE)
 
 
 def solidity(
@@ -35,61 +23,3 @@ def solidity(
         raise invalid_config_error(f"{folder} is not a folder: pass the root of a Foundry project.")
     count = install_library(folder)
     print_note(f"Installed {count} files of version {__version__} in {folder / LIBRARY}.")
-
-
-def install_library(project: Path) -> int:
-    """Write the library into a project, and return the number of sources.
-
-    Raises ConfigError if something else is in its place, or the folder cannot be written.
-    """
-    target, files = project / LIBRARY, library_files()
-    if target.is_symlink() or (target.exists() and not (target / VERSION_FILE).is_file()):
-        raise invalid_config_error(f"{target} was not installed by this command: move it away first.")
-    try:
-        if target.exists():
-            shutil.rmtree(target)
-        target.mkdir(parents=True)
-        (target / VERSION_FILE).write_text(f"{__version__}\n", "utf-8")
-        for name in files:
-            (target / "src" / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(SOURCES / name, target / "src" / name)
-    except OSError as error:
-        raise invalid_config_error(f"{target} cannot be written: {error.strerror}.") from error
-    return len(files)
-
-
-def library_files() -> list[str]:
-    """Return the public sources that need no other package, with their imports, as paths below `SOURCES`."""
-    files: set[str] = set()
-    for folder in PUBLIC_FOLDERS:
-        for path in (SOURCES / folder).rglob("*.sol"):
-            needed = _with_imports(path.relative_to(SOURCES).as_posix(), set())
-            if not any(name.startswith("@") for name in needed):
-                files |= needed
-    return sorted(files)
-
-
-def editable_source(name: str, siblings: Collection[str]) -> str:
-    """Return a source for a project's own folder. It imports from the library, except for the files in `siblings`."""
-
-    def rewrite(match: re.Match[str]) -> str:
-        imported = _resolve(name, match[2])
-        return match[0] if imported in siblings else f"{match[1]}hourglass/{imported}{match[3]}"
-
-    return IMPORT.sub(rewrite, (SOURCES / name).read_text("utf-8"))
-
-
-def _with_imports(name: str, found: set[str]) -> set[str]:
-    if name not in found:
-        found.add(name)
-        for match in IMPORT.finditer("" if name.startswith("@") else (SOURCES / name).read_text("utf-8")):
-            _with_imports(_resolve(name, match[2]), found)
-    return found
-
-
-def _resolve(importer: str, path: str) -> str:
-    return (
-        posixpath.normpath(posixpath.join(posixpath.dirname(importer), path))
-        if path.startswith(".")
-        else path
-    )

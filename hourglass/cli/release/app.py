@@ -244,9 +244,9 @@ async def withdraw(
     If a version of the release has an open insurance offer, --force is required. After the withdrawal, anyone could buy
     the insurance, let the execution fail, and collect the payout.
     """
-    from hourglass.cli.insurance.withdrawn_releases import require_uninsured
     from hourglass.cli.release.status import load_history
     from hourglass.operations.releases.history import require_releases, short_digest
+    from hourglass.operations.releases.insurance import require_uninsured
 
     payer, history = await context.payer(), await load_history(context, None)
     entry = history.find(digest)

@@ -218,9 +218,9 @@ async def execute(
     Shows and pays the execution fee if the network has a fee vault. Exits with 1 if the execution fails or is
     cancelled, and with 4 if the wait times out.
     """
-    from hourglass.cli.fees.app import parse_ether_to_wei
-    from hourglass.cli.insurance.executions import start_insured_execution
+    from hourglass.cli.common.amounts import parse_ether_to_wei
     from hourglass.cli.workflow.executing import require_latest_workflow, start_execution, wait_for_end
+    from hourglass.operations.insured_executions import start_insured_execution
 
     payload, cover_wei = parse_payload(input), 0 if cover is None else parse_ether_to_wei(cover)
     payer = await context.payer()

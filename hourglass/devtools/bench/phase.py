@@ -4,7 +4,7 @@ import asyncio
 import statistics
 from typing import Any
 
-from hourglass.cli.executions.status import fetch_phase_reports
+from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.operations.network_config import NetworkConfig

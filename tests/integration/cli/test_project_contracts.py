@@ -13,10 +13,10 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.local.contracts import deploy_locally
-from hourglass.cli.project.new import write_project
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.project.contracts import deploy_contracts
+from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import contract_address, read_addresses, write_addresses
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import OperatorRegistration, deploy_local

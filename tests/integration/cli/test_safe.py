@@ -13,9 +13,9 @@ from shared_chain import SharedChain
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.safe import MULTI_SEND_ADDRESSES
-from hourglass.cli.project.new import write_project
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.testing.deployment import DeploymentScript
 from hourglass.workflow.identifiers import PhaseIndex

@@ -28,7 +28,7 @@ from samples import (
 from web_server import listening
 
 from hourglass.chain.config import ChainConfig
-from hourglass.cli.executions.status import fetch_phase_reports
+from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.errors import BusError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.reasons import Reason

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from hourglass.cli.executions import delivery_states
+from hourglass.cli.common import delivery_states
 from hourglass.reasons import Reason
 
 FEED = "0x" + "11" * 20

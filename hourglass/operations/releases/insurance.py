@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from hourglass.chain.releases import open_releases
-from hourglass.cli.common.screen import print_note
 from hourglass.errors import ConfigError
 from hourglass.extensions.insurance.contract import CoverOffer, EvmCover
 from hourglass.operations.payer import Payer
@@ -42,13 +41,13 @@ async def require_announced(payer: Payer, workflow_id: WorkflowId) -> None:
 
 
 async def warn_about_withdrawn(payer: Payer, offers: Sequence[CoverOffer]) -> None:
-    """Print a warning for each open insurance offer on a workflow version whose release has been withdrawn."""
+    """Warn about each open insurance offer on a workflow version whose release has been withdrawn."""
     open_offers = [offer for offer in offers if offer.available_wei]
     ids = {offer.workflow_id for offer in open_offers}
     withdrawn = {workflow_id for workflow_id in ids if await _is_withdrawn(payer, workflow_id)}
     for offer in open_offers:
         if offer.workflow_id in withdrawn:
-            print_note(
+            payer.progress.note(
                 f"! Offer {offer.number} insures a withdrawn release, whose executions fail. "
                 "Its underwriter closes it with `hourglass cover withdraw`."
             )

@@ -3,10 +3,10 @@
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.cli.common.screen import print_note
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.insurance.contract import EvmCover, build_account_call, started_execution_id
+from hourglass.operations.fees import prepare_fee_payment
 from hourglass.operations.payer import Payer
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ExecutionId
@@ -19,9 +19,6 @@ async def start_insured_execution(
 
     Raises ConfigError(UNKNOWN_NAME) if no offer matches, and ConfigError(FEE_NOT_MET) if the fee exceeds `max_fee`.
     """
-    # Import lazily, because the client package loads structlog.
-    from hourglass.operations.fees import prepare_fee_payment
-
     chain, fee_wei = payer.chain, 0
     cover = await EvmCover.find(chain)
     offer = await cover.find_cheapest_offer(workflow.workflow_id, amount_wei, payload)
@@ -36,7 +33,7 @@ async def start_insured_execution(
     await _authorize_insurance_account(payer, workflow.creator, account)
     call = cover.build_start_call(offer, amount_wei, payload, fee_wei)
     receipt = await payer.send(call, f"Starting {workflow.definition.name}")
-    print_note(
+    payer.progress.note(
         f"Covered for {ETHER.format_amount(amount_wei)}: {ETHER.format_amount(offer.premium_wei(amount_wei))}"
     )
     return started_execution_id(receipt)
@@ -46,7 +43,7 @@ async def _authorize_insurance_account(payer: Payer, creator: Address, account: 
     """Authorize the payer's insurance account to start executions, so that consumer contracts accept their results.
 
     Only the workflow's creator can grant this authorization. If the payer is only authorized to start executions, a
-    note is printed instead.
+    note is reported instead.
     """
     deliveries = await open_deliveries(payer.chain, payer.network.chain)
     if deliveries is None or await deliveries.is_sponsored_starter(creator, account):
@@ -56,9 +53,9 @@ async def _authorize_insurance_account(payer: Payer, creator: Address, account: 
             deliveries.build_set_starter_call(account),
             "Authorizing the account that starts insured executions",
         )
-        print_note(f"Consumers now accept the executions that {account} starts for you.")
+        payer.progress.note(f"Consumers now accept the executions that {account} starts for you.")
     elif await deliveries.is_sponsored_starter(creator, payer.address):
-        print_note(
+        payer.progress.note(
             f"Consumers reject this execution's results until {creator} calls `setStarter({account}, true)` on "
             f"{deliveries.address}."
         )

@@ -1,0 +1,26 @@
+"""Fetches what the network's aggregators know about an execution."""
+
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+from hourglass.monitoring.status_client import fetch_approvals, fetch_phases
+from hourglass.operations.network_config import NetworkConfig, read_access_token
+from hourglass.workflow.identifiers import ExecutionId
+
+
+def fetch_network_approvals(network: NetworkConfig, execution_id: ExecutionId) -> list[dict[str, Any]]:
+    """Fetch the approvals that any of the network's aggregators has received for the execution."""
+    token = read_access_token(network)
+    return [approval for url in network.aggregators for approval in fetch_approvals(url, execution_id, token)]
+
+
+def fetch_phase_reports(network: NetworkConfig, execution_id: ExecutionId) -> list[dict[str, Any]]:
+    """Fetch the reports on an execution's phases from all aggregators.
+
+    Every aggregator is asked, because each phase may be led by a different one. The result lists the aggregators in the
+    reverse of their configured order.
+    """
+    token, urls = read_access_token(network), network.aggregators[::-1]
+    with ThreadPoolExecutor() as executor:
+        responses = executor.map(lambda url: fetch_phases(url, execution_id, token), urls)
+        return [phase for phases in responses for phase in phases or ()]
