@@ -17,8 +17,8 @@ from commands import local_network
 from playwright.async_api import Browser, Page, expect
 
 from hourglass.cli.common.network import load_network
+from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.cli.local.project import LocalProject
-from hourglass.cli.schedule.declared import start_declared_schedules
 from hourglass.operations.project.templates import write_project
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local

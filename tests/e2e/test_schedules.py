@@ -20,7 +20,7 @@ from hourglass.chain.port import ChainLog
 from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.cli.schedule.declared import start_declared_schedules
+from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
 from hourglass.project.workflow_files import load_workflow

@@ -16,7 +16,7 @@ from hourglass.chain.registration import register
 from hourglass.chain.transactions.plan import Transaction, TransactionPlan
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.cli.schedule.declared import start_declared_schedules
+from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits

@@ -17,7 +17,7 @@ from hourglass.chain.registration import register
 from hourglass.chain.starting_event import find_starting_event
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.cli.schedule.declared import start_declared_schedules
+from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence

@@ -292,6 +292,16 @@ async def resolve_workflow(chain: "Chain", text: str, creator: Callable[[], Addr
     return found
 
 
+async def require_latest_workflow(chain: "Chain", creator: Address, name: str) -> "RegisteredWorkflow":
+    """Return the latest version of a workflow. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
+    workflow = await chain.latest_workflow(creator, name)
+    if workflow is None:
+        raise unknown_name_error(
+            f"{creator} has registered no workflow {name!r}: use `hourglass workflow register`."
+        )
+    return workflow
+
+
 async def fetch_execution_workflow(chain: "Chain", execution: ExecutionId) -> "RegisteredWorkflow":
     """Return the workflow that an execution runs. Raises ConfigError(UNKNOWN_NAME) for an unknown execution."""
     view = await chain.execution(execution)

@@ -14,6 +14,7 @@ from hourglass.chain.destination_config import WatchedChainConfig
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.tables.operator_sets import max_table_age
 from hourglass.chain.upgrades import VERSIONS
+from hourglass.cli.common.sending import TerminalProgress
 from hourglass.cli.doctor.released_contracts import (
     NO_TABLE_AGE,
     OLD_STATE_MACHINE,
@@ -23,10 +24,10 @@ from hourglass.cli.doctor.released_contracts import (
 )
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
-from hourglass.cli.schedule.renewals import can_reject_tables, explain_missing_cover
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.schedules.renewals import can_reject_tables, explain_missing_cover
 from hourglass.project.contract_addresses import project_folder, read_addresses
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex, WorkflowId
 
@@ -82,7 +83,9 @@ async def _check_renewals(chain: EvmChain, network: NetworkConfig) -> AsyncItera
         for creator, name in list(dict.fromkeys(reversed(names)))[:MAX_CHECKED_WORKFLOWS]:
             workflow = await chain.latest_workflow(creator, name)
             if workflow is not None and any(phase.is_stream for phase in workflow.definition.phases):
-                gap = await explain_missing_cover(chain, network, creator, workflow.definition)
+                gap = await explain_missing_cover(
+                    chain, network, creator, workflow.definition, TerminalProgress()
+                )
                 yield warns(gap) if gap else passes(f"Aggregators can replace the streams of {name}.")
     except HourglassError as error:
         yield unclear(f"The workflows' streams could not be checked: {error}")

@@ -108,8 +108,8 @@ def _plan_with_faulty_operator(feed_url: str, folder: Path, specs: tuple[str, ..
 
 async def _run(project: LocalProject, network: "LocalNetwork") -> None:
     from hourglass.chain.client import EvmChain
+    from hourglass.cli.local.declared_schedules import start_declared_schedules
     from hourglass.cli.local.event_messages import print_events
-    from hourglass.cli.schedule.declared import start_declared_schedules
 
     config = load_network(network.network_file)
     workflow = load_workflow(project.specs[0])

@@ -264,7 +264,7 @@ async def _create_schedules(
 
     Returns the schedules' addresses by workflow, and a sentence for the user about each schedule.
     """
-    from hourglass.cli.schedule.declared import start_declared_schedules
+    from hourglass.cli.local.declared_schedules import start_declared_schedules
 
     schedules: dict[str, set[str]] = {}
     descriptions = []

@@ -12,11 +12,11 @@ from pathlib import Path
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import TerminalProgress
+from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.cli.local.dev import MAX_OPERATORS, SCHEDULE_DEPOSIT_ETHER, network_plan
 from hourglass.cli.local.fixed_addresses import compile_if_changed, deploy_at_known_addresses
 from hourglass.cli.local.handler_access import with_access, with_sandbox
 from hourglass.cli.local.project import LocalProject
-from hourglass.cli.schedule.declared import start_declared_schedules
 from hourglass.client.execution import Execution
 from hourglass.operations.connection import Connection
 from hourglass.operations.payer import Payer, ReportingSender

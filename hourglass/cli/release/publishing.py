@@ -24,9 +24,6 @@ from hourglass.cli.common.open_records import open_optional_bus
 from hourglass.cli.common.progress import await_with_progress, update_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.release.schedule_checks import check_schedules
-from hourglass.cli.schedule.account import open_schedule_account
-from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules, parse_limits
-from hourglass.cli.schedule.renewals import require_renewals
 from hourglass.errors import BusError, ConfigError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
@@ -39,6 +36,9 @@ from hourglass.operations.releases.history import require_releases, short_digest
 from hourglass.operations.releases.switching import Switch, SwitchOptions, switch_to
 from hourglass.operations.review.network_checks import PlannedRegistration
 from hourglass.operations.review.offline import offline_findings
+from hourglass.operations.schedules.account import open_schedule_account
+from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules, parse_limits
+from hourglass.operations.schedules.renewals import require_renewals
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle
@@ -131,11 +131,10 @@ async def publish_project(
             creator = ScheduleCreator(
                 await open_schedule_account(payer), payer.address, workflow.name, *limits
             )
-            if workflow.name in streams:
-                creator.renewal_deposit_wei = renewal_wei
-            switch.schedules += await creator.create(starts)
-            if workflow.name in streams:
-                renewal_wei = creator.renewal_deposit_wei
+            requested_wei = renewal_wei if workflow.name in streams else 0
+            created = await creator.create(starts, renewal_deposit_wei=requested_wei)
+            switch.schedules += created.schedules
+            renewal_wei -= created.renewal_deposit_wei
     return switch
 
 

@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from itertools import pairwise
 
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.schedule.account import open_schedule_account
-from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules, parse_limits
 from hourglass.extensions.schedules.contracts.client import ScheduleView
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.handover import StreamMover
+from hourglass.operations.schedules.account import open_schedule_account
+from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules, parse_limits
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.schedules import Overlap, Schedule

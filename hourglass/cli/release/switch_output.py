@@ -7,6 +7,7 @@ import typer
 
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, show_record
+from hourglass.cli.common.schedule_rows import schedule_row
 from hourglass.cli.common.screen import print_note
 from hourglass.operations.policies.admission import resume_advice
 from hourglass.operations.releases.switching import Switch, SwitchOptions
@@ -34,7 +35,7 @@ def show_switch(switch: Switch, output: Format) -> None:
         if replaced := [step for step in switch.handovers if step.state == "replaced"]:
             fields["streams handed over"] = len(replaced)
         if switch.schedules:
-            fields["schedules"] = ", ".join(row["schedule"] for row in switch.schedules)
+            fields["schedules"] = ", ".join(str(schedule.address) for schedule in switch.schedules)
         show_record(output, fields)
     for step in switch.handovers:
         if step.state != "replaced":
@@ -83,5 +84,5 @@ def _json_fields(switch: Switch) -> dict[str, Any]:
         "proposals": [proposal.as_json() for proposal in switch.proposals],
         "workflows": workflows,
         "streams": streams,
-        "schedules": switch.schedules,
+        "schedules": [schedule_row(schedule.overview) for schedule in switch.schedules],
     }

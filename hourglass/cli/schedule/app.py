@@ -1,40 +1,43 @@
 """The commands of `hourglass schedule`."""
 
-from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.cli.common.arguments import CreatorOption, parse_address_argument, parse_payload
+from hourglass.cli.common.arguments import (
+    CreatorOption,
+    parse_address_argument,
+    parse_payload,
+    require_latest_workflow,
+)
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.screen import print_note
-from hourglass.cli.schedule.account import open_schedule_account
-from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules, parse_limits
-from hourglass.cli.schedule.funding import print_existing_schedule_warnings
-from hourglass.cli.schedule.renewals import (
-    explain_missing_cover,
-    fund_renewals,
-    renewal_row,
-    require_renewals,
-)
-from hourglass.cli.schedule.rows import (
+from hourglass.cli.common.schedule_rows import (
     schedule_details,
     schedule_row,
     schedule_state,
     warn_about_low_deposits,
 )
-from hourglass.cli.workflow.executing import require_latest_workflow
+from hourglass.cli.common.screen import print_note
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
-from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI
+from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
+from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.operations.policies.starters import allow_in_policies
+from hourglass.operations.schedules.account import open_schedule_account
+from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules, parse_limits
+from hourglass.operations.schedules.funding import warn_about_new_limits
+from hourglass.operations.schedules.renewals import (
+    fund_renewals,
+    require_renewals,
+    warn_about_missing_cover,
+)
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -145,8 +148,9 @@ async def create(
     account = await open_schedule_account(await context.payer())
     terms = parse_limits(network, deposit, per_day, max_gas_price)
     renewal_wei = ETHER.parse_amount(renewal_deposit or "0", "--renewal-deposit")
-    schedule_creator = ScheduleCreator(account, context.address(creator), name, *terms, renewal_wei)
-    print_rows(output, "", await schedule_creator.create(starts, again))
+    schedule_creator = ScheduleCreator(account, context.address(creator), name, *terms)
+    created = await schedule_creator.create(starts, again=again, renewal_deposit_wei=renewal_wei)
+    print_rows(output, "", [schedule_row(schedule.overview) for schedule in created.schedules])
 
 
 @app.command()
@@ -181,18 +185,17 @@ async def renewals(
         raise invalid_config_error(f"{payer.address} has no renewal account: create it with --deposit ETHER.")
     if account is None or (deposit, per_day, max_gas_price) != (None, None, None):
         asked, deposit_wei = parse_limits(payer.network, deposit or "0", per_day, max_gas_price)
-        current = replace(asked, per_day_wei=0) if account is None else account.limits
-        limits = SpendingLimits(
-            current.per_day_wei + deposit_wei if per_day is None else asked.per_day_wei,
-            (current if max_gas_price is None else asked).max_gas_price_wei,
+        account = await fund_renewals(
+            payer,
+            deposit_wei,
+            per_day_wei=None if per_day is None else asked.per_day_wei,
+            max_gas_price_wei=None if max_gas_price is None else asked.max_gas_price_wei,
         )
-        account = await fund_renewals(payer, deposit_wei, limits)
     if latest is not None:
         if deposit is not None:
             await allow_in_policies(payer, latest, account.address)
-        if gap := await explain_missing_cover(payer.chain, payer.network, payer.address, latest.definition):
-            print_note(f"! {gap}")
-    show_record(output, renewal_row(account))
+        await warn_about_missing_cover(payer, latest)
+    show_record(output, _renewal_row(account))
 
 
 @app.command(name="list")
@@ -241,7 +244,7 @@ async def show_(context: AccountContext, address: ScheduleAddress, output: Outpu
 async def pause(context: AccountContext, address: ScheduleAddress) -> None:
     """Pause a schedule until it is resumed."""
     account = await open_schedule_account(await context.payer())
-    await account.send_owner_call(address, "setPaused", True)
+    await account.send_owner_call(parse_address_argument(address), "setPaused", True)
     print_note("The schedule is paused.")
 
 
@@ -249,7 +252,7 @@ async def pause(context: AccountContext, address: ScheduleAddress) -> None:
 async def resume(context: AccountContext, address: ScheduleAddress) -> None:
     """Resume a paused schedule at its next occurrence. Occurrences during the pause are skipped."""
     account = await open_schedule_account(await context.payer())
-    await account.send_owner_call(address, "setPaused", False)
+    await account.send_owner_call(parse_address_argument(address), "setPaused", False)
     print_note("The schedule is active again.")
 
 
@@ -257,7 +260,7 @@ async def resume(context: AccountContext, address: ScheduleAddress) -> None:
 async def run_now(context: AccountContext, address: ScheduleAddress, output: Output = Format.table) -> None:
     """Start an extra execution now. The account pays for gas, and the fee is paid from the schedule's deposit."""
     account = await open_schedule_account(await context.payer())
-    receipt = await account.send_owner_call(address, "startNow")
+    receipt = await account.send_owner_call(parse_address_argument(address), "startNow")
     (started,) = (
         logged.event for logged in receipt.events if isinstance(logged.event, WorkflowExecutionStarted)
     )
@@ -296,8 +299,8 @@ async def limit(
         current.max_gas_price_wei if max_gas_price is None else int(max_gas_price * WEI_PER_GWEI),
         current.runs if runs is None else runs,
     )
-    await print_existing_schedule_warnings(account, parse_address_argument(address), changed)
-    await account.send_owner_call(address, "setLimits", changed.as_tuple())
+    await warn_about_new_limits(account, parse_address_argument(address), changed)
+    await account.send_owner_call(parse_address_argument(address), "setLimits", changed.as_tuple())
     print_note("The schedule's limits were changed.")
 
 
@@ -324,6 +327,17 @@ async def delete(context: AccountContext, address: ScheduleAddress) -> None:
     account = await open_schedule_account(await context.payer())
     current = await account.schedules.limits(parse_address_argument(address))
     ended = SpendingLimits(current.per_day_wei, current.max_gas_price_wei, 0)
-    await account.send_owner_call(address, "setLimits", ended.as_tuple())
-    await account.send_owner_call(address, "withdraw", WITHDRAW_ALL)
+    await account.send_owner_call(parse_address_argument(address), "setLimits", ended.as_tuple())
+    await account.send_owner_call(parse_address_argument(address), "withdraw", WITHDRAW_ALL)
     print_note(f"The schedule has ended, and {account.address} has received the rest of its deposit.")
+
+
+def _renewal_row(account: RenewalAccount) -> dict[str, Any]:
+    """Return the fields that `hourglass schedule renewals` shows. Programs compare the values of `state`."""
+    return {
+        "account": str(account.address),
+        "state": account.obstacle or "is active",
+        "deposit": format_ether(account.balance_wei),
+        "per day": format_ether(account.limits.per_day_wei),
+        "max gas price": f"{account.limits.max_gas_price_wei / WEI_PER_GWEI:g} gwei",
+    }

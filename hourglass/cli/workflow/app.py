@@ -19,6 +19,7 @@ from hourglass.cli.common.arguments import (
     parse_address_argument,
     parse_execution_id,
     parse_payload,
+    require_latest_workflow,
 )
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.duration_options import duration_option
@@ -219,7 +220,7 @@ async def execute(
     cancelled, and with 4 if the wait times out.
     """
     from hourglass.cli.common.amounts import parse_ether_to_wei
-    from hourglass.cli.workflow.executing import require_latest_workflow, start_execution, wait_for_end
+    from hourglass.cli.workflow.executing import start_execution, wait_for_end
     from hourglass.operations.insured_executions import start_insured_execution
 
     payload, cover_wei = parse_payload(input), 0 if cover is None else parse_ether_to_wei(cover)

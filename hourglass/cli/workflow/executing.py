@@ -7,6 +7,7 @@ from functools import partial
 from hourglass.chain.client import EvmChain
 from hourglass.chain.port import ExecutionView
 from hourglass.chain.results import read_phase_result
+from hourglass.cli.common.arguments import require_latest_workflow
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, format_result, show_record
 from hourglass.cli.common.progress import show_progress
@@ -15,8 +16,6 @@ from hourglass.client.execution import wait_until_ended
 from hourglass.operations.connection import Connection
 from hourglass.operations.payer import Payer
 from hourglass.operations.starting import start
-from hourglass.settings.usage_errors import unknown_name_error
-from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
@@ -34,16 +33,6 @@ async def start_execution(
     """
     workflow = await require_latest_workflow(payer.chain, creator or payer.address, name)
     return await start(payer.chain, payer.sender, workflow, payload, max_fee, payer.progress.fee)
-
-
-async def require_latest_workflow(chain: EvmChain, creator: Address, name: str) -> RegisteredWorkflow:
-    """Return the latest version of a workflow. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
-    workflow = await chain.latest_workflow(creator, name)
-    if workflow is None:
-        raise unknown_name_error(
-            f"{creator} has registered no workflow {name!r}: use `hourglass workflow register`."
-        )
-    return workflow
 
 
 async def wait_for_end(chain: EvmChain, execution_id: ExecutionId, timeout_s: float, output: Format) -> Exit:

@@ -14,7 +14,7 @@ from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.findings import MARKS
 from hourglass.cli.common.network import load_paying_account
 from hourglass.cli.common.screen import out, parse_markup
-from hourglass.cli.schedule.renewals import explain_missing_cover
+from hourglass.cli.common.sending import TerminalProgress
 from hourglass.cli.workflow.feed_review import review_feed_kinds
 from hourglass.cli.workflow.serving_operators import check_serving_operators
 from hourglass.errors import ConfigError, DefinitionError
@@ -26,6 +26,7 @@ from hourglass.operations.project.changes import review_contracts
 from hourglass.operations.releases.local_source import definition_on_network
 from hourglass.operations.review.network_checks import Costs, PlannedRegistration, RegistrationReview
 from hourglass.operations.review.offline import offline_findings
+from hourglass.operations.schedules.renewals import explain_missing_cover
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
@@ -118,7 +119,9 @@ async def _review_on_network(
         others += await _check_destination_chains(chain, definition, network)
         others += (*await review_feed_kinds(chain, definition, network),)
         others += (*await check_serving_operators(chain, network, definition, creator),)
-        if creator is not None and (gap := await explain_missing_cover(chain, network, creator, definition)):
+        if creator is not None and (
+            gap := await explain_missing_cover(chain, network, creator, definition, TerminalProgress())
+        ):
             others += (Finding(Severity.WARNING, "no_renewal", gap),)
         return replace(network_review, findings=(*network_review.findings, *others))
 

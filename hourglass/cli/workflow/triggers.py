@@ -22,13 +22,13 @@ from hourglass.cli.common.arguments import fetch_execution_workflow, resolve_pha
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.schedule.renewals import build_replacement_cancel_call
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.monitoring.status_client import send_approval
 from hourglass.operations.insured_executions import build_insured_cancel_call
 from hourglass.operations.network_config import NetworkConfig, read_access_token
 from hourglass.operations.payer import Payer
 from hourglass.operations.review.approver_checks import KEYS_ONLY_MESSAGE, supports_contract_approvals
+from hourglass.operations.schedules.renewals import build_replacement_cancel_call
 from hourglass.reasons import Reason
 from hourglass.records.approvals import multisig_conditions, parse_approvals
 from hourglass.secrets.files import decode_text

@@ -6,7 +6,8 @@ from typing import Any
 
 from hourglass.chain.past_events import AllEvents
 from hourglass.chain.port import Block
-from hourglass.cli.workflow.executing import require_latest_workflow, start_execution
+from hourglass.cli.common.arguments import require_latest_workflow
+from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.deliveries import create_bare_consumer
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.phase import WORKFLOW

@@ -13,8 +13,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from hourglass.chain.codec import load_contract
+from hourglass.cli.common.arguments import require_latest_workflow
 from hourglass.cli.deploy.other_chains import find_verifier
-from hourglass.cli.workflow.executing import require_latest_workflow, start_execution
+from hourglass.cli.workflow.executing import start_execution
 from hourglass.client.execution import wait_until_ended
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench import stream_memory, stream_readers

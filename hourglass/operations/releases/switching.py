@@ -7,7 +7,6 @@ operators are ready, register the new workflow versions, and move running stream
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
 from hourglass.bus.port import StreamReader
 from hourglass.operations.payer import Payer
@@ -15,6 +14,7 @@ from hourglass.operations.policies.admission import Proposal, open_admission
 from hourglass.operations.registration import Registration, is_already_registered, register
 from hourglass.operations.releases.handover import Handover, StreamMover
 from hourglass.operations.releases.readiness import Readiness, operators_of, read_agent_notes, read_quorums
+from hourglass.operations.schedules.creating import CreatedSchedule
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 
@@ -55,7 +55,7 @@ class Switch:
     proposals: list[Proposal] = field(default_factory=list)
     """The proposals whose delay has not ended."""
     handovers: list[Handover] = field(default_factory=list)
-    schedules: list[dict[str, Any]] = field(default_factory=list)
+    schedules: list[CreatedSchedule] = field(default_factory=list)
 
 
 async def switch_to(

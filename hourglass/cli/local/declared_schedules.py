@@ -3,11 +3,12 @@
 from math import inf
 from typing import Any
 
+from hourglass.cli.common.schedule_rows import schedule_row
 from hourglass.cli.common.sending import open_silent_payer
-from hourglass.cli.schedule.account import open_schedule_account
-from hourglass.cli.schedule.creating import ScheduleCreator, WorkflowStartRules, parse_limits
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.registration import register
+from hourglass.operations.schedules.account import open_schedule_account
+from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules, parse_limits
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.release import release_of, with_release
 
@@ -28,8 +29,8 @@ async def start_declared_schedules(
         await register(payer, definition, policy_timeout_s=inf)
         terms = parse_limits(network, ether, None, None)
         creator = ScheduleCreator(account, account.address, workflow.name, *terms)
-        rows = await creator.create(WorkflowStartRules.from_workflow(workflow), again=True)
-        for schedule_row in rows[: len(workflow.schedules)]:
+        created = (await creator.create(WorkflowStartRules.from_workflow(workflow), again=True)).schedules
+        for schedule in created[: len(workflow.schedules)]:
             # Start now, so that someone trying the project does not have to wait for the first occurrence.
-            await account.send_owner_call(schedule_row["schedule"], "startNow")
-        return rows
+            await account.send_owner_call(schedule.address, "startNow")
+        return [schedule_row(schedule.overview) for schedule in created]

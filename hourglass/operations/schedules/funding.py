@@ -3,52 +3,52 @@
 from collections.abc import Iterator
 from contextlib import suppress
 
-from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.cli.common.screen import print_note
-from hourglass.cli.schedule.account import ScheduleAccount
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.overviews import START_GAS
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether
+from hourglass.operations.payer import Payer
+from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import Schedule, occurrences_per_day
 
 
-async def print_funding_warnings(
-    chain: EvmChain,
+async def warn_about_funding(
+    payer: Payer,
     workflow: RegisteredWorkflow,
-    payer: Address,
+    initiator: Address,
     schedule: Schedule | None,
     limits: SpendingLimits,
     deposit_wei: int,
 ) -> None:
-    """Print a warning for each limit or deposit that is too low. `schedule` is None for an event-driven schedule."""
+    """Report a warning for each limit or deposit that is too low. `schedule` is None for an event-driven schedule."""
+    chain = payer.chain
     fees, vault, fee_wei = await chain.fees(), await FeeVault.find(chain), 0
     gas_price_wei = fees.base_fee_wei + fees.priority_fee_wei
     if vault is not None:
         payload = b"" if schedule is None else schedule.payload
         with suppress(RevertedError):  # a pricer may reject this account but accept the schedule
-            price = await vault.quote(workflow.workflow_id, payer, payload, len(workflow.definition.phases))
+            price = await vault.quote(
+                workflow.workflow_id, initiator, payload, len(workflow.definition.phases)
+            )
             fee_wei = price.amount if price.token is None else 0
     start_wei = START_GAS * min(gas_price_wei, limits.max_gas_price_wei) + fee_wei
     starts_per_day = 1.0 if schedule is None else occurrences_per_day(schedule)
     for warning in funding_warnings(starts_per_day, start_wei, gas_price_wei, limits, deposit_wei):
-        print_note(f"! {warning}")
+        payer.progress.note(f"! {warning}")
 
 
-async def print_existing_schedule_warnings(
+async def warn_about_new_limits(
     account: ScheduleAccount, schedule_address: Address, limits: SpendingLimits
 ) -> None:
-    """Print funding warnings for an existing schedule, assuming the given new limits."""
+    """Report funding warnings for an existing schedule, assuming the given new limits."""
     overview = await account.schedules.get_overview(schedule_address)
     workflow = await account.chain.latest_workflow(overview.creator, overview.workflow)
     if workflow is not None and limits.runs:
         terms = None if overview.is_for_events else (await account.schedules.view(schedule_address)).schedule
-        await print_funding_warnings(
-            account.chain, workflow, schedule_address, terms, limits, overview.balance_wei
-        )
+        await warn_about_funding(account, workflow, schedule_address, terms, limits, overview.balance_wei)
 
 
 def funding_warnings(

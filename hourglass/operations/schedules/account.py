@@ -4,11 +4,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from hourglass.chain.calls import Receipt
-from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.errors import ConfigError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,11 +17,9 @@ class ScheduleAccount(Payer):
 
     schedules: EvmSchedules
 
-    async def send_owner_call(self, schedule_address: str, function: str, *arguments: Any) -> Receipt:
-        """Send an owner-only call to the schedule contract at `schedule_address`."""
-        return await self.send(
-            self.schedules.build_owner_call(parse_address_argument(schedule_address), function, *arguments)
-        )
+    async def send_owner_call(self, schedule: Address, function: str, *arguments: Any) -> Receipt:
+        """Send an owner-only call to a schedule."""
+        return await self.send(self.schedules.build_owner_call(schedule, function, *arguments))
 
 
 async def open_schedule_account(payer: Payer) -> ScheduleAccount:
@@ -32,4 +30,4 @@ async def open_schedule_account(payer: Payer) -> ScheduleAccount:
     schedules = await open_schedules(payer.chain, payer.network.chain)
     if schedules is None:
         raise ConfigError(Reason.CONTRACT_MISSING, "The network file has no `chain.schedules`.")
-    return ScheduleAccount(payer.network, payer.chain, payer.sender, schedules)
+    return ScheduleAccount(payer.network, payer.chain, payer.sender, schedules, project=payer.project)

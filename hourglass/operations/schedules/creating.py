@@ -7,16 +7,10 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Any
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.cli.common.screen import print_note
-from hourglass.cli.schedule.account import ScheduleAccount
-from hourglass.cli.schedule.funding import print_funding_warnings
-from hourglass.cli.schedule.renewals import cover_scheduled_streams, require_renewals
-from hourglass.cli.schedule.rows import schedule_row
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.calls import decode_terms
@@ -24,6 +18,9 @@ from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Spen
 from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether, is_active
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.policies.starters import allow_in_policies
+from hourglass.operations.schedules.account import ScheduleAccount
+from hourglass.operations.schedules.funding import warn_about_funding
+from hourglass.operations.schedules.renewals import cover_scheduled_streams, require_renewals
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
@@ -69,7 +66,31 @@ class _PlannedSchedule:
     """A name for the schedule's trigger, to show to the user if no name can be read from the chain."""
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
+class CreatedSchedule:
+    """A schedule that was created, or an identical schedule that already existed."""
+
+    overview: ScheduleOverview
+    """The schedule's state afterwards."""
+    is_new: bool
+
+    @property
+    def address(self) -> Address:
+        """The schedule's address."""
+        return self.overview.schedule
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduleCreation:
+    """The outcome of `ScheduleCreator.create`."""
+
+    schedules: tuple[CreatedSchedule, ...]
+    """The timed schedules, followed by those for events and for results."""
+    renewal_deposit_wei: int
+    """The deposit that the renewal account got: the requested amount, or 0."""
+
+
+@dataclass(frozen=True, slots=True)
 class ScheduleCreator:
     """Creates schedules that execute one workflow and are paid for by one account."""
 
@@ -80,8 +101,6 @@ class ScheduleCreator:
     limits: SpendingLimits
     deposit_wei: int
     """The deposit of each schedule."""
-    renewal_deposit_wei: int = 0
-    """The deposit that the renewal account gets if a stream gets a new timed schedule. Zero once it is paid."""
 
     async def _latest_workflow(self) -> RegisteredWorkflow:
         """Return the workflow's latest version. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
@@ -92,27 +111,32 @@ class ScheduleCreator:
             )
         return found
 
-    async def create(self, starts: WorkflowStartRules, again: bool = False) -> list[dict[str, Any]]:
-        """Create the schedules, and return a table row for each. Identical existing schedules are reused unless
-        `again`.
+    async def create(
+        self, starts: WorkflowStartRules, *, again: bool = False, renewal_deposit_wei: int = 0
+    ) -> ScheduleCreation:
+        """Create the schedules. Identical existing schedules are reused unless `again`.
+
+        The renewal account gets `renewal_deposit_wei` if a stream gets a new timed schedule, or if that account does
+        not exist yet. Raises ConfigError or ChainError.
         """
         workflow = await self._latest_workflow()
         await self._require_minimum_value_support(starts.events)
         planned = await self._plan_schedules(starts, () if again else await self.active_schedules())
         new = [plan for plan in planned if plan.existing is None]
         renewal_wei = await self._plan_renewal_deposit(
-            workflow, any(plan.schedule is not None for plan in new)
+            workflow, renewal_deposit_wei, any(plan.schedule is not None for plan in new)
         )
         await self._check_funds(workflow, new, renewal_wei)
-        rows = [await self._create(plan) for plan in planned]
+        created = [await self._create(plan) for plan in planned]
         if starts.times or renewal_wei:
             await cover_scheduled_streams(self.account, workflow, renewal_wei, self.limits.max_gas_price_wei)
-            self.renewal_deposit_wei -= renewal_wei
-        return rows
+        return ScheduleCreation(tuple(created), renewal_wei)
 
-    async def _plan_renewal_deposit(self, workflow: RegisteredWorkflow, has_new_schedule: bool) -> int:
+    async def _plan_renewal_deposit(
+        self, workflow: RegisteredWorkflow, requested_wei: int, has_new_schedule: bool
+    ) -> int:
         """Return the wei for the renewal account. A second run pays only if the first did not create the account."""
-        if not self.renewal_deposit_wei:
+        if not requested_wei:
             return 0
         if self.creator != self.account.address or not workflow.definition.has_only_streams:
             raise invalid_config_error(
@@ -121,8 +145,8 @@ class ScheduleCreator:
             )
         account = await require_renewals(self.account.chain, self.account.network).account_of(self.creator)
         if has_new_schedule or account is None:
-            return self.renewal_deposit_wei
-        print_note(
+            return requested_wei
+        self.account.progress.note(
             f"{self.workflow} gets no new timed schedule, so it adds no renewal deposit. To top the account up, run "
             "`hourglass schedule renewals --deposit ETHER`."
         )
@@ -158,32 +182,34 @@ class ScheduleCreator:
             )
         return planned
 
-    async def _create(self, planned: _PlannedSchedule) -> dict[str, Any]:
+    async def _create(self, planned: _PlannedSchedule) -> CreatedSchedule:
         schedules, address = self.account.schedules, planned.existing
         if address is None:
             address = await schedules.created_schedule_address(
                 (await self.account.send(planned.call)).tx_hash
             )
         else:
-            print_note(
+            self.account.progress.note(
                 f"{address} has the same terms, so no new schedule was created. Use --again to create another."
             )
         await self._authorize_starter(address)
         await allow_in_policies(self.account, await self._latest_workflow(), address)
-        fields = schedule_row(await schedules.get_overview(address))
-        return fields | {"every": planned.name} if planned.name else fields
+        overview = await schedules.get_overview(address)
+        return CreatedSchedule(
+            replace(overview, starts=planned.name or overview.starts), planned.existing is None
+        )
 
     async def _check_funds(
         self, workflow: RegisteredWorkflow, new: Sequence[_PlannedSchedule], renewal_wei: int
     ) -> None:
-        """Print the total deposit, and warn about limits that are too low.
+        """Report the total deposit, and warn about limits that are too low.
 
         Raises ConfigError if the account cannot pay the deposits.
         """
         chain, payer = self.account.chain, self.account.address
         total, balance = len(new) * self.deposit_wei, await chain.balance(payer)
         if len(new) > 1:
-            print_note(
+            self.account.progress.note(
                 f"{len(new)} schedules get {format_ether(self.deposit_wei)} each: {format_ether(total)}."
             )
         total += renewal_wei
@@ -191,12 +217,14 @@ class ScheduleCreator:
             detail = f"{payer} has {format_ether(balance)}, and the deposits are {format_ether(total)}."
             raise ConfigError(Reason.INSUFFICIENT_FUNDS, detail)
         for plan in new:
-            await print_funding_warnings(chain, workflow, payer, plan.schedule, self.limits, self.deposit_wei)
+            await warn_about_funding(
+                self.account, workflow, payer, plan.schedule, self.limits, self.deposit_wei
+            )
 
     async def _authorize_starter(self, schedule: Address) -> None:
         """Authorize the schedule as a starter, so that consumers accept its executions.
 
-        Only the workflow's creator can do this. For any other account, print a warning instead.
+        Only the workflow's creator can do this. For any other account, report a warning instead.
         """
         deliveries = await open_deliveries(self.account.chain, self.account.network.chain)
         if deliveries is None or await deliveries.is_sponsored_starter(self.creator, schedule):
@@ -208,7 +236,7 @@ class ScheduleCreator:
         for index in map(PhaseIndex, range(len(workflow.definition.phases))):
             consumer = await deliveries.get_consumer(workflow.workflow_id, index)
             if consumer is not None:
-                print_note(
+                self.account.progress.note(
                     f"! {consumer.account} rejects the results of this schedule's executions until {self.creator} "
                     f"runs `hourglass schedule trust {schedule}`."
                 )

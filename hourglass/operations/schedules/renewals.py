@@ -1,14 +1,11 @@
 """Sets up the account that pays for replacing a creator's streams, and finds the streams that lack one."""
 
 from dataclasses import replace
-from typing import Any
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.tokens import balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.cli.common.screen import print_note
-from hourglass.cli.common.sending import TerminalProgress
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
@@ -23,6 +20,7 @@ from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.starters import allow_in_policies, explain_unlisted_starter
+from hourglass.operations.progress import Progress
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ExecutionId
@@ -39,7 +37,25 @@ def require_renewals(chain: EvmChain, network: NetworkConfig) -> Renewals:
     return renewals
 
 
-async def fund_renewals(payer: Payer, deposit_wei: int, limits: SpendingLimits) -> RenewalAccount:
+async def fund_renewals(
+    payer: Payer, deposit_wei: int, *, per_day_wei: int | None = None, max_gas_price_wei: int | None = None
+) -> RenewalAccount:
+    """Create or top up the payer's renewal account, and revive it if it has ended.
+
+    By default, the daily limit grows by the deposit. The default gas price limit is the account's, or the network's
+    for a new account.
+    """
+    account = await require_renewals(payer.chain, payer.network).account_of(payer.address)
+    network_price_wei = int(payer.network.chain.max_fee_gwei * WEI_PER_GWEI)
+    current = SpendingLimits(0, network_price_wei) if account is None else account.limits
+    limits = SpendingLimits(
+        current.per_day_wei + deposit_wei if per_day_wei is None else per_day_wei,
+        current.max_gas_price_wei if max_gas_price_wei is None else max_gas_price_wei,
+    )
+    return await _set_up_account(payer, deposit_wei, limits)
+
+
+async def _set_up_account(payer: Payer, deposit_wei: int, limits: SpendingLimits) -> RenewalAccount:
     """Create or top up the payer's renewal account, set its limits, and trust it as a starter."""
     renewals = require_renewals(payer.chain, payer.network)
     deliveries = await require_deliveries(payer.chain, payer.network.chain)
@@ -76,11 +92,17 @@ async def cover_scheduled_streams(
         limits = SpendingLimits(0, gas_price_wei) if account is None else account.limits
         # A disabled table affects all streams on the same day.
         limits = replace(limits, per_day_wei=limits.per_day_wei + deposit_wei)
-        account = await fund_renewals(payer, deposit_wei, limits)
-        print_note(f"The renewal account {account.address} gets {format_ether(deposit_wei)}.")
+        account = await _set_up_account(payer, deposit_wei, limits)
+        payer.progress.note(f"The renewal account {account.address} gets {format_ether(deposit_wei)}.")
         await allow_in_policies(payer, workflow, account.address)
-    if gap := await explain_missing_cover(payer.chain, payer.network, workflow.creator, workflow.definition):
-        print_note(f"! {gap}")
+    await warn_about_missing_cover(payer, workflow)
+
+
+async def warn_about_missing_cover(payer: Payer, workflow: RegisteredWorkflow) -> None:
+    """Report why a replacement of the workflow's streams would fail, if it would."""
+    chain, network, progress = payer.chain, payer.network, payer.progress
+    if gap := await explain_missing_cover(chain, network, workflow.creator, workflow.definition, progress):
+        progress.note(f"! {gap}")
 
 
 async def can_reject_tables(chain: EvmChain, network: NetworkConfig) -> bool:
@@ -89,7 +111,11 @@ async def can_reject_tables(chain: EvmChain, network: NetworkConfig) -> bool:
 
 
 async def explain_missing_cover(
-    chain: EvmChain, network: NetworkConfig, creator: Address, definition: WorkflowDefinition
+    chain: EvmChain,
+    network: NetworkConfig,
+    creator: Address,
+    definition: WorkflowDefinition,
+    progress: Progress,
 ) -> str:
     """Return why a replacement of the workflow's streams would fail, or "" if it works or is never needed."""
     if not any(phase.is_stream for phase in definition.phases) or not await can_reject_tables(chain, network):
@@ -110,9 +136,7 @@ async def explain_missing_cover(
     )
     if shortfall:
         return f"{gap}, because the renewal account {account.address} {shortfall}."
-    unlisted = await explain_unlisted_starter(
-        chain, network, creator, definition, account.address, TerminalProgress()
-    )
+    unlisted = await explain_unlisted_starter(chain, network, creator, definition, account.address, progress)
     return unlisted and f"A replacement of {definition.name} would not reach every feed. {unlisted}"
 
 
@@ -152,14 +176,3 @@ async def build_replacement_cancel_call(payer: Payer, execution_id: ExecutionId)
     if not await is_renewal_account(payer.chain, payer.network.chain, payer.address, execution.initiator):
         return None
     return EvmSchedules.build_owner_call(execution.initiator, "cancel", execution_id)
-
-
-def renewal_row(account: RenewalAccount) -> dict[str, Any]:
-    """Return the fields that `hourglass schedule renewals` shows."""
-    return {
-        "account": str(account.address),
-        "state": account.obstacle or "is active",
-        "deposit": format_ether(account.balance_wei),
-        "per day": format_ether(account.limits.per_day_wei),
-        "max gas price": f"{account.limits.max_gas_price_wei / WEI_PER_GWEI:g} gwei",
-    }

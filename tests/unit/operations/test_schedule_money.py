@@ -2,8 +2,8 @@
 
 import pytest
 
-from hourglass.cli.schedule.funding import funding_warnings
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.operations.schedules.funding import funding_warnings
 
 GWEI, ETHER = 10**9, 10**18
 START = ETHER // 1000

@@ -1,0 +1,1 @@
+"""Creates and funds schedules, and the renewal accounts that replace streams."""
