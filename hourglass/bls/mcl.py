@@ -2,7 +2,7 @@
 
 When it loads, the backend checks a known pairing equation to confirm that the library uses alt_bn128.
 
-The backend calls the library through ctypes, which releases the GIL during each call. The wheel's own Python classes
+The backend calls the library through ctypes, which releases the GIL during long calls. The wheel's own Python classes
 are forty times slower, because they convert numbers through decimal strings.
 """
 
@@ -19,11 +19,23 @@ from hourglass.bls.curve import (
     G1Point,
     G2Point,
 )
-from hourglass.bls.mcl_library import FP_BYTES, LIBRARY
+from hourglass.bls.mcl_library import (
+    FP_BYTES,
+    LIBRARY,
+    add_g1,
+    add_g2,
+    decode_element,
+    encode_element,
+    map_to_g1,
+    normalize_g1,
+    normalize_g2,
+    set_scalar,
+)
 
 G1_STRUCT = 3 * FP_BYTES
 G2_STRUCT = 6 * FP_BYTES
 GT_STRUCT = 12 * FP_BYTES
+ONE = encode_element(1)
 STRUCT_CACHE_SIZE = 8_192
 """Number of points cached in mcl's struct format: enough for several maximum-size operator sets, about 3 MB."""
 
@@ -38,9 +50,6 @@ class MclBackend:
     def __init__(self) -> None:
         """Test the mcl library, and raise ImportError if the test fails."""
         self._library = LIBRARY
-        field_one = ctypes.create_string_buffer(FP_BYTES)
-        self._library.mclBnFp_setInt(field_one, 1)
-        self._one = field_one.raw
         # Cache conversions: keys recur often, and so do signatures during a search for invalid ones.
         self._struct_g1 = lru_cache(STRUCT_CACHE_SIZE)(self._encode_g1_struct)
         self._struct_g2 = lru_cache(STRUCT_CACHE_SIZE)(self._encode_g2_struct)
@@ -58,18 +67,18 @@ class MclBackend:
         """Return the sum of G1 points. Takes about 4 µs per point."""
         total = ctypes.create_string_buffer(G1_STRUCT)
         packed = self._pack_g1(points)
-        add, address = self._library.mclBnG1_add, ctypes.addressof(packed)
+        address = ctypes.addressof(packed)
         for offset in range(0, len(points) * G1_STRUCT, G1_STRUCT):
-            add(total, total, ctypes.c_void_p(address + offset))
+            add_g1(total, total, address + offset)
         return self._unpack_g1(total)
 
     def g2_sum(self, points: Sequence[G2Point]) -> G2Point:
         """Return the sum of G2 points. Takes about 6 µs per point."""
         total = ctypes.create_string_buffer(G2_STRUCT)
         packed = self._pack_g2(points)
-        add, address = self._library.mclBnG2_add, ctypes.addressof(packed)
+        address = ctypes.addressof(packed)
         for offset in range(0, len(points) * G2_STRUCT, G2_STRUCT):
-            add(total, total, ctypes.c_void_p(address + offset))
+            add_g2(total, total, address + offset)
         return self._unpack_g2(total)
 
     def g1_linear_combination(self, points: Sequence[G1Point], scalars: Sequence[int]) -> G1Point:
@@ -83,9 +92,8 @@ class MclBackend:
 
     def sign(self, digest: bytes, scalar: int) -> G1Point:
         """Sign the digest. Hashing and multiplying inside mcl is 20% faster than converting the point in Python."""
-        element, point = ctypes.create_string_buffer(FP_BYTES), ctypes.create_string_buffer(G1_STRUCT)
-        self._library.mclBnFp_setBigEndianMod(element, digest, ctypes.c_size_t(len(digest)))
-        self._library.mclBnFp_mapToG1(point, element)
+        point = ctypes.create_string_buffer(G1_STRUCT)
+        map_to_g1(point, encode_element(int.from_bytes(digest, "big")))
         self._library.mclBnG1_mul(point, point, self._pack_scalars([scalar]))
         return self._unpack_g1(point)
 
@@ -131,51 +139,33 @@ class MclBackend:
     def _encode_g1_struct(self, point: G1Point) -> bytes:
         if point.is_identity:
             return bytes(G1_STRUCT)
-        return self._to_montgomery(point.x, point.y) + self._one
+        return encode_element(point.x) + encode_element(point.y) + ONE
 
     def _encode_g2_struct(self, point: G2Point) -> bytes:
         if point.is_identity:
             return bytes(G2_STRUCT)
-        words = self._to_montgomery(point.x_real, point.x_imaginary, point.y_real, point.y_imaginary)
-        return words + self._one + bytes(FP_BYTES)
+        words = point.x_real, point.x_imaginary, point.y_real, point.y_imaginary
+        return b"".join(map(encode_element, words)) + ONE + bytes(FP_BYTES)
 
     def _pack_scalars(self, scalars: Sequence[int]) -> Buffer:
         packed = ctypes.create_string_buffer(max(1, len(scalars)) * FP_BYTES)
         address = ctypes.addressof(packed)
         for index, scalar in enumerate(scalars):
-            self._library.mclBnFr_setLittleEndianMod(
-                ctypes.c_void_p(address + index * FP_BYTES),
-                scalar.to_bytes(COORDINATE_BYTES, "little"),
-                ctypes.c_size_t(COORDINATE_BYTES),
+            set_scalar(
+                address + index * FP_BYTES, scalar.to_bytes(COORDINATE_BYTES, "little"), COORDINATE_BYTES
             )
         return packed
 
-    def _to_montgomery(self, *words: int) -> bytes:
-        out = ctypes.create_string_buffer(len(words) * FP_BYTES)
-        address = ctypes.addressof(out)
-        for index, word in enumerate(words):
-            self._library.mclBnFp_setLittleEndian(
-                ctypes.c_void_p(address + index * FP_BYTES),
-                word.to_bytes(COORDINATE_BYTES, "little"),
-                ctypes.c_size_t(COORDINATE_BYTES),
-            )
-        return out.raw
-
-    def _read_coordinate(self, struct: Buffer, index: int) -> int:
-        out = ctypes.create_string_buffer(FP_BYTES)
-        source = ctypes.c_void_p(ctypes.addressof(struct) + index * FP_BYTES)
-        self._library.mclBnFp_getLittleEndian(out, ctypes.c_size_t(FP_BYTES), source)
-        return int.from_bytes(out.raw, "little")
-
     def _unpack_g1(self, struct: Buffer) -> G1Point:
-        if self._library.mclBnG1_isZero(struct):
+        normalize_g1(struct, struct)
+        raw = struct.raw
+        if not any(raw[2 * FP_BYTES :]):
             return G1_IDENTITY
-        self._library.mclBnG1_normalize(struct, struct)
-        return G1Point(self._read_coordinate(struct, 0), self._read_coordinate(struct, 1))
+        return G1Point(decode_element(raw, 0), decode_element(raw, 1))
 
     def _unpack_g2(self, struct: Buffer) -> G2Point:
-        if self._library.mclBnG2_isZero(struct):
+        normalize_g2(struct, struct)
+        raw = struct.raw
+        if not any(raw[4 * FP_BYTES :]):
             return G2_IDENTITY
-        self._library.mclBnG2_normalize(struct, struct)
-        real, imaginary = self._read_coordinate(struct, 0), self._read_coordinate(struct, 1)
-        return G2Point(imaginary, real, self._read_coordinate(struct, 3), self._read_coordinate(struct, 2))
+        return G2Point(*(decode_element(raw, index) for index in (1, 0, 3, 2)))

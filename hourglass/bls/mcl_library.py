@@ -1,13 +1,16 @@
-"""Loads the mcl library for alt_bn128 and provides its field square root.
+"""Loads the mcl library for alt_bn128 and provides its field elements and short functions.
 
 WARNING: the `mclbn256` wheel initialises the library for a different curve (CurveFp254BNb), whose signatures the
 contracts cannot verify. Importing this module re-initialises the library for alt_bn128.
 """
 
 import ctypes
+from ctypes import c_size_t, c_void_p
 from typing import Any
 
 from mclbn256 import mclbn256
+
+from hourglass.bls.curve import FIELD_MODULUS
 
 ALT_BN128 = 4
 COMPILED_TIME_VARIABLE = 44
@@ -34,12 +37,47 @@ LIBRARY = _load_library()
 """The mcl library, initialised once under the import lock. Re-initialising would corrupt other threads' work."""
 
 
+def _bind_short_function(name: str, *parameters: Any) -> Any:
+    """Return a library function that keeps the GIL, for calls that take only microseconds.
+
+    A thread that releases the GIL can wait 5 ms to get it back from a busy event loop.
+    """
+    return ctypes.PYFUNCTYPE(ctypes.c_int, *parameters)((name, LIBRARY))
+
+
+add_g1 = _bind_short_function("mclBnG1_add", c_void_p, c_void_p, c_void_p)
+add_g2 = _bind_short_function("mclBnG2_add", c_void_p, c_void_p, c_void_p)
+normalize_g1 = _bind_short_function("mclBnG1_normalize", c_void_p, c_void_p)
+normalize_g2 = _bind_short_function("mclBnG2_normalize", c_void_p, c_void_p)
+map_to_g1 = _bind_short_function("mclBnFp_mapToG1", c_void_p, c_void_p)
+set_scalar = _bind_short_function("mclBnFr_setLittleEndianMod", c_void_p, c_void_p, c_size_t)
+_set_integer = _bind_short_function("mclBnFp_setInt32", c_void_p, ctypes.c_int)
+_square_root = _bind_short_function("mclBnFp_squareRoot", c_void_p, c_void_p)
+
+
+def _read_montgomery_factor() -> int:
+    one = ctypes.create_string_buffer(FP_BYTES)
+    _set_integer(one, 1)
+    return int.from_bytes(one.raw, "little")
+
+
+MONTGOMERY_FACTOR = _read_montgomery_factor()
+"""The factor by which mcl multiplies the field elements that it stores."""
+MONTGOMERY_INVERSE = pow(MONTGOMERY_FACTOR, -1, FIELD_MODULUS)
+
+
+def encode_element(number: int) -> bytes:
+    """Return a field element as mcl stores it. This is not constant-time, so the number must be public."""
+    return (number * MONTGOMERY_FACTOR % FIELD_MODULUS).to_bytes(FP_BYTES, "little")
+
+
+def decode_element(struct: bytes, index: int = 0) -> int:
+    """Return the field element at this index of one of mcl's structs."""
+    stored = int.from_bytes(struct[index * FP_BYTES : (index + 1) * FP_BYTES], "little")
+    return stored * MONTGOMERY_INVERSE % FIELD_MODULUS
+
+
 def square_root(number: int) -> int | None:
     """Return the same field square root that the contracts compute, or None if the number is not a square."""
-    value, length = ctypes.create_string_buffer(FP_BYTES), ctypes.c_size_t(FP_BYTES)
-    LIBRARY.mclBnFp_setLittleEndian(value, number.to_bytes(FP_BYTES, "little"), length)
-    if LIBRARY.mclBnFp_squareRoot(value, value) != 0:
-        return None
-    out = ctypes.create_string_buffer(FP_BYTES)
-    LIBRARY.mclBnFp_getLittleEndian(out, length, value)
-    return int.from_bytes(out.raw, "little")
+    root = ctypes.create_string_buffer(FP_BYTES)
+    return None if _square_root(root, encode_element(number)) else decode_element(root.raw)
