@@ -30,28 +30,34 @@ class TransactionMonitor:
     """The last error that prevented a nonce check or action, for use in timeout messages."""
     _mining_s: float = field(default=0.0, init=False)
     """Seconds from sending the most recent transaction until its receipt was seen."""
-    _receipt_reads: CoalescedReads[int, None] = field(default_factory=CoalescedReads, init=False)
-    """In-flight receipt reads, by nonce."""
+    _polls: CoalescedReads[int, None] = field(default_factory=CoalescedReads, init=False)
+    """The running polling loops, by the `id` of their `TrackedNonce`."""
 
     async def wait_for_outcome(self, tracked: TrackedNonce) -> Outcome:
-        """Wait for the outcome of a nonce's call and return it."""
+        """Wait for the outcome of a nonce's call and return it. The callers of one batch share a polling loop."""
+        while tracked.outcome is None:
+            await self._polls.read(id(tracked), partial(self._poll_until_outcome, tracked))
+        return tracked.outcome
+
+    async def _poll_until_outcome(self, tracked: TrackedNonce) -> None:
         nonces = self.broadcaster.nonces
         # Most transactions take about as long as the previous one, so polling much earlier wastes requests.
         delay = max(RECEIPT_POLL_S, min(self._mining_s, nonces.poll_interval_s) / 4)
+        if delay > RECEIPT_POLL_S:
+            await asyncio.sleep(max(0.0, tracked.sent_at + delay - loop_time()))
         while True:
-            # Poll for the receipt only at first, then rely on the shared nonce check. Many callers polling separately
+            # Poll for the receipt only at first, then rely on the shared nonce check. Many nonces polling separately
             # would exhaust the endpoint's rate limit.
             if tracked.outcome is None and delay < nonces.poll_interval_s:
                 try:
-                    # Callers whose results are in the same batch share one receipt request.
-                    await self._receipt_reads.read(tracked.nonce, partial(self._read_receipts, tracked))
+                    await self._read_receipts(tracked)
                 except ChainError as error:
                     # Keep waiting, because the transaction is in flight even if the endpoint fails.
                     self.last_error = str(error)
             if tracked.outcome is None:
                 await self.check_nonces()
             if tracked.outcome is not None:
-                return tracked.outcome
+                return
             await asyncio.sleep(delay)
             delay = min(delay * RECEIPT_POLL_GROWTH, nonces.poll_interval_s)
 

@@ -671,6 +671,28 @@ def test_many_that_wait_for_a_block_leave_an_endpoint_s_rate_limit_to_others() -
     played(scenario, Counts, fee_bump_after_s=100 * LOOK_S)
 
 
+def test_no_receipt_is_requested_at_once_if_the_previous_transaction_took_a_block() -> None:
+    class Counts(AccountModel):
+        asked = 0
+
+        async def receipt(self, tx_hash: TxHash) -> Receipt | None:
+            Counts.asked += 1
+            return await AccountModel.receipt(self, tx_hash)
+
+    async def scenario(model: AccountModel, sender: TransactionSender) -> None:
+        early_requests = []
+        for call in (ONCE, PAY):
+            Counts.asked, sending = 0, asyncio.create_task(sender.send(call))
+            await asyncio.sleep(LOOK_S / 5)
+            early_requests.append(Counts.asked)
+            await asyncio.sleep(2 * LOOK_S)
+            model.mine()
+            assert (await sending).succeeded
+        assert early_requests[0] > early_requests[1] == 0
+
+    played(scenario, Counts)
+
+
 def test_many_that_wait_for_what_an_earlier_run_left_look_as_often_as_one() -> None:
     class Counts(AccountModel):
         looks = 0
