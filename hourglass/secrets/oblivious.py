@@ -67,7 +67,7 @@ class Prefilter:
                 self._salted.add(self._salt + data)
                 lengths[_narrowest_alphabet(data)].add(len(data))
         self._runs = [
-            (re.compile(b"%b{%d,}" % (CHARACTER_SETS[alphabet], min(sizes)), re.DOTALL), sizes)
+            (alphabet, re.compile(b"%b{%d,}" % (CHARACTER_SETS[alphabet], min(sizes)), re.DOTALL), sizes)
             for alphabet, sizes in lengths.items()
         ]
 
@@ -79,8 +79,10 @@ class Prefilter:
         return self._salted.isdisjoint(
             [
                 salt + run[start : start + length]
-                for pattern, lengths in self._runs
+                for alphabet, pattern, lengths in self._runs
                 for run in pattern.findall(data)
+                # A needle does not fit the narrower alphabets, so a hash in the text cannot contain a base64 needle.
+                if not alphabet or not ALPHABETS[0].fullmatch(run)
                 for length in lengths
                 for start in range(len(run) - length + 1)
             ]
