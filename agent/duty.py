@@ -26,7 +26,8 @@ result against the journal, its slashing-protection database, so a duty can be d
 """
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
+from operator import attrgetter
 from typing import NamedTuple, Protocol
 
 from agent.checks import (
@@ -53,7 +54,6 @@ from hourglass.common.keccak import keccak
 from hourglass.reasons import UNINFORMATIVE_REASONS, Reason
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.identifiers import (
-    ZERO_ADDRESS,
     Address,
     ExecutionId,
     InputsHash,
@@ -90,6 +90,8 @@ repeats a request. Real networks stay below this limit.
 """
 MAX_RESENT_ROUNDS = 8
 """Number of most recent rounds whose attestations are resent for a repeated request. Older rounds are abandoned."""
+SENDER_FIELDS = ("wanted", "aggregator")
+"""The fields in which duplicates of a request may differ, because they vary between aggregators and resends."""
 
 Response = Observation | Attestation | Refusal
 Outcome = Response | Rejection | None
@@ -179,7 +181,7 @@ class Duty:
     """
     _is_reading_journal: bool = False
     _has_read_journal: bool = False
-    _verifying: list[AggregatorMessage] = field(default_factory=list)
+    _verifying: list[object] = field(default_factory=list)
     """Messages whose verification is in progress. Duplicates are dropped, so resends do not add load to a slow agent.
     """
     _is_working: bool = False
@@ -275,7 +277,7 @@ class Duty:
         if not isinstance(verified, SigningPermit):
             return verified
         snapshot = verified.snapshot
-        if not snapshot.is_speculative:
+        if request.certified is not None and not snapshot.is_speculative:
             # The chain has started the phase, so the certificates played no part and were not verified.
             request = replace(request, certified=None)
         if self._is_working or self._has_responded(request):
@@ -505,7 +507,7 @@ class Duty:
         """Verify the message with the verification pipeline. Return None if an identical message is already being
         verified.
         """
-        content = _strip_sender_fields(message)
+        content = _request_content(message) if isinstance(message, PhaseRequest) else message
         if content in self._verifying:
             return None
         self._verifying.append(content)
@@ -557,11 +559,7 @@ def _attempt_parameters(view: PhaseView) -> tuple[object, ...]:
     return view.attempt, view.inputs_hash, view.reference_timestamp
 
 
-def _strip_sender_fields(message: AggregatorMessage) -> AggregatorMessage:
-    """Clear the fields that vary between aggregators and resends, so that duplicate requests compare equal."""
-    if isinstance(message, PhaseRequest):
-        return replace(message, wanted=(), aggregator=ZERO_ADDRESS)
-    return message
+_request_content = attrgetter(*(each.name for each in fields(PhaseRequest) if each.name not in SENDER_FIELDS))
 
 
 def _proposal_content(proposal: Proposal | SeriesProposal) -> tuple[object, ...]:

@@ -18,6 +18,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, InputsHash
+from hourglass.workflow.phases import PLANS
 from hourglass.workflow.release import release_of
 from hourglass.workflow.tick_clock import TickClock
 
@@ -60,8 +61,8 @@ class SlotReader:
 
     def evict_slot(self, slot: ObservationSlot) -> None:
         """Drop the cached state for a slot."""
-        self._open_since.pop(slot, None)
-        self._triggered.pop(slot, None)
+        self._open_since.discard(slot)
+        self._triggered.discard(slot)
 
     async def read(
         self, slot: ObservationSlot, follows_tick: bool = False, certified: Sequence[PhaseCertificate] = ()
@@ -91,8 +92,11 @@ class SlotReader:
                 self.streams.put(slot, snapshot, began)
             else:
                 self.streams.drop(slot)
-            snapshot = replace(snapshot, clock=self.tick_clock.now(self.chain.clock(), snapshot.view.as_of))
-        return replace(snapshot, open_for_s=self._seconds_since_slot_opened(slot, snapshot))
+            clock = self.tick_clock.now(self.chain.clock(), snapshot.view.as_of)
+            if PLANS[snapshot.view.phase_type].ticks:
+                snapshot = replace(snapshot, clock=clock)
+        open_for_s = self._seconds_since_slot_opened(slot, snapshot)
+        return replace(snapshot, open_for_s=open_for_s) if open_for_s else snapshot
 
     async def refresh_stream(
         self, slot: ObservationSlot, check_cause: Callable[[ChainSnapshot], Awaitable[object]]

@@ -69,7 +69,7 @@ class StreamSnapshots:
 
     def drop(self, slot: ObservationSlot) -> None:
         """Forget a stream, so that its next message causes a read."""
-        self._known.pop(slot.at_tick(Tick(0)), None)
+        self._known.discard(slot.at_tick(Tick(0)))
 
     def refresh_soon(self, slot: ObservationSlot) -> None:
         """Bring the next refresh forward, because a message suggests that the state has changed."""
@@ -78,7 +78,7 @@ class StreamSnapshots:
 
     def ttl_s(self, response: Observation | Attestation | Refusal, size: int) -> int | None:
         """Return the time for which the bus should keep a response, or None for the usual time."""
-        known = self.get(response.slot.observation_slot)
+        known = self.get(response.slot.observation_slot) if response.slot.tick else None
         if known is None:
             return None
         interval_s, operators = known.snapshot.schedule.interval_s, len(known.snapshot.table.operators)

@@ -69,7 +69,7 @@ class OperatorIntake:
             len(self.traffic) >= MAX_TRACKED_OPERATORS or not ADDRESS.fullmatch(name)
         ):
             name = OTHERS
-        sent = self.traffic.setdefault(name, OperatorTraffic())
+        sent = self.traffic.get(name) or self.traffic.setdefault(name, OperatorTraffic())
         sent.messages += 1
         sent.bytes += size
         self._period_bytes[name] += size + MESSAGE_OVERHEAD_BYTES

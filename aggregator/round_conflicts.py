@@ -79,9 +79,12 @@ class RecentSignatures:
             attestation.reference_timestamp,
         )
         earlier = self.by_subject.setdefault(subject, [])
-        if len(earlier) >= MAX_RESULTS or any(known.result == attestation.result for known in earlier):
-            return []
-        conflicting = [known for known in earlier if known.slot != attestation.slot]
+        conflicting = []
+        for known in earlier:
+            if len(earlier) >= MAX_RESULTS or known.result == attestation.result:
+                return []
+            if known.slot != attestation.slot:
+                conflicting.append(known)
         earlier.append(attestation)
         self.size_bytes += _attestation_size(attestation)
         while self.size_bytes > MAX_BYTES_PER_OPERATOR:

@@ -54,6 +54,8 @@ def exclude_faulty_signers(
     `spoilers` are operators that have sent an invalid signature before. Such operators could otherwise make
     verification fail again and again.
     """
+    if not spoilers:
+        return dict(signatures)
     others = {operator: signature for operator, signature in signatures.items() if operator not in spoilers}
     has_quorum = quorum_reached(table.weight_of(others), table.total_weights, threshold)
     return others if has_quorum else dict(signatures)

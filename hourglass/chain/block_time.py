@@ -6,10 +6,12 @@ differs from node to node. Values that operators must agree on use `first_block_
 timestamps.
 """
 
-from collections.abc import Reversible
+from bisect import bisect_left
+from collections.abc import Sequence
 from dataclasses import dataclass
-from itertools import islice, pairwise, takewhile
+from itertools import islice, pairwise
 from math import ceil
+from operator import attrgetter
 from statistics import median_low
 from typing import Protocol
 
@@ -67,7 +69,7 @@ MAX_REWIND_SPAN = BlockSpan(512, MAX_REWIND_BLOCKS)
 """The deepest reorg for which a watcher can undo events. After a deeper reorg it resynchronizes from the chain."""
 
 
-def estimate_block_time_s(blocks: Reversible[Block]) -> float:
+def estimate_block_time_s(blocks: Sequence[Block]) -> float:
     """Estimate the block time from headers in chain order, which need not be adjacent. Returns 0 if unknown."""
     latest = list(islice(reversed(blocks), MEDIAN_BLOCKS))
     if len(latest) < 2:
@@ -78,9 +80,7 @@ def estimate_block_time_s(blocks: Reversible[Block]) -> float:
     if typical_s > 1:
         return typical_s
     newest = latest[0]
-    *_, oldest = takewhile(
-        lambda block: newest.timestamp - block.timestamp <= MEAN_WINDOW_S, reversed(blocks)
-    )
+    oldest = blocks[bisect_left(blocks, newest.timestamp - MEAN_WINDOW_S, key=attrgetter("timestamp"))]
     if newest.timestamp - oldest.timestamp < MIN_MEAN_WINDOW_S:
         return 0.0 if typical_s < 1 else typical_s
     return min(1.0, _mean_block_time_s(oldest, newest))

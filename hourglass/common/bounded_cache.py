@@ -2,10 +2,11 @@
 
 from collections import OrderedDict
 from collections.abc import Iterator, KeysView, MutableMapping
-from typing import TypeVar
+from typing import TypeVar, overload
 
 K = TypeVar("K")
 V = TypeVar("V")
+D = TypeVar("D")
 
 
 class BoundedCache(MutableMapping[K, V]):
@@ -25,6 +26,20 @@ class BoundedCache(MutableMapping[K, V]):
         """Store the value and make it the last entry to be evicted, even if the key is already present."""
         self._entries.pop(key, None)
         self[key] = value
+
+    @overload
+    def get(self, key: K, /) -> V | None: ...
+    @overload
+    def get(self, key: K, default: V, /) -> V: ...
+    @overload
+    def get(self, key: K, default: D, /) -> V | D: ...
+    def get(self, key: K, default: object = None, /) -> object:
+        """Return the key's value, or the default. The inherited method raises and catches KeyError for each miss."""
+        return self._entries.get(key, default)
+
+    def discard(self, key: K) -> None:
+        """Remove the key if it is present."""
+        self._entries.pop(key, None)
 
     def __setitem__(self, key: K, value: V) -> None:
         self._entries[key] = value

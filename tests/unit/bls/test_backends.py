@@ -59,6 +59,7 @@ def test_both_combine_alike(values: list[int], coefficients: list[int]) -> None:
     assert MCL.g1_linear_combination(g1, used) == REFERENCE.g1_linear_combination(g1, used)
     assert MCL.g2_linear_combination(g2, used) == REFERENCE.g2_linear_combination(g2, used)
     assert MCL.g2_sum(g2) == REFERENCE.g2_sum(g2)
+    assert MCL.g2_sum([*g2, *(-point for point in g2)]).is_identity
 
 
 @pytest.mark.parametrize("backend", [MCL, REFERENCE], ids=lambda backend: backend.name)

@@ -38,6 +38,13 @@ def test_setdefault_and_update_respect_limit() -> None:
     assert list(cache) == ["c", "d", "e"]
 
 
+def test_get_and_discard_accept_a_missing_key() -> None:
+    cache = filled("ab")
+    cache.discard("a")
+    cache.discard("a")
+    assert (cache.get("a"), cache.get("a", 7), cache.get("b", 7)) == (None, 7, 1)
+
+
 def test_deletion_frees_capacity() -> None:
     cache = filled("abc")
     assert cache.pop("b") == 1
