@@ -96,7 +96,14 @@ SECTIONS = (
     Section(
         "Application client",
         "hourglass.client",
-        (client.Client, client.Execution, client.Result, client.Streamed, client.Registration),
+        (
+            client.Client,
+            client.Execution,
+            client.Result,
+            client.Streamed,
+            client.Registration,
+            client.SafeBatch,
+        ),
     ),
     Section(
         "Testing handlers",

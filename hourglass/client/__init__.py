@@ -15,6 +15,7 @@ from hourglass.client.client import Client
 from hourglass.client.execution import Execution
 from hourglass.client.results import Result
 from hourglass.operations.registration import Registration
+from hourglass.operations.safe.files import SafeBatch
 from hourglass.operations.streaming import Streamed
 
-__all__ = ["Client", "Execution", "Registration", "Result", "Streamed"]
+__all__ = ["Client", "Execution", "Registration", "Result", "SafeBatch", "Streamed"]

@@ -4,7 +4,7 @@ import asyncio
 import os
 import sys
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from contextlib import AsyncExitStack, aclosing
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
@@ -19,6 +19,7 @@ from hourglass.client.execution import Execution, resolve_phase_index
 from hourglass.client.progress import ClientProgress
 from hourglass.client.reports import SignedReport, fetch_signed_report
 from hourglass.client.results import Result, cursor_at_head, follow_results
+from hourglass.client.safe import acting_connection, collect_batches
 from hourglass.client.web3_chain import open_web3_chain
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
@@ -27,6 +28,8 @@ from hourglass.operations.connection import Connection
 from hourglass.operations.network_config import NetworkConfig, network_of, read_access_token
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.registration import Registration, register
+from hourglass.operations.safe.files import SafeBatch
+from hourglass.operations.safe_mode import DEFAULT_SAFE_FOLDER
 from hourglass.operations.starting import start
 from hourglass.operations.streaming import Streamed, chosen_keys, decode_streamed, verified_proofs
 from hourglass.reasons import Reason
@@ -233,6 +236,44 @@ class Client:
             raise ConfigError(Reason.INVALID_CONFIG, NOT_CONNECTED_MESSAGE)
         return self._requests.w3
 
+    def as_safe(
+        self, safe: str | Address, folder: str | os.PathLike[str] = str(DEFAULT_SAFE_FOLDER)
+    ) -> AbstractAsyncContextManager[list[SafeBatch]]:
+        """Collect this client's transactions as a Safe multisig's batch instead of sending them, like `--safe`.
+
+        Inside the `async with` block, the Safe takes the place of the client's account, so the client needs no key.
+        Each method runs on an anvil fork, sees the effects of the earlier methods, and returns a forecast. Methods do
+        not wait for operators or for a trust policy's delay. Results and streams still come from the real chain.
+
+        When the block ends, the calls are verified as one transaction of the Safe and written to files. If the block
+        raises an exception, nothing is written. The block covers the current task and the tasks that it starts. No
+        client's methods send a transaction from those tasks.
+
+        Args:
+            safe: The Safe's address, which must be the same on every chain that the calls use.
+            folder: The folder for the files.
+
+        Returns:
+            A context manager that yields a list. After the block, the list holds a batch for each chain with calls, in
+            several parts if one transaction is too small for them.
+
+        Raises:
+            ValueError: The address is malformed.
+            ConfigError: The address is not a Safe, the Safe cannot execute the calls as one transaction, anvil cannot
+                be installed, or the block is inside another such block.
+
+        Example:
+            ```python
+            async with client.as_safe(safe_address) as batches:
+                await client.register(oracle)
+            for batch in batches:
+                print(batch.file, *batch.caveats)
+            ```
+        """
+        return collect_batches(
+            self._connection, self._settings, Address.parse(safe), Path(folder), self._progress
+        )
+
     async def register(
         self,
         workflow: Workflow,
@@ -309,12 +350,12 @@ class Client:
                 definition or release, or the fee exceeds `max_fee`.
             ChainError: An RPC request or the transaction failed, or an operator set has no valid operator table.
         """
-        sender = self._connection.required_sender
+        payer = self._payer
         registered = await self._require_registered(workflow, creator)
         if release is not None and release_of(registered.definition) != parse_digest(release):
             detail = f"Version {registered.version} of {workflow.name!r} does not run release {release}."
             raise ConfigError(Reason.RELEASE_DIFFERS, detail)
-        started = await start(self._connection.chain, sender, registered, payload_bytes(payload), max_fee)
+        started = await start(payer.chain, payer.sender, registered, payload_bytes(payload), max_fee)
         return Execution(started, workflow, self._connection)
 
     def execution(self, workflow: Workflow, execution_id: str | bytes) -> Execution:
@@ -544,9 +585,14 @@ class Client:
     @property
     def _payer(self) -> Payer:
         """The context for operations. Raises ConfigError if the client is read-only or not connected."""
-        chain, sender = self._connection.chain, self._connection.required_sender
+        connection = acting_connection(self._connection)
+        sender = connection.required_sender
         assert isinstance(sender, ReportingSender)
-        return Payer(self._network or network_of(chain, self._deliveries, self._reports), chain, sender)
+        return Payer(self._settings, connection.chain, sender)
+
+    @property
+    def _settings(self) -> NetworkConfig:
+        return self._network or network_of(self._connection.chain, self._deliveries, self._reports)
 
     def _create_sender(self, chain: EvmChain, account: "SigningAccount") -> ReportingSender:
         if self._network is not None:
@@ -569,10 +615,9 @@ class Client:
     async def _require_registered(
         self, workflow: Workflow, creator: str | None, version: int | None = None
     ) -> RegisteredWorkflow:
-        creator_address = (
-            Address.parse(creator) if creator else self._connection.required_sender.account.address
-        )
-        chain = self._connection.chain
+        connection = acting_connection(self._connection)
+        creator_address = Address.parse(creator) if creator else connection.required_sender.account.address
+        chain = connection.chain
         registered = await chain.latest_workflow(creator_address, workflow.name)
         if registered is None:
             detail = f"{creator_address} has registered no workflow {workflow.name!r}."

@@ -9,6 +9,7 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import CancelExecution, Trigger
 from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.chain.results import read_phase_result
+from hourglass.client.safe import acting_connection
 from hourglass.errors import ChainError, ConfigError, ExecutionError
 from hourglass.operations.connection import Connection
 from hourglass.reasons import Reason
@@ -102,7 +103,7 @@ class Execution:
             RevertedError: The contract rejected the trigger.
             ConfigError: The client is read-only, or the phase belongs to another workflow.
         """
-        await self._connection.required_sender.send(
+        await acting_connection(self._connection).required_sender.send(
             Trigger(self.id, resolve_phase_index(self.workflow, phase), data)
         )
 
@@ -113,7 +114,7 @@ class Execution:
             RevertedError: The contract rejected the cancellation.
             ConfigError: The client is read-only.
         """
-        await self._connection.required_sender.send(CancelExecution(self.id))
+        await acting_connection(self._connection).required_sender.send(CancelExecution(self.id))
 
     async def why(self) -> str:
         """Explain what the execution is waiting for, or why it failed, like `hourglass why`.

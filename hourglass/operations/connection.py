@@ -10,6 +10,8 @@ from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError
+from hourglass.operations.safe.sender import SafeSender
+from hourglass.operations.safe_mode import is_for_safe
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.records.sources import Sources
 
@@ -48,7 +50,13 @@ class Connection:
 
     @property
     def required_sender(self) -> TransactionSender:
-        """The transaction sender. Raises ConfigError(KEY_UNUSABLE) if the client has no account."""
+        """The transaction sender. Raises ConfigError(KEY_UNUSABLE) if the client has no usable account."""
+        if is_for_safe() and not isinstance(self.sender, SafeSender):
+            raise ConfigError(
+                Reason.KEY_UNUSABLE,
+                "This client cannot send a transaction inside another client's `as_safe` block. Use the client "
+                "that opened the block, or make the call outside the block.",
+            )
         if self.sender is None:
             raise ConfigError(
                 Reason.KEY_UNUSABLE, "This client is read-only: pass an `account` to send transactions."

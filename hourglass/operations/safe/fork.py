@@ -11,10 +11,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from aiohttp import web
-
 from hourglass.chain.anvil.process import AnvilProcess, anvil_command
-from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.gas_limits import MAX_SIMULATION_GAS
 from hourglass.errors import ChainError
@@ -42,6 +39,8 @@ class Fork:
     @asynccontextmanager
     async def start(cls, real: RpcConnection, chain_id: int) -> AsyncIterator["Fork"]:
         """Fork the chain at its latest block. Raises ConfigError if anvil does not start, or ChainError."""
+        from hourglass.chain.endpoints.http import open_rpc  # importing the client must not load aiohttp
+
         block = int(await real.request("eth_blockNumber"), 16)
         async with _relay(real) as url, AsyncExitStack() as stack:
             options = "--fork-url", url, "--fork-block-number", str(block), "--no-storage-caching"
@@ -114,6 +113,7 @@ async def _control(rpc: RpcConnection, method: str, *parameters: Any) -> Any:
 @asynccontextmanager
 async def _relay(real: RpcConnection) -> AsyncIterator[str]:
     """Serve the reads of `real` on the loopback interface, and yield the URL."""
+    from aiohttp import web
 
     async def answer(request: web.Request) -> web.Response:
         body = await request.json()
