@@ -3,11 +3,23 @@
 from dataclasses import replace
 
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
-from hourglass.chain.port import Chain, ChainLog, PhaseView
+from hourglass.chain.port import Chain, ChainLog, ExecutionView, PhaseView
 from hourglass.common.keccak import keccak
 from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution import OPEN, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, PHASE_COMPLETED_TOPIC, origin_topics
+
+
+def is_stale(phase: PhaseView, index: PhaseIndex, execution: ExecutionView) -> bool:
+    """Return True if the phase's state is from before the execution's state, although it was read later.
+
+    Pinning both reads to a block does not prevent this: while anvil mines, it may answer a call for the head block with
+    the next block's state. A stale phase has no result yet, and must not be taken for a phase that ended without one.
+    """
+    if execution.status is not ExecutionStatus.RUNNING and phase.execution_status is ExecutionStatus.RUNNING:
+        return True
+    return index in execution.resolved and (phase.status in OPEN or phase.status is PhaseStatus.PENDING)
 
 
 async def read_phase_result(

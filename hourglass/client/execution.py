@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import CancelExecution, Trigger
 from hourglass.chain.port import ExecutionView, PhaseView
-from hourglass.chain.results import read_phase_result
+from hourglass.chain.results import is_stale, read_phase_result
 from hourglass.client.safe import acting_connection
 from hourglass.errors import ChainError, ConfigError, ExecutionError
 from hourglass.operations.connection import Connection
@@ -19,7 +19,7 @@ from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import NoResultError
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.execution import OPEN, ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 from hourglass.workflow.release import with_release
 
@@ -144,7 +144,7 @@ class Execution:
 
     async def _read_result(self, definition: WorkflowDefinition, index: PhaseIndex) -> bytes | None:
         """Return the phase's raw result, or None if the phase may still produce one."""
-        # Read the execution before the phase, so that the phase's state is at least as recent.
+        # Read the execution before the phase, so that the phase's state is normally at least as recent.
         execution = await self._read_execution()
         if execution is None:
             return None
@@ -153,8 +153,7 @@ class Execution:
             fallback = definition.phases[index].fallback
             if execution.status is ExecutionStatus.RUNNING and index not in execution.resolved:
                 return None
-            if phase.status in OPEN and index in execution.resolved:
-                # The phase's state is older than the execution's: while anvil mines a block, it may serve either state.
+            if is_stale(phase, index, execution):
                 return None
             has_failed = phase.status in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED)
             if has_failed and fallback is not None:

@@ -5,23 +5,25 @@ from contextlib import suppress
 from functools import partial
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.port import ExecutionView
-from hourglass.chain.results import read_phase_result
+from hourglass.chain.port import ExecutionView, PhaseView
+from hourglass.chain.results import is_stale, read_phase_result
 from hourglass.cli.common.arguments import require_latest_workflow
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, format_result, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.client.execution import wait_until_ended
+from hourglass.errors import ChainError
 from hourglass.operations.connection import Connection
 from hourglass.operations.payer import Payer
 from hourglass.operations.starting import start
+from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 POLL_S = 0.1
 RESULT_EVENT_TIMEOUT_S = 10.0
-"""How long to wait for the event that carries a result. The endpoint may lag or may have pruned the log."""
+"""How long to wait for a phase's final state, or for its result's event. The endpoint may lag or prune logs."""
 
 
 async def start_execution(
@@ -60,10 +62,13 @@ async def wait_for_end(chain: EvmChain, execution_id: ExecutionId, timeout_s: fl
 
 
 async def last_result(chain: EvmChain, view: ExecutionView) -> dict[str, str]:
-    """Return the result of the last phase that has one. Later phases may be skipped or be unused fallbacks."""
+    """Return the result of the last phase that has one. Later phases may be skipped or be unused fallbacks.
+
+    Raises ChainError(ENDPOINT_LAGS) if the endpoint keeps serving state from before the execution ended.
+    """
     for index in map(PhaseIndex, reversed(range(view.phase_count))):
-        phase = await chain.phase(view.execution_id, index)
-        if phase is None or not any(phase.result_hash):
+        phase = await _read_final_phase(chain, view, index)
+        if not any(phase.result_hash):
             continue
         with suppress(TimeoutError):
             # A long result is available only from its event, which a lagging endpoint may not have yet.
@@ -73,3 +78,19 @@ async def last_result(chain: EvmChain, view: ExecutionView) -> dict[str, str]:
                 return {"result": "0x" + result.hex()}
         return {"result": "", "result hash": "0x" + phase.result_hash.hex()}
     return {"result": ""}
+
+
+async def _read_final_phase(chain: EvmChain, ended: ExecutionView, index: PhaseIndex) -> PhaseView:
+    async def read() -> PhaseView | None:
+        phase = await chain.phase(ended.execution_id, index)
+        return None if phase is None or is_stale(phase, index, ended) else phase
+
+    with suppress(TimeoutError):
+        async with asyncio.timeout(RESULT_EVENT_TIMEOUT_S):
+            return await Connection(chain, None, POLL_S).poll_until(read)
+    execution = f"0x{ended.execution_id.hex()}"
+    raise ChainError(
+        Reason.ENDPOINT_LAGS,
+        f"Execution {execution} completed, but the endpoint now serves an earlier state. Do not start it again: read "
+        f"its result with `hourglass status {execution}`.",
+    )

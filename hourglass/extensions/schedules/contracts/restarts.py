@@ -11,7 +11,9 @@ from functools import partial
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import Read, read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import Chain, ChainLog, ExecutionView
+from hourglass.chain.results import is_stale
 from hourglass.common.bounded_cache import BoundedCache
+from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import encode_replace, encode_restart
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence, StartRejection
 from hourglass.reasons import Reason
@@ -164,9 +166,13 @@ async def _should_restart(chain: Chain, ended: ExecutionView, is_early: bool) ->
     # With `on_failure="continue"`, an execution completes even if operators were down, so look for a timed-out phase. A
     # skipped phase is a valid outcome.
     has_timed_out = False
-    for index in range(ended.phase_count):
-        phase = await chain.phase(ended.execution_id, PhaseIndex(index))
-        if phase is None or phase.status is PhaseStatus.COMPLETED:
+    for index in map(PhaseIndex, range(ended.phase_count)):
+        phase = await chain.phase(ended.execution_id, index)
+        if phase is None or is_stale(phase, index, ended):
+            raise ChainError(
+                Reason.ENDPOINT_LAGS, "The endpoint serves a phase from before its execution ended."
+            )
+        if phase.status is PhaseStatus.COMPLETED:
             return False
         has_timed_out |= phase.status is PhaseStatus.TIMED_OUT
     return has_timed_out
