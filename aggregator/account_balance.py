@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from prometheus_client.metrics_core import Metric as Family
 
-from aggregator.metrics import BALANCE, CREDITED, GAS, SPENT, UNSPONSORED_SPEND, WEI_PER_ETHER
+from aggregator.metrics import BALANCE, CREDITED, GAS, SPENT, UNSPONSORED_SPEND
 from aggregator.non_signer_proofs import GasCosts
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.endpoints.shared_reads import CachedRead
@@ -17,11 +17,10 @@ from hourglass.chain.transactions.measured_gas import submission_gas
 from hourglass.chain.transactions.pricing import max_cost_wei, plan_transaction
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.storage_costs import StoragePrices
+from hourglass.common.amounts import GWEI_DECIMALS, WEI_PER_ETHER, format_gwei, to_wei
 from hourglass.errors import ChainError
 from hourglass.monitoring.readiness import CHECK_TIMEOUT_S
 from hourglass.reasons import Reason
-
-WEI_PER_GWEI = 10**9
 
 T = TypeVar("T")
 
@@ -97,13 +96,14 @@ def find_payment_error(
     cost = gas * (quote.base_fee_wei + quote.priority_fee_wei)
     summary = f"{balance_wei / WEI_PER_ETHER:.4f} ether; a result costs about {cost / WEI_PER_ETHER:.6f}"
     # Ethereum nodes require a balance that covers the maximum fee, even though the actual fee is lower.
-    if balance_wei < max_cost_wei(plan_transaction(0, gas, quote, int(max_fee_gwei * WEI_PER_GWEI))):
+    max_fee_wei = to_wei(max_fee_gwei, GWEI_DECIMALS)
+    if balance_wei < max_cost_wei(plan_transaction(0, gas, quote, max_fee_wei)):
         return ChainError(Reason.INSUFFICIENT_FUNDS, f"{summary}.")
-    if quote.base_fee_wei > max_fee_gwei * WEI_PER_GWEI:
-        charged = quote.base_fee_wei / WEI_PER_GWEI
+    if quote.base_fee_wei > max_fee_wei:
+        charged = format_gwei(quote.base_fee_wei, 3)
         return ChainError(
             Reason.FEE_TOO_LOW,
-            f"{summary}. The chain charges {charged:.1f} gwei; the limit is {max_fee_gwei:g}.",
+            f"{summary}. The chain charges {charged}; the limit is {format_gwei(max_fee_wei)}.",
         )
     if budget_wei is not None and budget_wei < cost:
         return ChainError(

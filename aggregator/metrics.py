@@ -29,7 +29,6 @@ Averaging over several attempts prevents a single missed signature from raising 
 """
 MAX_WORKFLOW_LABELS, MAX_OPERATOR_LABELS = 32, 256
 """Maximum numbers of workflows and operators that the stream metrics name."""
-WEI_PER_ETHER = 10**18
 
 COMMON = CommonMetrics.for_node("aggregator")
 

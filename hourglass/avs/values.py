@@ -1,12 +1,14 @@
 """Value types of the AVS file and the invitation."""
 
 import re
+from decimal import Decimal
 from fractions import Fraction
 from typing import Annotated, Literal
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
 
+from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.errors import DefinitionError
 from hourglass.settings.types import ChecksummedAddress
 from hourglass.workflow.identifiers import ZERO_ADDRESS
@@ -74,4 +76,4 @@ Name = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,62}$")]
 
 def format_shares(shares: int) -> str:
     """Format an amount of strategy shares in the unit `ether` of the AVS file, which is 10^18 shares."""
-    return f"{shares / UNITS['ether']:,.10g} ether of shares"
+    return f"{Decimal(format_units(shares, ETHER_DECIMALS, 10)):,f} ether of shares"

@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import declare_functions
+from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
-ETHER_DECIMALS = 18
 AMOUNT = re.compile(r"(\d+)(?:\.(\d+))?", re.ASCII)
 ERC20 = declare_functions(
     "symbol()(string)",
@@ -33,9 +33,7 @@ class Currency:
 
     def format_amount(self, amount: int) -> str:
         """Format an amount given in the smallest unit as whole units with the symbol, such as `1.5 ETH`."""
-        whole, rest = divmod(amount, 10**self.decimals)
-        decimals = f".{rest:0{self.decimals}d}".rstrip("0") if rest else ""
-        return f"{whole}{decimals} {self.symbol}"
+        return f"{format_units(amount, self.decimals)} {self.symbol}"
 
     def parse_amount(self, text: str, label: str = "") -> int:
         """Parse a decimal amount in whole units into the smallest unit.

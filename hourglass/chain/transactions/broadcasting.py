@@ -24,7 +24,8 @@ from hourglass.chain.transactions.pricing import (
     outbid_fees,
     plan_transaction,
 )
-from hourglass.chain.transactions.spending import WEI_PER_GWEI, SpendingLimits
+from hourglass.chain.transactions.spending import SpendingLimits
+from hourglass.common.amounts import WEI_PER_GWEI, format_gwei
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
@@ -127,7 +128,9 @@ class Broadcaster:
             if last is not None:
                 # Resend anyway: if another transaction has the same nonce, we cannot tell whether the mempool has ours.
                 await self._send(tracked, last.call, last.plan)
-            detail = f"The transaction's fee is already at the limit of {self.spending.max_fee_gwei:g} gwei."
+            detail = (
+                f"The transaction's fee is already at the limit of {format_gwei(self.spending.max_fee_wei)}."
+            )
             raise ChainError(Reason.FEE_TOO_LOW, detail)
         extra_wei = max(0, max_cost_wei(fee_plan) - tracked.reserved_wei)
         self.spending.require_within_limits(quote, extra_wei, self.nonces.reserved_wei())

@@ -28,10 +28,10 @@ from hourglass.chain.transactions.nonces import (
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.receipt_polling import TransactionMonitor
 from hourglass.chain.transactions.spending import Budget, SpendingLimits
+from hourglass.common.amounts import ETHER_DECIMALS, to_wei
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 
-WEI_PER_ETHER = 10**18
 SPENDING_LIMIT_REASONS = (Reason.SPEND_CAPPED, Reason.STRANGERS_CAPPED)
 FEE_QUOTE_TTL_S = 0.5
 """Seconds for which a fee quote is cached.
@@ -334,4 +334,4 @@ class TransactionSender:
 
 
 def _to_wei(ether: float | None) -> int | None:
-    return None if ether is None else int(ether * WEI_PER_ETHER)
+    return None if ether is None else to_wei(ether, ETHER_DECIMALS)

@@ -7,10 +7,10 @@ from hourglass.chain.calls import Call, FeeQuote, Receipt
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.nonces import NonceTracker, SentTransaction, TrackedNonce
 from hourglass.chain.transactions.pricing import TransactionCause
+from hourglass.common.amounts import GWEI_DECIMALS, format_gwei, to_wei
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
-WEI_PER_GWEI = 10**9
 REFUNDED_PERCENT = 50
 """Percentage of the daily budget that reimbursable calls may use. The rest is reserved for certificates and other
 essential calls.
@@ -96,7 +96,7 @@ class SpendingLimits:
     @property
     def max_fee_wei(self) -> int:
         """The upper limit on the fee per gas, in wei."""
-        return int(self.max_fee_gwei * WEI_PER_GWEI)
+        return to_wei(self.max_fee_gwei, GWEI_DECIMALS)
 
     @property
     def third_party_wei(self) -> int:
@@ -124,8 +124,8 @@ class SpendingLimits:
         """Raise ChainError if the base fee exceeds the fee cap, or `more_wei` would exceed `percent` of the budget."""
         if quote.base_fee_wei > self.max_fee_wei:
             detail = (
-                f"The base fee is {quote.base_fee_wei / WEI_PER_GWEI:g} gwei, above the limit of "
-                f"{self.max_fee_gwei:g}."
+                f"The base fee is {format_gwei(quote.base_fee_wei)}, above the limit of "
+                f"{format_gwei(self.max_fee_wei)}."
             )
             raise ChainError(Reason.FEE_TOO_LOW, detail)
         if not self.budget.can_afford(more_wei, reserved_wei, loop_time(), percent):

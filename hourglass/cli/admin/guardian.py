@@ -12,6 +12,7 @@ from hourglass.cli.admin.every_chain import ChainsOption, Row, Site, finish, on_
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output
+from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, RevertedError
 from hourglass.operations.safe_mode import add_caveat
@@ -143,7 +144,7 @@ async def status(context: Context, chain: ChainsOption = None, output: Output = 
             "state": "stopped" if stopped else "running",
             "guard": str(guard.address),
             "guardian": str(guardian),
-            "guardian's ether": f"{await site.chain.balance(guardian) / 10**18:.4g}",
+            "guardian's ether": format_units(await site.chain.balance(guardian), ETHER_DECIMALS),
             "owner": str(owner),
             "owner's delay": "none" if timelock is None else f"{await timelock.delay_s()} s",
             "last resumed": format_timestamp(resumed_at) if resumed_at else "",

@@ -11,6 +11,7 @@ from hourglass.avs.next_calls import next_turn
 from hourglass.avs.preflight import check_applicable
 from hourglass.avs.steps import Plan, make_plan
 from hourglass.cli.common.output import print_wrapped
+from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.common.timestamps import format_timestamp
 
@@ -66,8 +67,9 @@ def print_plan(fields: dict[str, Any], to_stderr: bool = False) -> None:
         basis = (
             "simulated" if chain["simulated"] else "a rough estimate, because the endpoint cannot simulate"
         )
-        price = f"{chain['wei'] / chain['gas'] / 10**9:.3g} gwei"
-        cost = f"{chain['gas']:,} gas, about {chain['wei'] / 10**18:.2g} ether at {price} ({basis})"
+        price = format_gwei(chain["wei"] // chain["gas"], 3)
+        ether = format_units(chain["wei"], ETHER_DECIMALS, 3)
+        cost = f"{chain['gas']:,} gas, about {ether} ether at {price} ({basis})"
         lines.append(f"\nChain {chain['chain']}: {cost}")
         lines += [f"  {row['gas']:>10,}  {row['by']:8}  {row['change']}" for row in chain["changes"]]
     typer.echo(sanitize_for_terminal("\n".join(lines)) + "\n", err=to_stderr)

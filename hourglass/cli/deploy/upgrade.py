@@ -14,6 +14,7 @@ from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
+from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
 from hourglass.errors import ChainError
 from hourglass.operations.payer import Payer
 from hourglass.operations.timelocked import choose_owner, send_as_owner
@@ -103,7 +104,9 @@ def _format_implementation(implementation: Implementation) -> str:
 async def _estimate_cost(chain: EvmChain, plan: UpgradePlan) -> str:
     gas, quote = await plan.estimate_total_gas(chain), await chain.fees()
     price = quote.base_fee_wei + quote.priority_fee_wei
-    return f"about {gas * price / 10**18:.2g} ether: {gas:,} gas at {price / 10**9:.2g} gwei"
+    return (
+        f"about {format_units(gas * price, ETHER_DECIMALS, 3)} ether: {gas:,} gas at {format_gwei(price, 3)}"
+    )
 
 
 async def _send_upgrade(

@@ -12,9 +12,9 @@ from hourglass.chain.transactions.spending import UNPAID_PERCENT
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, warns
+from hourglass.common.amounts import ETHER_DECIMALS, WEI_PER_ETHER, format_units, to_wei
 from hourglass.reasons import Reason
 
-WEI_PER_ETHER = 10**18
 LOW_BALANCE_WEI = WEI_PER_ETHER // 20
 """The balance below which the check warns. Matches the threshold of the low-balance alert."""
 
@@ -46,7 +46,7 @@ def check_third_party_budget(quote: FeeQuote, gas: int, limit_ether: float | Non
         return None
     message = (
         f"Submitting a result costs about {cost / WEI_PER_ETHER:.6f} ether, but the budget for third-party "
-        f"executions is {limit_ether:g} ether a day."
+        f"executions is {format_units(to_wei(limit_ether, ETHER_DECIMALS), ETHER_DECIMALS)} ether a day."
     )
     return warns(message, Reason.STRANGERS_CAPPED, "Raise `strangers_ether_per_day`.")
 
@@ -56,7 +56,7 @@ def evaluate_balance(balance_wei: int, quote: FeeQuote, gas: int, settings: Chai
     cost = gas * (quote.base_fee_wei + quote.priority_fee_wei)
     summary = f"{balance_wei / WEI_PER_ETHER:.4f} ether; a result costs about {cost / WEI_PER_ETHER:.6f}."
     budget = settings.budget_ether_per_day
-    budget_wei = None if budget is None else int(budget * WEI_PER_ETHER)
+    budget_wei = None if budget is None else to_wei(budget, ETHER_DECIMALS)
     problem = find_payment_error(balance_wei, quote, gas, settings.max_fee_gwei, budget_wei)
     if problem is not None:
         verdict = CheckStatus.STOPS if problem.reason is Reason.INSUFFICIENT_FUNDS else CheckStatus.FAILS

@@ -24,6 +24,7 @@ from hourglass.cli.common.progress import await_with_progress, show_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.fees.claims import FeeClaimer
 from hourglass.cli.fees.stream_bills import StreamBill
+from hourglass.common.amounts import format_gwei
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
@@ -41,7 +42,6 @@ VaultOption = Annotated[
 ]
 BPS_PER_PERCENT = 100
 NO_TOKEN = "ether"
-WEI_PER_GWEI = 10**9
 DAY_S = 86_400
 
 
@@ -273,7 +273,7 @@ async def _price_fields(vault: FeeVault) -> dict[str, Any]:
         "to execute, by the phase": f"as {schedule.pricer} says" if schedule.pricer else execution,
         "of it the protocol's": f"{schedule.protocol_bps / BPS_PER_PERCENT:g} %",
         "for submitting a result": currency.format_amount(schedule.submitter_bounty),
-        "gas is paid back at up to": f"{schedule.max_gas_price_wei / WEI_PER_GWEI:g} gwei",
+        "gas is paid back at up to": format_gwei(schedule.max_gas_price_wei),
         **streams,
     }
 

@@ -16,6 +16,7 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
+from hourglass.common.amounts import GWEI_DECIMALS, WEI_PER_GWEI, format_gwei, to_wei
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
@@ -27,7 +28,6 @@ ChainOption = Annotated[
     int | None,
     typer.Option(help="The ID of a destination chain in the network file. Default: the source chain."),
 ]
-WEI_PER_GWEI = 10**9
 DEFAULT_GAS_PRICE_GWEI = 20
 DEFAULT_MAX_GAS = 1_000_000
 DEFAULT_FEED_INTERVAL_S = 60
@@ -89,7 +89,7 @@ async def limit(
         raise invalid_config_error("--max-gas-price is not a number: pass a price in gwei, such as 20.")
     payer = await _payer(context, chain)
     before = await (await _deposits(payer.chain)).account(payer.address)
-    price = round((max_gas_price or 0) * WEI_PER_GWEI) or before.max_gas_price
+    price = to_wei(max_gas_price or 0, GWEI_DECIMALS) or before.max_gas_price
     terms = wei, price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI, relayers if relayer else before.relayers
     await _send(payer, "setTerms", *terms)
     await _show(payer.chain, payer.address, output)
@@ -210,7 +210,7 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
         "balance": ETHER.format_amount(account.balance),
         "daily limit": ETHER.format_amount(account.per_day),
         "available today": ETHER.format_amount(account.available),
-        "max gas price": f"{account.max_gas_price / WEI_PER_GWEI:g} gwei",
+        "max gas price": format_gwei(account.max_gas_price),
         "relayers": ", ".join(map(str, account.relayers)) or "anyone",
         "covers": [
             f"{address}: up to {target.max_gas:,} gas, at least {target.interval_s} s apart"

@@ -11,6 +11,7 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.sending import create_payer
+from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.errors import ChainError
 from hourglass.operations.payer import Payer
 from hourglass.operations.safe_mode import is_for_safe
@@ -61,7 +62,10 @@ async def change_account(
     if former.address in listed:
         missing = await _set_aggregators(admin, [address for address in listed if address != former.address])
     show_record(
-        output, shown | {"ether moved": f"{moved / 10**18:g}"} | ({"next": NEXT_STEP_AFTER_MOVE} | missing)
+        output,
+        shown
+        | {"ether moved": format_units(moved, ETHER_DECIMALS)}
+        | ({"next": NEXT_STEP_AFTER_MOVE} | missing),
     )
 
 

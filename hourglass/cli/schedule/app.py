@@ -23,11 +23,12 @@ from hourglass.cli.common.schedule_rows import (
     warn_about_low_deposits,
 )
 from hourglass.cli.common.screen import print_note
+from hourglass.common.amounts import GWEI_DECIMALS, format_gwei, to_wei
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
-from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether
+from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.operations.policies.starters import allow_in_policies
 from hourglass.operations.schedules.account import open_schedule_account
@@ -296,7 +297,7 @@ async def limit(
     current = await account.schedules.limits(parse_address_argument(address))
     changed = SpendingLimits(
         current.per_day_wei if per_day is None else ETHER.parse_amount(per_day, "--per-day"),
-        current.max_gas_price_wei if max_gas_price is None else int(max_gas_price * WEI_PER_GWEI),
+        current.max_gas_price_wei if max_gas_price is None else to_wei(max_gas_price, GWEI_DECIMALS),
         current.runs if runs is None else runs,
     )
     await warn_about_new_limits(account, parse_address_argument(address), changed)
@@ -339,5 +340,5 @@ def _renewal_row(account: RenewalAccount) -> dict[str, Any]:
         "state": account.obstacle or "is active",
         "deposit": format_ether(account.balance_wei),
         "per day": format_ether(account.limits.per_day_wei),
-        "max gas price": f"{account.limits.max_gas_price_wei / WEI_PER_GWEI:g} gwei",
+        "max gas price": format_gwei(account.limits.max_gas_price_wei),
     }

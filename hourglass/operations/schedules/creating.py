@@ -11,11 +11,12 @@ from dataclasses import dataclass, replace
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.common.amounts import GWEI_DECIMALS, to_wei
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
-from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether, is_active
+from hourglass.extensions.schedules.contracts.status import format_ether, is_active
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.policies.starters import allow_in_policies
 from hourglass.operations.schedules.account import ScheduleAccount
@@ -318,4 +319,4 @@ def parse_limits(
     per_day_wei = (
         deposit_wei // DEFAULT_DEPOSIT_DAYS if per_day is None else ETHER.parse_amount(per_day, "--per-day")
     )
-    return SpendingLimits(per_day_wei, int(price * WEI_PER_GWEI)), deposit_wei
+    return SpendingLimits(per_day_wei, to_wei(price, GWEI_DECIMALS)), deposit_wei

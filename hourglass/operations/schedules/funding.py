@@ -4,10 +4,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from hourglass.chain.fees.vault import FeeVault
+from hourglass.common.amounts import format_gwei
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.overviews import START_GAS
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
-from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether
+from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.operations.payer import Payer
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -57,9 +58,9 @@ def funding_warnings(
     """Yield a warning for each limit or deposit that is too low for the expected starts. Does no I/O."""
     per_day_wei, start_cost = limits.per_day_wei, format_ether(start_wei)
     if gas_price_wei > limits.max_gas_price_wei:
-        current_gwei, max_gwei = gas_price_wei / WEI_PER_GWEI, limits.max_gas_price_wei / WEI_PER_GWEI
+        current, limit = format_gwei(gas_price_wei, 3), format_gwei(limits.max_gas_price_wei)
         yield (
-            f"The schedule starts nothing while gas costs {current_gwei:.3g} gwei: it pays at most {max_gwei:g} "
+            f"The schedule starts nothing while gas costs {current}: it pays at most {limit} "
             "(--max-gas-price)."
         )
     if deposit_wei < start_wei:

@@ -6,6 +6,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.tokens import balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault
+from hourglass.common.amounts import WEI_PER_GWEI, format_gwei
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
@@ -16,7 +17,7 @@ from hourglass.extensions.schedules.contracts.renewals import (
     is_renewal_account,
     open_renewals,
 )
-from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, format_ether
+from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.starters import allow_in_policies, explain_unlisted_starter
@@ -147,8 +148,8 @@ async def _explain_shortfall(
     fees, vault, limits = await chain.fees(), await FeeVault.find(chain), account.limits
     price_wei = fees.base_fee_wei + fees.priority_fee_wei
     if price_wei > limits.max_gas_price_wei:
-        gwei = limits.max_gas_price_wei / WEI_PER_GWEI
-        return f"pays at most {gwei:g} gwei for gas. Raise --max-gas-price with `hourglass schedule renewals`"
+        limit = format_gwei(limits.max_gas_price_wei)
+        return f"pays at most {limit} for gas. Raise --max-gas-price with `hourglass schedule renewals`"
     cost_wei = RENEWAL_GAS * price_wei
     if vault is not None and workflow is not None:
         try:

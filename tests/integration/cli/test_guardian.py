@@ -92,6 +92,7 @@ async def test_the_guardian_stops_both_chains_and_only_the_owner_resumes(guarded
     assert await guarded.as_owner("resume") == ["waiting"] * 2
     shown = await user.ask("guardian", "status")
     assert all(row["state"] == "stopped" and row["can resume at"] for row in shown)
+    assert all(row["guardian's ether"].replace(".", "", 1).isdigit() for row in shown)
     assert len(await user.ask("admin", "operations", "--chain", "8453")) == 2
 
     await guarded.pass_the_delay()

@@ -28,7 +28,7 @@ def test_what_suffices_is_not_spoken_of() -> None:
         (told(1, START, START - 1), "may not pay for a start, which costs about 0.001 ETH"),
         (
             told(1, START, most_for_gas=GWEI // 2),
-            "while gas costs 10 gwei: it pays at most 0.5 (--max-gas-price)",
+            "while gas costs 10 gwei: it pays at most 0.5 gwei (--max-gas-price)",
         ),
     ],
     ids=["fewer starts than a day has", "not one start a day", "not one start at all", "gas is too dear"],

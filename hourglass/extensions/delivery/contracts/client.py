@@ -14,6 +14,7 @@ from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.results import read_phase_result
+from hourglass.common.amounts import format_gwei
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumer_errors import EMPTY_REVERT_MESSAGE
 from hourglass.extensions.delivery.contracts.execution_numbers import (
@@ -43,7 +44,6 @@ from hourglass.workflow.identifiers import (
 )
 
 EXECUTION_STARTED_EVENT = "WorkflowExecutionStarted"
-WEI_PER_GWEI = 10**9
 
 
 @dataclass(slots=True)
@@ -234,7 +234,7 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
             detail = (
                 f"The delivery costs {ETHER.format_amount(cost)}, but {workflow.creator} currently reimburses up to "
                 f"{ETHER.format_amount(available)}, at a gas price of at most "
-                f"{max_gas_price_wei / WEI_PER_GWEI:g} gwei."
+                f"{format_gwei(max_gas_price_wei)}."
             )
             raise ChainError(Reason.DELIVERY_UNPAID, detail)
 

@@ -9,6 +9,7 @@ from hourglass.chain.calls import CallContract, FeeQuote
 from hourglass.chain.fees.gas_deposits import GasAccount, GasDeposits, GasTarget
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import cap_tip_to_refund
+from hourglass.common.amounts import format_gwei
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
 from hourglass.workflow.identifiers import Address
@@ -87,8 +88,8 @@ def evaluate_terms(
     if not account.available:
         return Offer("The gas deposit is empty, or its daily limit is reached.")
     if price > account.max_gas_price:
-        cap = account.max_gas_price / 10**9
-        return Offer(f"Gas costs {price / 10**9:g} gwei, above the gas deposit's cap of {cap:g} gwei.")
+        cap = format_gwei(account.max_gas_price)
+        return Offer(f"Gas costs {format_gwei(price)}, above the gas deposit's cap of {cap}.")
     max_gas = account.available * 100 // (max(price, 1) * (100 + COST_MARGIN_PERCENT))
     return Offer("", max(0, target.paid_at + target.interval_s - now), max_gas, target.max_gas)
 

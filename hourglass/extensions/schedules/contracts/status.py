@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 
 from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.common.amounts import format_gwei
 from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
 from hourglass.reasons import Reason
 
@@ -17,7 +18,6 @@ LOW_DEPOSIT_WARNING_S = 3 * 86_400
 SIGNIFICANT_DIGITS = 4
 MAX_TIMESTAMP = 253_402_300_799
 """The largest Unix timestamp that Python's `datetime` can represent."""
-WEI_PER_GWEI = 10**9
 RECREATE_ADVICE = (
     "Create the schedule again: current schedules reimburse each start immediately, and are served in order of "
     "their deposit. Then remove the old schedule with `hourglass schedule delete`."
@@ -227,9 +227,9 @@ def explain_contract_error(refusal: str, schedule: ScheduleOverview) -> Schedule
                 f"The schedule resumes tomorrow (UTC). To raise the limit, run {limit} --per-day …`.",
             )
         case "GasTooDear", [price, maximum]:
-            price_gwei, limit_gwei = int(price) / WEI_PER_GWEI, int(maximum) / WEI_PER_GWEI
             return ScheduleStatus(
-                f"the gas price is {price_gwei:g} gwei, but the schedule pays at most {limit_gwei:g} gwei",
+                f"the gas price is {format_gwei(int(price))}, "
+                f"but the schedule pays at most {format_gwei(int(maximum))}",
                 Reason.SCHEDULE_UNPAID,
                 f"The schedule resumes when the gas price falls. To raise the limit, run {limit} --max-gas-price …`.",
             )
