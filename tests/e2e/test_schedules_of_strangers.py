@@ -212,6 +212,7 @@ async def test_100_000_empty_schedules_do_not_block_funded_schedules(
             on.schedules.build_create_timed_schedule_call(creator, "single", every, LIMITS, now, ETHER)
         )
         waits = await on.waiting(on.me)
+        assert (waits.at_least is None) == is_released
         await on.me.send(CallContract(on.emitter, numbers(1)))
 
         async def both() -> bool:
@@ -228,7 +229,8 @@ async def test_non_paying_third_party_schedule_costs_an_aggregator_few_starts(
     deploy_released_schedules(monkeypatch)
     async with scene(SHORT) as on:
         # It may spend nothing, which only shows when it is to pay.
-        await on.waiting(on.stranger, SpendingLimits(1, LIMITS.max_gas_price_wei))
+        unpaid = await on.waiting(on.stranger, SpendingLimits(1, LIMITS.max_gas_price_wei))
+        assert unpaid.at_least is None, "only the first release's contract pays after the start"
         await on.me.send(CallContract(on.emitter, numbers(0, 40)))
 
         async def are_started() -> bool:
