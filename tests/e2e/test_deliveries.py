@@ -189,13 +189,16 @@ async def test_a_phase_waits_for_a_delivery_and_goes_on_at_once_after_it(scene: 
 
     await play.until("a refusal of the consumer and of the operator", is_refused)
     why = await scene.ask("why", "0x" + execution.hex())
-    assert (
-        "does not hold (The phase waits until the result of phase 0 has been delivered, " in why["sentence"]
-    )
+    assert why["cause"] == "condition_unmet"
+    (refusal,) = (row for row in why["proofs"] if row["who"] == "operator-1")
+    assert "the result of phase 0 has been delivered" in refusal["detail"]
     assert f"The result of phase 0 is not delivered yet to {guard}: AccessControl" in why["sentence"]
 
     await scene.grant(ADMIN, guard)
-    await scene.ask("workflow", "deliver", "0x" + execution.hex(), "update")
+    deliver = "workflow", "deliver", "0x" + execution.hex(), "update", "-n", str(play.network.network_file)
+    sent = await asyncio.to_thread(CliRunner().invoke, app, deliver)
+    # The aggregator's next retry may come before the command.
+    assert sent.exit_code == 0 or "AlreadyDelivered" in str(sent.exception), sent.output
     delivered = asyncio.get_running_loop().time()
     usual_pause_s = load_workflow(WAITS).compile().phases[1].timeout_s / MIN_CONDITION_POLLS
     assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
