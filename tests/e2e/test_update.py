@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 from effort import PATIENCE
 from local_network_driver import Witness
+from system_tools import unavailable
 
 from hourglass.bus.nats import NatsBus
 from hourglass.certificate.ecdsa import address_of
@@ -48,6 +49,7 @@ RELEASES = {
     "0.5.0": "570094b8e84fd0cfd7e8edc466650ef6677e11f6",
     "babd88a9": "babd88a97d3f0351b1c2a04281ed2b0ab3b6b959",
     "f1ac5e8d": "f1ac5e8d91b7ab2a3b2bed64d9f75ad76df3a56c",
+    "dbc3f360": "dbc3f360313452fc4ca47799a1bc6b71d21f2429",
 }
 PROGRAMS = {"hourglass": (sys.executable, "-m", "hourglass.cli"), "nats-server": (find_nats_server(),)}
 NODES = {
@@ -138,7 +140,7 @@ def unpack(commit: str, folder: Path) -> None:
     """Put that release's sources there."""
     archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
-        pytest.skip(f"{commit[:7]} is not in this copy's history")
+        unavailable(f"{commit[:7]} is not in this copy's history")
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
 
 
@@ -254,7 +256,8 @@ async def test_a_network_is_updated_while_executions_run_and_none_fails(
                     await executions.until_signs(f"operator-{number}")
             if order == ORDER:  # It comes last, once all nodes are new.
                 upgraded = await network.run_documented("hourglass deploy upgrade", "--yes")
-                assert "upgraded in block" in upgraded
+                has_current_machine = commit == RELEASES["dbc3f360"]
+                assert ("upgraded in block" in upgraded) != has_current_machine
             await asyncio.sleep(5 * BETWEEN_S)
         finally:
             starting.cancel()
