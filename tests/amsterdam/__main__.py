@@ -5,16 +5,17 @@ import subprocess
 import sys
 from pathlib import Path
 
+from system_tools import UnavailableError, report
+
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
 NODE = Path(".setup") / "amsterdam-node"
 
 
 def main() -> int:
-    """The exit code of make or pytest, or 0 where there is no Go."""
+    """Return the exit code of make or pytest. Without Go, the run fails only in CI."""
     if shutil.which("go") is None:
-        sys.stdout.write(f"skipped: the Amsterdam fork's rules need Go, to build {HERE / 'node'}\n")
-        return 0
+        return report(UnavailableError(f"the Amsterdam fork's rules need Go, to build {HERE / 'node'}"))
     built = subprocess.run(["make", "--no-print-directory", str(NODE)], cwd=ROOT, check=False)
     if built.returncode:
         return built.returncode

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from system_tools import unavailable
 
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.certificates import Certificate, certify
@@ -42,7 +43,7 @@ Fork = Callable[[str], None]
 def on_fork(monkeypatch: pytest.MonkeyPatch) -> Fork:
     """Local chains that start from now on have the rules of this fork."""
     if not NODE.exists():
-        pytest.skip("`make .setup/amsterdam-node` builds the chain for these tests")
+        unavailable("the Amsterdam node is not built: install Go, and run `make .setup/amsterdam-node`")
 
     def chosen(fork: str) -> None:
         monkeypatch.setenv("HOURGLASS_ANVIL", str(NODE))

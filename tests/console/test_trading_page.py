@@ -15,6 +15,7 @@ import pytest
 from aiohttp import web
 from commands import local_network
 from playwright.async_api import Browser, Page, expect
+from system_tools import unavailable
 
 from hourglass.cli.common.network import load_network
 from hourglass.cli.local.declared_schedules import start_declared_schedules
@@ -48,7 +49,7 @@ WALLET = """url => {
 @pytest.fixture
 def project(tmp_path: Path) -> Path:
     if not PACKAGES.is_dir():
-        pytest.skip("The TypeScript tools are not installed: run `make ready`.")
+        unavailable("The TypeScript tools are not installed: run `make ready`.")
     write_project(tmp_path / "perps", "price-oracle")
     (tmp_path / "perps" / "web" / "node_modules").symlink_to(PACKAGES)
     return tmp_path / "perps"

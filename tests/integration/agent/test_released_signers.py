@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 import samples
 from effort import PATIENCE
+from system_tools import unavailable
 
 from agent.signer.client import RemoteSigner
 from agent.signer.config import RemoteSignerConfig
@@ -81,7 +82,7 @@ def unpack(commit: str, folder: Path) -> Path:
         ["git", "archive", commit, *packages], cwd=ROOT, capture_output=True, check=False
     )
     if archive.returncode:
-        pytest.skip(f"{commit} is not in this copy's history")
+        unavailable(f"{commit} is not in this copy's history")
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
     return folder
 
