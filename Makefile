@@ -13,7 +13,7 @@ SHELL := /bin/bash
 # Tests start hundreds of processes. Without cached bytecode, each process would recompile every module that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 .DELETE_ON_ERROR:
-.PHONY: help demo dev test test-slow ready compiled test-containers images lint bench soak chaos mutants abi stubs docs site surface lock clean
+.PHONY: help demo dev test test-slow ready compiled system-tools test-containers images lint bench soak chaos mutants abi stubs docs site surface lock clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -31,13 +31,16 @@ test: ## Run the quick suite (within 15 minutes on two cores)
 
 test-slow: ## Run the remaining tests that need no Docker engine, mostly end-to-end
 	+@$(MAKE) --no-print-directory -j 4 ready
-	$(BIN)/pytest -n $(SLOW_WORKERS) --dist worksteal -m "slow and not containers and not soak" $(PYTEST)
+	$(BIN)/pytest -n $(SLOW_WORKERS) --dist loadfile -m "slow and not containers and not soak" $(PYTEST)
 
 ready: .setup/dev .setup/chain .setup/helm .setup/typescript compiled
 
 compiled: .setup/contracts
 	@echo "Compiling the contracts: this takes one to six minutes if they have changed"
 	@cd contracts && node_modules/.bin/forge build
+
+system-tools: .setup/dev ## Install the system programs that some tests need, such as Docker and Chromium, with apt
+	@PYTHONPATH=tests $(BIN)/python -m system_tools
 
 test-containers: .setup/dev .setup/chain ## Run the tests that need a Docker engine, installing and starting one if need be
 	PYTHONPATH=tests $(BIN)/python -m containers $(PYTEST)
@@ -72,7 +75,7 @@ bench: .setup/run .setup/chain ## Measure certificates, phases, deliveries and g
 	$(BIN)/hourglass bench sandbox
 	$(BIN)/hourglass bench releases
 
-soak: ## Run the extended test suite (one to two hours); SEEDS, SECONDS_TO_RUN and INPUTS extend it
+soak: ## Run the checks that take too long for CI (about an hour); SEEDS, SECONDS_TO_RUN and INPUTS extend it
 	+@$(MAKE) --no-print-directory -j 4 ready
 	PYTHONPATH=tests $(BIN)/python -m soak
 
@@ -172,8 +175,8 @@ clean: ## Remove the installed tools and environments
 	@cd deploy/helm && npm ci --loglevel=error --no-fund --no-audit > /dev/null
 	@touch $@
 
-# Only `make soak` needs this node, and only if Go is installed. The first build compiles go-ethereum.
+# The tests in tests/amsterdam need this node. The first build compiles go-ethereum.
 .setup/amsterdam-node: $(wildcard tests/amsterdam/node/*)
-	@echo "Setting up: a chain with the rules of the Amsterdam fork (ten minutes or more at first)"
+	@echo "Setting up: a chain with the rules of the Amsterdam fork (several minutes at first)"
 	@mkdir -p .setup
 	@cd tests/amsterdam/node && go build -buildvcs=false -o ../../../$@ .

@@ -1,13 +1,14 @@
-"""`make soak`: everything that takes too long for each change, one step after the other.
+"""`make soak`: run the checks that take too long for CI, one step after the other.
 
     PYTHONPATH=tests python -m soak [STEP ...]
 
-A step that fails does not keep the next ones from running. At the end a table says what ran, for how long, and with
-which result. To run longer, set SEEDS (simulations), INPUTS (for each decoder) and SECONDS_TO_RUN (executions in a row,
-faults, and attacks).
+The run continues after a failed step, and ends with a table of each step's duration and result. No step repeats a test
+of `.ci/run` unchanged. To run longer, set SEEDS (simulations), INPUTS (for each decoder) and SECONDS_TO_RUN (each run
+of real processes).
 """
 
 import os
+import re
 import subprocess
 import sys
 import time
@@ -26,15 +27,17 @@ SEEDS, INPUTS, SECONDS = (
 PYTHON = sys.executable
 HOURGLASS = str(Path(PYTHON).with_name("hourglass"))
 WORKERS = str((os.cpu_count() or 1) + 2)
-PYTEST = (PYTHON, "-m", "pytest", "-n", WORKERS, "--dist", "worksteal", "-m", "not containers")
-ELSEWHERE = ("--ignore", "tests/amsterdam")
-"""Has a step of its own, which builds what it needs."""
-AT_FULL_EFFORT = ("env", "EFFORT=1")
-"""Draws all that tests can draw. Mutants are hunted with the effort of each change."""
+PYTEST = (PYTHON, "-m", "pytest", "-q", "-n", WORKERS, "--dist", "worksteal")
+RANDOMIZED = tuple(
+    str(path.relative_to(ROOT))
+    for path in sorted((ROOT / "tests").rglob("test_*.py"))
+    if re.search(r"^from effort import .*\b(share|EFFORT)\b", path.read_text("utf-8"), re.MULTILINE)
+)
+"""The test files whose number of random cases depends on EFFORT."""
 STEPS: dict[str, tuple[str, ...]] = {
-    "tests": (*AT_FULL_EFFORT, *PYTEST, *ELSEWHERE),
-    "amsterdam": (PYTHON, "-m", "amsterdam"),
-    "containers": (PYTHON, "-m", "containers"),
+    "sweeps": (*PYTEST, "-m", "soak", "--ignore", "tests/amsterdam"),
+    "randomized": ("env", "EFFORT=1", *PYTEST, *RANDOMIZED),
+    "amsterdam": (PYTHON, "-m", "amsterdam", "-q", "-n", WORKERS, "--dist", "worksteal"),
     "simulation": (HOURGLASS, "sim", "--seeds", SEEDS, "--operators", "5", "--phases", "6"),
     "fuzzing": (PYTHON, "-m", "fuzzing", "--seconds", "5", "--inputs", INPUTS),
     "executions": (PYTHON, "-m", "e2e.soak", SECONDS),

@@ -28,4 +28,8 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: "22"
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: tests/amsterdam/node/go.mod
+          cache-dependency-path: tests/amsterdam/node/go.sum
       - run: .ci/run
