@@ -1,1 +1,1 @@
-"""Faults planted into this project's own code, one at a time, to measure what the tests of each change find."""
+"""Mutation testing: bugs that are planted into this project's code, one at a time, to check that tests catch them."""

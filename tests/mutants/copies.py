@@ -1,6 +1,5 @@
 """Copies of the project in which tests can run: with a virtual environment that imports the copy, not the original."""
 
-import os
 import shutil
 import subprocess
 import sys
@@ -23,8 +22,8 @@ sys.exit(main())
 
 
 @contextmanager
-def snapshot() -> Iterator[Path]:
-    """The project's files as they are now, compiled: later copies are the same, whatever is edited meanwhile."""
+def project_copy() -> Iterator[Path]:
+    """Yield a copy of the project's files as they are now, ready to run tests with `python_in`."""
     listed = subprocess.run(
         ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"],
         cwd=ROOT,
@@ -32,23 +31,15 @@ def snapshot() -> Iterator[Path]:
         text=True,
         check=True,
     )
-    with _temporary_folder() as folder:
+    with tempfile.TemporaryDirectory(prefix="mutant-", ignore_cleanup_errors=True) as folder:
+        copy = Path(folder).resolve()
         for name in filter(None, listed.stdout.split("\0")):
             # A file may be listed but deleted.
-            if (ROOT / name).is_file():
-                (folder / name).parent.mkdir(parents=True, exist_ok=True)
-                shutil.copy2(ROOT / name, folder / name, follow_symlinks=False)
-        subprocess.run([sys.executable, "-m", "compileall", "-q", *PACKAGES], cwd=folder, check=True)
-        yield folder
-
-
-@contextmanager
-def copy_of(source: Path) -> Iterator[Path]:
-    """A copy of a snapshot, ready to run tests with `python_in`."""
-    with _temporary_folder() as copy:
-        shutil.copytree(source, copy, symlinks=True, dirs_exist_ok=True)
-        for name in INSTALLED:
             if (ROOT / name).exists():
+                (copy / name).parent.mkdir(parents=True, exist_ok=True)
+                shutil.copy2(ROOT / name, copy / name, follow_symlinks=False)
+        for name in INSTALLED:
+            if (ROOT / name).exists() and not (copy / name).exists():
                 (copy / name).symlink_to(ROOT / name)
         _make_environment(copy)
         yield copy
@@ -80,9 +71,3 @@ def _assert_imported_from(copy: Path) -> None:
     found = subprocess.run([python_in(copy), "-I", "-c", code], capture_output=True, text=True, check=True)
     expected = [str(copy / package / "__init__.py") for package in PACKAGES]
     assert found.stdout.splitlines() == expected, found.stdout
-
-
-@contextmanager
-def _temporary_folder() -> Iterator[Path]:
-    with tempfile.TemporaryDirectory(prefix="mutant-", ignore_cleanup_errors=True) as folder:
-        yield Path(os.path.realpath(folder))

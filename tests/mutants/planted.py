@@ -1,11 +1,8 @@
-"""The mutants: each is one small mistake that a developer could make."""
+"""The mutants: small mistakes that a developer could make, each with the test that must catch it."""
 
 # ruff: noqa: E501 - these are lines of other files, unchanged
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass
-from pathlib import Path
+from mutants.mutant import Mutant
 
 SIGNER, STEPS, DUTY, CHECKS = (
     "agent/signer/signer.py",
@@ -26,37 +23,10 @@ SUBJECTS, PERMISSIONS = "messages/subjects.py", "hourglass/bus/permissions.py"
 ACCESS, RENDERING = "aggregator/console/access.py", "aggregator/console/rendering.py"
 EXECUTION_LIST = "aggregator/console/execution_list.py"
 EXIT_CODES = "hourglass/cli/common/exit_codes.py"
-
-
-@dataclass(frozen=True, slots=True)
-class Mutant:
-    """A change to one file, in which `old` occurs exactly once."""
-
-    name: str
-    what: str
-    file: str
-    old: str
-    new: str
-    also: tuple[tuple[str, str], ...] = ()
-    """Further replacements in the same file."""
-    symptom: str = ""
-    """Part of the violation by which the simulator must find it."""
-
-    @contextmanager
-    def planted(self, root: Path) -> Iterator[None]:
-        """Make the change in a copy of the project, and undo it. Raises ValueError if the code has changed."""
-        path = root / self.file
-        text = changed = path.read_text("utf-8")
-        for old, new in ((self.old, self.new), *self.also):
-            if text.count(old) != 1:
-                raise ValueError(f"{self.name}: {self.file} has its text {text.count(old)} times")
-            changed = changed.replace(old, new)
-        path.write_text(changed, "utf-8")
-        try:
-            yield
-        finally:
-            path.write_text(text, "utf-8")
-
+RELEASE_POLICY = "agent/releases/policy.py"
+CONFINEMENT, GATEWAY = "agent/sandbox/confinement.py", "agent/egress/gateway.py"
+TRUST_POLICY = "hourglass/extensions/delivery/contracts/trust_policy.py"
+ATTENDANCE = "hourglass/extensions/stream_fees/attendance.py"
 
 BYZANTINE = (
     Mutant(
@@ -67,6 +37,7 @@ BYZANTINE = (
         '    is_speculative = getattr(message, "certified", None) is not None\n'
         "    payload = None if is_speculative else await io.check_cause(_execution_origin(slot, message, snapshot))\n",
         symptom="its starting event never happened",
+        test="tests/unit/agent/test_pipeline.py::test_message_fails_verification_if_its_starting_event_is_rejected",
     ),
     Mutant(
         "unverified certificates are remembered",
@@ -83,6 +54,7 @@ BYZANTINE = (
         "        if not snapshot.is_speculative:\n            # The chain has started the phase",
         also=(("            or 2 * view.as_of > view.started_at + view.deadline\n", ""),),
         symptom="though an honest quorum was reachable",
+        test="tests/simulation/test_unverified_requests.py::test_an_unsigned_certificate_does_not_keep_honest_nodes_from_completing_the_phase",
     ),
     Mutant(
         "only aggregators check who started a stream",
@@ -91,6 +63,7 @@ BYZANTINE = (
         "        if (origin.is_stream or has_stream) and not await",
         "        if False and not await",
         symptom="did not authorize the stream's starter",
+        test="tests/unit/agent/test_stream_starters.py::test_unsponsored_start_is_rejected_only_for_a_stream",
     ),
 )
 """Mistakes that only a Byzantine aggregator exposes. `python -m mutants --simulator` hunts them without any test."""
@@ -103,6 +76,7 @@ MUTANTS = (
         SIGNER,
         "        if entry.digest != digest:\n            self._reject_equivocation(slot, entry.digest, digest)\n        return entry.attestation",
         "        if entry.digest != digest:\n            return self._sign(digest, unsigned)\n        return entry.attestation",
+        test="tests/unit/agent/test_signer.py::test_repeated_request_returns_same_signature_and_conflicting_request_is_refused",
     ),
     Mutant(
         "signatures are released before they are on disk",
@@ -110,6 +84,7 @@ MUTANTS = (
         SIGNER,
         "            entry = self.journal.record_attestation(digest, self._sign(digest, unsigned))",
         "            return self._sign(digest, unsigned)",
+        test="tests/unit/agent/test_signer.py::test_it_remembers_after_a_restart",
     ),
     Mutant(
         "observations are not remembered",
@@ -117,6 +92,7 @@ MUTANTS = (
         SIGNER,
         "        return self.journal.record_observation(Observation(*fields, signed))",
         "        return Observation(*fields, signed)",
+        test="tests/unit/agent/test_signer.py::test_an_observation_asked_for_again_is_the_first_one_whatever_is_seen_now",
     ),
     Mutant(
         "the watermark is ignored",
@@ -124,6 +100,7 @@ MUTANTS = (
         SIGNER,
         "        if unsigned.began < self.journal.watermark:",
         "        if unsigned.began < 0:",
+        test="tests/unit/agent/test_journal_watermark.py::test_a_new_journal_vouches_from_its_first_start_on",
     ),
     Mutant(
         "a tick gets two values",
@@ -131,6 +108,7 @@ MUTANTS = (
         SIGNER,
         "        if not is_single_result_round(slot):",
         "        if slot.tick or not is_single_result_round(slot):",
+        test="tests/unit/agent/test_signer.py::test_a_tick_has_one_value_in_all_rounds_unless_its_inputs_change",
     ),
     Mutant(
         "ticks wait for blocks",
@@ -138,6 +116,7 @@ MUTANTS = (
         CHECKS,
         "        return max(self.clock, self.view.as_of)",
         "        return float(self.view.as_of)",
+        test="tests/unit/agent/test_series_duty.py::test_a_tick_that_is_due_between_two_blocks_waits_for_none",
     ),
     Mutant(
         "a restarted agent trusts any journal",
@@ -145,6 +124,7 @@ MUTANTS = (
         "agent/journal/freshness.py",
         "    if alive is not None and now - alive <= trusted_s:",
         "    if True:",
+        test="tests/unit/agent/test_journal_watermark.py::test_stale_journal_raises_the_watermark",
     ),
     Mutant(
         "all operators count the same",
@@ -152,6 +132,7 @@ MUTANTS = (
         "hourglass/certificate/stake_tally.py",
         "        weights = self.table.operator(operator).weights\n",
         "        weights = tuple(\n            total // len(self.table.operators) for total in self.table.total_weights\n        )\n",
+        test="tests/unit/certificate/test_certificate.py::test_an_operator_s_latest_rounds_are_kept_so_that_a_lost_round_never_blocks_a_later_one",
     ),
     Mutant(
         "the threshold is halved",
@@ -159,6 +140,7 @@ MUTANTS = (
         "hourglass/certificate/stake_tally.py",
         "        signed_weight * FULL_BASIS_POINTS >= threshold * total_weight",
         "        signed_weight * FULL_BASIS_POINTS >= threshold * total_weight // 2",
+        test="tests/unit/certificate/test_certificate.py::test_a_dropped_signature_is_counted_again_once_it_is_valid",
     ),
     Mutant(
         "a phase needs every signer",
@@ -166,6 +148,7 @@ MUTANTS = (
         "hourglass/certificate/stake_tally.py",
         "            if quorum_reached(self.stake_of(digest), self.table.total_weights, self.threshold)",
         "            if self.stake_of(digest)[0] == self.table.total_weights[0]",
+        test="tests/unit/certificate/test_certificate.py::test_an_operator_s_latest_rounds_are_kept_so_that_a_lost_round_never_blocks_a_later_one",
     ),
     Mutant(
         "bad signers are not named",
@@ -173,6 +156,7 @@ MUTANTS = (
         "hourglass/certificate/certification.py",
         "            return BadSignatures(tuple(operators[index] for index in bad))",
         "            return BadSignatures(tuple(operators[index] for index in bad if index < 0))",
+        test="tests/unit/certificate/test_curves.py::test_those_who_signed_something_else_are_named",
     ),
     Mutant(
         "everybody is blamed",
@@ -180,6 +164,7 @@ MUTANTS = (
         "hourglass/certificate/certification.py",
         "            return BadSignatures(tuple(operators[index] for index in bad))",
         "            return BadSignatures(operators)",
+        test="tests/unit/certificate/test_curves.py::test_those_who_signed_something_else_are_named",
     ),
     Mutant(
         "points are not checked",
@@ -187,6 +172,7 @@ MUTANTS = (
         "hourglass/certificate/certification.py",
         "            return G1Point.from_bytes(data)",
         "            return G1Point(int.from_bytes(data[:32], 'big'), int.from_bytes(data[32:], 'big'))",
+        test="tests/unit/certificate/test_curves.py::test_a_signature_of_the_other_curve_s_length_is_none",
     ),
     Mutant(
         "an agent does not check its inputs",
@@ -194,6 +180,7 @@ MUTANTS = (
         CHECKS,
         "            inputs_hash(request.payload, request.dependency_results, request.trigger_data)\n            == view.inputs_hash,",
         "            True,",
+        test="tests/unit/agent/test_duty.py::test_an_altered_payload_is_refused_although_its_hash_was_copied",
     ),
     Mutant(
         "observations need no signature",
@@ -201,6 +188,7 @@ MUTANTS = (
         "hourglass/certificate/ecdsa.py",
         "    return recover_signer(digest, observation.signature) == observation.operator",
         "    return True",
+        test="tests/unit/certificate/test_certificate.py::test_an_observation_is_its_operator_s_for_one_slot_set_and_inputs",
     ),
     Mutant(
         "a proposal needs no quorum of observations",
@@ -208,13 +196,15 @@ MUTANTS = (
         CHECKS,
         "        quorum_reached(observed, table.total_weights, snapshot.view.consensus_threshold),",
         "        True,",
+        test="tests/unit/agent/test_duty.py::test_a_proposal_with_too_little_stake_behind_it_is_refused",
     ),
     Mutant(
-        "strangers may observe",
+        "non-members may observe",
         "observations from outside the operator table are accepted",
         CHECKS,
         "    if table.index_of(observation.operator) is None:\n        return Rejection(Reason.NOT_A_MEMBER, operator)\n    return reject_unless(\n        is_observation_authentic(",
         "    return reject_unless(\n        table.index_of(observation.operator) is None\n        or is_observation_authentic(",
+        test="tests/unit/agent/test_duty.py::test_an_observation_by_somebody_outside_the_operator_table_is_refused",
     ),
     Mutant(
         "a second proposal in one round is accepted",
@@ -222,6 +212,7 @@ MUTANTS = (
         DUTY,
         "        if self._accepted.get(proposal.slot.round) in (None, _proposal_content(proposal)):",
         "        if True:",
+        test="tests/unit/agent/test_duty.py::test_conflicting_second_proposal_in_a_round_is_refused",
     ),
     Mutant(
         "ticks may be left out of a series",
@@ -229,6 +220,7 @@ MUTANTS = (
         SERIES,
         "def check_no_ticks_omitted(",
         "def check_no_ticks_omitted(*_: object) -> None:\n    return None\n\n\ndef _check_no_ticks_omitted(",
+        test="tests/unit/agent/test_series_duty.py::test_series_proposal_that_omits_a_certified_tick_is_refused",
     ),
     Mutant(
         "tick certificates are not verified",
@@ -236,6 +228,7 @@ MUTANTS = (
         STEPS,
         "        return await self._checks.verify_tick_signatures(ticks, scope, default_backend())",
         "        return True",
+        test="tests/unit/agent/test_hostile.py::test_an_agent_verifies_the_signature_of_a_certified_tick",
     ),
     Mutant(
         "reorgs are not reported",
@@ -243,6 +236,7 @@ MUTANTS = (
         "hourglass/chain/watcher.py",
         "        return (self._rewind_to(ancestor),)",
         "        self._rewind_to(ancestor)\n        return ()",
+        test="tests/unit/chain/test_followed_blocks.py::test_blocks_that_were_delivered_and_then_replaced_are_taken_back",
     ),
     Mutant(
         "requests are not repeated",
@@ -250,6 +244,7 @@ MUTANTS = (
         "aggregator/attempt/pacing.py",
         "        is_time = now >= self.next_request_at",
         "        is_time = now >= self.next_request_at and self._result_backoff == 1",
+        test="tests/unit/aggregator/test_session.py::test_those_who_are_missing_are_asked_again_and_nobody_else",
     ),
     Mutant(
         "a failed submission is not retried",
@@ -257,6 +252,7 @@ MUTANTS = (
         SESSION,
         "            self._submit_at = now + max(after_s, least_s)",
         "            self._submit_at = None",
+        test="tests/unit/aggregator/test_session.py::test_a_submission_that_failed_is_repeated_after_a_while",
     ),
     Mutant(
         "no aggregator takes over",
@@ -264,6 +260,7 @@ MUTANTS = (
         SESSION,
         "            self._submit_at = now + max(0.0, self._rotation_position() * self._leader_turn_s - passed_s)",
         "            self._submit_at = now + self._rotation_position() * 1_000_000",
+        test="tests/unit/aggregator/test_session.py::test_the_second_aggregator_waits_its_turn",
     ),
     Mutant(
         "missed deadlines are not reported",
@@ -271,6 +268,7 @@ MUTANTS = (
         TIMEOUTS,
         "        return self.missed.values()",
         "        return ()",
+        test="tests/unit/aggregator/test_timeout_work.py::test_each_aggregator_has_a_turn_of_two_blocks",
     ),
     Mutant(
         "an agent answers once",
@@ -278,6 +276,7 @@ MUTANTS = (
         DUTY,
         "            return await self._resend(request)",
         "            return None",
+        test="tests/unit/agent/test_duty.py::test_a_repeated_request_is_answered_from_memory_without_working_again",
     ),
     Mutant(
         "any aggregator may propose in any round",
@@ -285,6 +284,7 @@ MUTANTS = (
         CHECKS,
         "        == expected\n        == proposal.aggregator,",
         "        == proposal.aggregator,",
+        test="tests/unit/agent/test_duty.py::test_a_proposal_by_an_aggregator_whose_turn_it_is_not_is_refused",
     ),
     Mutant(
         "an aggregator accepts signatures for other slots",
@@ -292,6 +292,7 @@ MUTANTS = (
         RESPONSES,
         "        if slot != self.slot:\n            return Reason.WRONG_ATTEMPT\n",
         "",
+        test="tests/unit/aggregator/test_session.py::test_a_bad_attestation_is_refused_with_its_own_reason_and_stops_nothing",
     ),
     Mutant(
         "another result is submitted",
@@ -299,6 +300,7 @@ MUTANTS = (
         CERTIFIER,
         "event.digest, candidate.result, event.certificate",
         'event.digest, candidate.result + b"!", event.certificate',
+        test="tests/unit/aggregator/test_series_session.py::test_a_tick_is_agreed_on_certified_and_told_to_all",
     ),
     Mutant(
         "evidence is not checked",
@@ -306,13 +308,15 @@ MUTANTS = (
         DRIVER,
         "            evidence.check(self.edges.backend)",
         "            pass",
+        test="tests/unit/aggregator/test_equivocations.py::test_only_what_holds_is_kept",
     ),
     Mutant(
-        "what has failed is never tried again",
+        "a failed job is never retried",
         "a reorg can reopen its phase, and nobody works on it",
         KIND_OF_WORK,
         "            progress.is_in_flight = False\n",
         "",
+        test="tests/unit/aggregator/test_phase_work.py::test_a_phase_that_a_reorg_closes_and_opens_again_is_worked_again",
     ),
     # Transactions
     Mutant(
@@ -321,6 +325,7 @@ MUTANTS = (
         NONCES,
         "        return max(self.pending, self.open_nonce_limit)\n",
         "        return self.pending\n",
+        test="tests/unit/chain/test_nonces.py::test_open_nonce_is_not_reused_while_the_endpoint_lags",
     ),
     Mutant(
         "a dropped transaction is not sent again",
@@ -328,6 +333,7 @@ MUTANTS = (
         NONCES,
         "        if self.pending <= tracked.nonce and now - tracked.sent_at >= grace_s:\n            return NonceAction.MISSING\n",
         "",
+        test="tests/unit/chain/test_sender_survives.py::test_a_transaction_that_the_pool_forgot_is_sent_again_as_it_was",
     ),
     Mutant(
         "a replacement raises only the total fee",
@@ -335,6 +341,7 @@ MUTANTS = (
         TRANSACTIONS,
         "        _raise_fee(before.max_priority_fee_per_gas_wei, BUMP_PERMILLE), fresh.max_priority_fee_per_gas_wei\n",
         "        before.max_priority_fee_per_gas_wei, fresh.max_priority_fee_per_gas_wei\n",
+        test="tests/unit/chain/test_sender_survives.py::test_a_stuck_transaction_is_raised_until_it_is_taken_up",
     ),
     # Bus
     Mutant(
@@ -343,6 +350,7 @@ MUTANTS = (
         SUBJECTS,
         "    if str(subject_of(message)) != subject:",
         "    if subject_of(message).verb != Subject.parse(subject).verb:",
+        test="tests/unit/messages/test_wire.py::test_a_message_on_another_s_subject_is_refused",
     ),
     Mutant(
         "every node may listen to all inboxes",
@@ -350,6 +358,7 @@ MUTANTS = (
         PERMISSIONS,
         '    return Permissions((*access.publishes, *api_subjects), (f"{inbox}.>",))',
         '    return Permissions((*access.publishes, *api_subjects), (f"{INBOX}.>",))',
+        test="tests/unit/bus/test_secured_files.py::test_a_node_may_listen_to_its_own_inbox_only",
     ),
     # Console
     Mutant(
@@ -358,6 +367,7 @@ MUTANTS = (
         RENDERING,
         "        autoescape=True,",
         "        autoescape=False,",
+        test="tests/unit/aggregator/test_console_rendering.py::test_text_from_outside_is_escaped",
     ),
     Mutant(
         "a session of the console never ends",
@@ -365,13 +375,15 @@ MUTANTS = (
         ACCESS,
         "        return genuine and int(expires_at) > time.time()",
         "        return genuine",
+        test="tests/unit/aggregator/test_console_access.py::test_a_session_ends_by_itself_and_with_its_token",
     ),
     Mutant(
         "the list of executions starts at its second page",
         "page numbers start at 1, not at 0",
         EXECUTION_LIST,
-        "    start = (page - 1) * PAGE",
+        "    start = (page - 1) * PAGE_SIZE",
         "    start = page * PAGE_SIZE",
+        test="tests/unit/aggregator/test_execution_list.py::test_the_newest_come_first_a_page_at_a_time",
     ),
     # Commands
     Mutant(
@@ -380,20 +392,23 @@ MUTANTS = (
         "hourglass/workflow/durations.py",
         "Fraction(3_600)",
         "Fraction(60)",
+        test="tests/unit/cli/operators/test_score.py::test_a_time_is_a_span_or_a_day",
     ),
     Mutant(
-        "a contract's refusal exits as unreachable",
+        "a revert exits as unreachable",
         "scripts retry what cannot succeed",
         EXIT_CODES,
         "    if isinstance(error, RevertedError):\n        return Exit.USAGE\n",
         "",
+        test="tests/unit/cli/common/test_exit_codes.py::test_what_the_user_can_correct_is_told_apart_from_what_can_t_be_reached",
     ),
     Mutant(
-        "a result is told elsewhere before it is final",
-        "an operator signs for another chain what a reorg may take back",
+        "a result is reported before it is final",
+        "an operator signs for a destination chain what a reorg may remove",
         "agent/report_reader.py",
         "        if required or self.confirmations:",
         "        if self.confirmations:",
+        test="tests/unit/agent/test_reports.py::test_a_report_waits_until_its_result_is_final",
     ),
     Mutant(
         "reports are signed in any slot",
@@ -401,19 +416,155 @@ MUTANTS = (
         CHECKS,
         "            request.slot.execution_id in snapshot.signable,",
         "            True,",
+        test="tests/unit/agent/test_reports.py::test_report_request_with_a_wrong_slot_is_refused",
     ),
     Mutant(
-        "spoilers of reports are trusted again",
+        "invalid signers of reports are trusted again",
         "one operator with bad signatures holds up all results for other chains",
         "hourglass/extensions/delivery/jobs/report_signatures.py",
         "        collection.invalid_signers.update(certified.operators)\n",
         "",
+        test="tests/unit/extensions/delivery/test_report_signatures.py::test_whoever_sends_bad_signatures_without_end_holds_up_nothing",
     ),
     Mutant(
-        "a chain that refuses makes consumers fail",
+        "a destination chain's failure is blamed on the consumer",
         "results are given up while a stake table is replaced there",
         "hourglass/extensions/delivery/contracts/remote_deliveries.py",
         "            if isinstance(found, DeliveryRefusal) and found.reason not in VERDICTS_ON_RESULT:",
         "            if isinstance(found, DeliveryRefusal) and found.reason is None:",
+        test="tests/integration/extensions/delivery/test_reports.py::test_what_the_contract_refuses_is_told_by_name",
+    ),
+    # Releases
+    Mutant(
+        "a downloaded bundle's digest is not checked",
+        "a mirror can serve other code of the same size",
+        "hourglass/bus/fetch.py",
+        " or (await work.submit(sha256, data)).digest() != digest:",
+        ":",
+        test="tests/integration/bus/test_fetch.py::test_faulty_mirror_is_reported_with_its_cause",
+    ),
+    Mutant(
+        "a withdrawn release keeps its acceptance",
+        "it runs without review when it is announced again",
+        RELEASE_POLICY,
+        "review_s=0, is_accepted=False)",
+        "review_s=0)",
+        test="tests/unit/agent/test_release_policy.py::test_second_announcement_restarts_the_delay",
+    ),
+    Mutant(
+        "a rejected release is forgotten with its decision file",
+        "it runs once its review delay has passed",
+        RELEASE_POLICY,
+        " or (decision is None and record.is_rejected):",
+        ":",
+        test="tests/unit/agent/test_release_policy.py::test_rejection_outlasts_its_decision_file_until_an_approval",
+    ),
+    Mutant(
+        "a release may contain native libraries",
+        "Python imports them instead of the reviewed source",
+        "hourglass/releases/paths.py",
+        "py[cod]|so(\\.\\d+)*|dylib",
+        "py[cod]|dylib",
+        test="tests/unit/releases/test_bundle.py::test_unsafe_path_is_rejected",
+    ),
+    # Sandbox. The code really runs with these faults, so each test must touch only its own temporary files.
+    Mutant(
+        "the sandbox ignores hidden files",
+        "a handler can read the project's keys",
+        "agent/sandbox/landlock.py",
+        "    elif path not in hidden:",
+        "    else:",
+        test="tests/integration/agent/test_sandbox.py::test_dev_hides_the_projects_keys",
+    ),
+    Mutant(
+        "the sandbox inherits a variable",
+        "a handler can read part of the agent's environment",
+        CONFINEMENT,
+        'for name in ("LD_LIBRARY_PATH",) if',
+        'for name in ("LD_LIBRARY_PATH", "PATH") if',
+        test="tests/integration/agent/test_sandbox.py::test_no_variable_or_descriptor_is_inherited",
+    ),
+    Mutant(
+        "the sandbox does not resolve protected paths",
+        "a key that is linked into a readable folder is exposed",
+        CONFINEMENT,
+        "        real = Path(os.path.realpath(secret))",
+        "        real = secret.absolute()",
+        test="tests/integration/agent/test_sandbox.py::test_secrets_below_readable_paths_are_rejected",
+    ),
+    # Egress. Each test must open no socket, or resolve every name to its own loopback server.
+    Mutant(
+        "egress accepts a name with one public address",
+        "a second DNS record leads into the operator's network",
+        "hourglass/runtime/address_guard.py",
+        "not all(map(is_public, addresses))",
+        "not any(map(is_public, addresses))",
+        test="tests/unit/runtime/test_address_guard.py::test_non_public_address_is_rejected_as_literal_and_in_dns",
+    ),
+    Mutant(
+        "egress ignores the declared hosts",
+        "a release reaches hosts that its operator never reviewed",
+        GATEWAY,
+        "        if not covers(permissions.hosts, host, port):",
+        "        if not permissions.hosts:",
+        test="tests/integration/agent/test_egress.py::test_undeclared_host_is_refused_also_after_redirect",
+    ),
+    Mutant(
+        "egress sends a secret to any declared host",
+        "an author can send the operator's API key to the author's own server",
+        GATEWAY,
+        "        if not secret.is_bound_to(request.host, request.url.port):",
+        "        if not covers(permissions.hosts, request.host, request.url.port):",
+        test="tests/integration/agent/test_egress.py::test_request_that_could_expose_a_secret_is_not_sent",
+    ),
+    # Trust policies
+    Mutant(
+        "a policy's reporting quorum is not checked",
+        "a consumer trusts reports from a weaker quorum than its policy allows",
+        TRUST_POLICY,
+        "(str(avs), number), threshold, stake)",
+        "(str(avs), number), 10_000, stake)",
+        test="tests/integration/cli/test_policy_commands.py::test_a_destination_consumer_needs_a_policy_that_allows_the_reporting_quorum",
+    ),
+    Mutant(
+        "a policy's future is read from any endpoint",
+        "one that ignores the time override gets a version registered whose trust then lapses",
+        TRUST_POLICY,
+        ' and await self._read_at(admitted_at, "current") == definition_hash)',
+        ")",
+        test="tests/unit/extensions/delivery/test_trust_policy.py::test_pending_definition_is_trusted_throughout_only_if_the_endpoint_proves_it",
+    ),
+    # Stream fees
+    Mutant(
+        "stream fees pay for a signature of another value",
+        "an operator that disagrees counts as present",
+        ATTENDANCE,
+        " and message.result == decision.result:",
+        ":",
+        test="tests/unit/extensions/stream_fees/test_attendance.py::test_a_late_signature_counts_only_for_the_certified_value_and_in_time",
+    ),
+    Mutant(
+        "stream fees count absences in settled periods",
+        "an operator loses fees twice for one missed tick",
+        ATTENDANCE,
+        "if first <= tick <= last)",
+        "if tick <= last)",
+        test="tests/unit/extensions/stream_fees/test_attendance.py::test_only_a_periods_own_ticks_count",
+    ),
+    Mutant(
+        "stream fees are corrected only if every absence is overstated",
+        "an aggregator can withhold one operator's fees",
+        ATTENDANCE,
+        "        excess = max(",
+        "        excess = min(",
+        test="tests/unit/extensions/stream_fees/test_attendance.py::test_only_an_overstatement_above_one_percent_is_corrected",
+    ),
+    Mutant(
+        "stream fees are not refunded after a stale read",
+        "one lagging endpoint makes the aggregator forget a deposit",
+        "hourglass/extensions/stream_fees/refunds.py",
+        "self.now - item.missing_since >= FORGET_MISSING_S",
+        "self.now >= item.missing_since",
+        test="tests/unit/extensions/stream_fees/test_refunds.py::test_a_bill_that_a_lagging_endpoint_lacks_is_still_refunded",
     ),
 )

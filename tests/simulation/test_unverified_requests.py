@@ -51,6 +51,7 @@ async def test_an_unsigned_certificate_does_not_keep_honest_nodes_from_completin
         request = await with_unsigned_certificate(network.chain, await network.chain.execution(execution))
         await publish(MemoryBus(network.hub), request)
         await until(lambda: all(agent.duties and not agent.in_flight for agent in agents))
+        assert not any(agent.io.get_speculation_base(request.slot) for agent in agents)
         await network.restart_aggregators()
         assert (await network.ended(execution)).status is ExecutionStatus.COMPLETED
         assert "built_on_another" not in network.refusals(execution)

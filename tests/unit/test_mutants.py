@@ -1,32 +1,80 @@
-"""The mutants fit the code as it is, and one of them is hunted to the end."""
+"""The mutants fit the code and the tests as they are, and only a real failure counts as a catch."""
 
-from collections.abc import Iterator
+import ast
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
-from mutants.copies import ROOT, snapshot
-from mutants.hunting import EACH_CHANGE, hunt
-from mutants.planted import MUTANTS, Mutant
+from mutants.copies import ROOT, project_copy
+from mutants.hunting import hunt
+from mutants.mutant import Mutant
+from mutants.outcomes import FAILED, classify
+from mutants.planted import MUTANTS
 
+TOY = """
+LIMIT, UNTESTED = 1, 1
+"""
+TOY_TESTS = """
+from limits import LIMIT
 
-@pytest.fixture(scope="module")
-def source() -> Iterator[Path]:
-    with snapshot() as folder:
-        yield folder
+def test_limit():
+    assert LIMIT == 1
+
+def test_broken():
+    assert LIMIT == 0
+"""
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
-def test_each_mutant_can_be_planted_and_is_python(mutant: Mutant, source: Path) -> None:
-    with mutant.planted(source):
-        compile((source / mutant.file).read_text("utf-8"), mutant.file, "exec")
+def test_mutant_applies_and_names_a_test_that_ci_runs(mutant: Mutant) -> None:
+    ast.parse(mutant.apply((ROOT / mutant.file).read_text("utf-8")))
+    file, name = mutant.test.split("::")
+    statements = ast.parse((ROOT / file).read_text("utf-8")).body
+    tests = {
+        node.name: node for node in statements if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
+    }
+    assert name in tests, f"Update the mutant {mutant.name!r} in tests/mutants/planted.py."
+    marks = [*tests[name].decorator_list, *(node for node in statements if isinstance(node, ast.Assign))]
+    assert not [mark for mark in map(ast.unparse, marks) if "mark.soak" in mark or "mark.containers" in mark]
 
 
-async def test_a_mutant_is_caught_by_a_test_of_its_package(source: Path) -> None:
-    (mutant,) = (one for one in MUTANTS if one.name == "the threshold is halved")
-    caught_by = await hunt(mutant, source)
-    assert caught_by is not None
-    assert caught_by.startswith("tests/unit/certificate/test_")
+def test_no_mutant_uses_an_undefined_name(tmp_path: Path) -> None:
+    """A node that handles the NameError would fail a test for the wrong reason."""
+    for mutant in MUTANTS:
+        (tmp_path / f"{mutant.name}.py").write_text(mutant.apply((ROOT / mutant.file).read_text("utf-8")))
+    command = [sys.executable, "-m", "ruff", "check", "--isolated", "--no-cache", "--select", "F821"]
+    checked = subprocess.run(
+        [*command, "--target-version", "py311", tmp_path], capture_output=True, text=True, check=False
+    )
+    assert checked.returncode == 0, checked.stdout + checked.stderr
 
 
-def test_mutants_are_hunted_by_the_tests_that_each_change_runs() -> None:
-    assert f'-m "{EACH_CHANGE}"' in (ROOT / "Makefile").read_text("utf-8")
+@pytest.mark.parametrize(
+    ("error", "stage", "is_catch"),
+    [
+        (AssertionError(), "call", True),
+        (pytest.fail.Exception("DID NOT RAISE"), "call", True),
+        (ExceptionGroup("tasks", [AssertionError()]), "call", True),
+        (AssertionError(), "setup", False),
+        (TimeoutError(), "call", False),
+        (pytest.fail.Exception("Timeout (>120.0s) from pytest-timeout."), "call", False),
+        (pytest.skip.Exception("needs the sandbox"), "call", False),
+        (ExceptionGroup("tasks", [AssertionError(), ImportError()]), "call", False),
+    ],
+)
+def test_timeout_skip_or_broken_code_is_no_catch(error: BaseException, stage: str, is_catch: bool) -> None:
+    assert (classify(error, stage) == FAILED) is is_catch
+
+
+async def test_mutant_is_caught_only_if_its_test_passes_without_it_and_fails_with_it() -> None:
+    def toy(new: str, test: str = "test_limit") -> Mutant:
+        return Mutant(new, "", "limits.py", "1, 1", new, test=f"toy/test_limits.py::{test}")
+
+    mutants = [toy("2, 1"), toy("1, 2"), toy("1, 1; import absent"), toy("2, 1", "test_broken")]
+    with project_copy() as copy:
+        (copy / "toy").mkdir()
+        (copy / "toy" / "test_limits.py").write_text(TOY_TESTS)
+        (copy / "limits.py").write_text(TOY)
+        problems = [verdict.problem async for verdict in hunt(mutants, copy)]
+    assert problems == ["", "the test passed", "the test did not run", "without the mutant, the test failed"]

@@ -52,6 +52,12 @@ def test_decision_overrides_delay(
     assert (hold and hold.status) == expected
 
 
+def test_rejection_outlasts_its_decision_file_until_an_approval() -> None:
+    rejected = replace(reviewable(DELAY_S), is_rejected=True)
+    assert policy.hold(rejected, None, DELAY_S, 9_000) == ReleaseState(ReleaseStatus.REJECTED)
+    assert policy.hold(rejected, Decision.APPROVED, DELAY_S, 9_000) is None
+
+
 def test_old_announcement_gets_the_full_delay() -> None:
     assert delay_end(policy.observe(None, 1_000), 5_000) == 5_100
 
