@@ -277,9 +277,9 @@ class Duty:
         if not isinstance(verified, SigningPermit):
             return verified
         snapshot = verified.snapshot
-        if not snapshot.is_speculative:
+        if request.certified is not None and not snapshot.is_speculative:
             # The chain has started the phase, so the certificates played no part and were not verified.
-            request = request if request.certified is None else replace(request, certified=None)
+            request = replace(request, certified=None)
         if self._is_working or self._has_responded(request):
             return None  # a concurrent request already started or finished the work
         if PLANS[snapshot.view.phase_type].ticks and self.slot.tick == 0:

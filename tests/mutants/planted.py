@@ -43,7 +43,7 @@ BYZANTINE = (
         "unverified certificates are remembered",
         "a certificate without a quorum makes operators reject all honest proposals of an attempt",
         DUTY,
-        "        if not snapshot.is_speculative:\n            # The chain has started the phase",
+        "        if request.certified is not None and not snapshot.is_speculative:\n",
         "        from hourglass.certificate.digests import message_hash\n"
         "        for certified in request.certified or ():\n"
         "            view, slot = snapshot.view, self.slot.in_round(certified.round)\n"
@@ -51,7 +51,7 @@ BYZANTINE = (
         "            if certified.claim[2:] == (view.reference_timestamp, about) and not self._has_responded(replace(request, certified=None)):\n"
         "                claimed = replace(view, result_hash=keccak(certified.result))\n"
         "                self.io.record_speculation_base(slot.execution_id, [(certified.phase_index, claimed)])\n"
-        "        if not snapshot.is_speculative:\n            # The chain has started the phase",
+        "        if request.certified is not None and not snapshot.is_speculative:\n",
         also=(("            or 2 * view.as_of > view.started_at + view.deadline\n", ""),),
         symptom="though an honest quorum was reachable",
         test="tests/simulation/test_unverified_requests.py::test_an_unsigned_certificate_does_not_keep_honest_nodes_from_completing_the_phase",
