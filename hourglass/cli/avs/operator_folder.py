@@ -15,8 +15,13 @@ from hourglass.avs.invitation import Invitation
 from hourglass.avs.networks import BUILT_IN
 from hourglass.bus.node_keys import new_seed
 from hourglass.cli.avs.outputs import write_text
-from hourglass.cli.common.key_files import KeyType, encrypt_keystore, new_key, write_private_file
-from hourglass.cli.keys.app import DEFAULT_FORMAT
+from hourglass.cli.common.key_files import (
+    DEFAULT_FORMAT,
+    KeyType,
+    encrypt_keystore,
+    new_key,
+    write_private_file,
+)
 from hourglass.secrets.files import read_plaintext_secret
 from hourglass.settings.loading import check_settings, load_settings, read_raw_settings
 from hourglass.settings.raw_settings import RawSettings

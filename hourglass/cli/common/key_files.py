@@ -58,6 +58,7 @@ KEY_TYPE_BY_FORMAT = {
     KeystoreFormat.legacy: KeyType.bn254,
     KeystoreFormat.ethereum: KeyType.ecdsa,
 }
+DEFAULT_FORMAT = {KeyType.bn254: KeystoreFormat.eip2335, KeyType.ecdsa: KeystoreFormat.ethereum}
 BN254_FORMATS = {KeystoreFormat.eip2335: Bn254Keystore.EIP2335, KeystoreFormat.legacy: Bn254Keystore.LEGACY}
 
 

@@ -16,6 +16,7 @@ from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.confirmation import YesOption
 from hourglass.cli.common.context import SafeContext
 from hourglass.cli.common.key_files import (
+    DEFAULT_FORMAT,
     KeyPair,
     KeystoreFormat,
     KeyType,
@@ -55,7 +56,6 @@ KindOption = Annotated[
         "transactions.",
     ),
 ]
-DEFAULT_FORMAT = {KeyType.bn254: KeystoreFormat.eip2335, KeyType.ecdsa: KeystoreFormat.ethereum}
 
 
 @app.command()
