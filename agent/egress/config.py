@@ -5,15 +5,12 @@ import re
 from pydantic import Field, field_validator
 
 from hourglass.runtime.cpu_budget import DEFAULT_SHARE
-from hourglass.secrets.files import HEADER_NAME
+from hourglass.settings.secret_binding import SecretBinding, exact_hosts
 from hourglass.settings.types import FilePath, StrictModel
-from hourglass.workflow.declarations import MAX_PORT, is_host, is_secret_name
+from hourglass.workflow.declarations import MAX_PORT, is_secret_name
 from hourglass.workflow.http import MAX_REQUEST_BYTES
 
 MIB = 1024 * 1024
-CREDENTIAL_HEADERS = ("Authorization", "X-API-Key", "API-Key", "X-Goog-API-Key", "X-Auth-Token")
-PARAMETER_NAME = re.compile(r"[A-Za-z0-9_.~-]{1,64}")
-PATH_PREFIX = re.compile(r"/[A-Za-z0-9_.~/-]{0,255}")
 MOCK_ADDRESS = "127.0.0.1"
 MOCK_URL = re.compile(r"http://(?:127\.0\.0\.1|localhost):([1-9][0-9]{0,4})((?:/[A-Za-z0-9_.~-]*)*)")
 
@@ -24,57 +21,13 @@ def check_mock_hosts(mocks: dict[str, str]) -> dict[str, str]:
     Raises ValueError if a mock server is not on this machine.
     """
     checked = {}
-    for host, url in zip(_exact_hosts(tuple(mocks)), mocks.values(), strict=True):
+    for host, url in zip(exact_hosts(tuple(mocks)), mocks.values(), strict=True):
         if (match := MOCK_URL.fullmatch(url)) is None or int(match[1]) > MAX_PORT:
             raise ValueError(
                 f"write the mock server of {host} as http://{MOCK_ADDRESS}:PORT, with an optional path"
             )
         checked[host] = f"http://{MOCK_ADDRESS}:{match[1]}{match[2]}"
     return checked
-
-
-def _exact_hosts(hosts: tuple[str, ...]) -> tuple[str, ...]:
-    if not all(host.isascii() and is_host(host.lower()) for host in hosts):
-        raise ValueError("write each host as HOST or HOST:PORT, without a scheme, path or wildcard")
-    return tuple(host.lower() for host in hosts)
-
-
-class SecretBinding(StrictModel):
-    """The hosts that may receive a secret, and the places in a request where it may appear."""
-
-    hosts: tuple[str, ...] = Field(min_length=1)
-    """The only hosts that receive the secret, each as `host` or `host:port`."""
-    headers: tuple[str, ...] = CREDENTIAL_HEADERS
-    """The headers that may carry the secret. Avoid headers that a server stores or displays, such as `User-Agent`."""
-    basic_user: str | None = Field(default=None, pattern=r"^[ -9;-~]{0,256}$")
-    """A user name for HTTP Basic authentication. The secret may be sent as this user's password."""
-    query: tuple[str, ...] = ()
-    """The query parameters that may carry the secret, such as `apikey`."""
-    path_prefix: str | None = None
-    """Allows the secret in the URL's path, directly after this prefix, such as `/v2/`."""
-
-    _check_hosts = field_validator("hosts")(_exact_hosts)
-
-    @field_validator("headers")
-    @classmethod
-    def _check_headers(cls, names: tuple[str, ...]) -> tuple[str, ...]:
-        if not all(map(HEADER_NAME.fullmatch, names)):
-            raise ValueError("list header names, such as X-API-Key")
-        return names
-
-    @field_validator("query")
-    @classmethod
-    def _check_query(cls, names: tuple[str, ...]) -> tuple[str, ...]:
-        if not all(map(PARAMETER_NAME.fullmatch, names)):
-            raise ValueError("list parameter names, such as apikey")
-        return names
-
-    @field_validator("path_prefix")
-    @classmethod
-    def _check_path_prefix(cls, prefix: str | None) -> str | None:
-        if prefix is not None and not PATH_PREFIX.fullmatch(prefix):
-            raise ValueError("write the part of the path before the secret, such as /v2/")
-        return prefix
 
 
 class SecretConfig(SecretBinding):
@@ -121,7 +74,7 @@ class EgressConfig(StrictModel):
     """Size of the response cache, which only requests with `Cache-Control: max-age` use. 0 disables caching."""
 
     _check_mock_hosts = field_validator("mock_hosts")(check_mock_hosts)
-    _check_private_hosts = field_validator("private_hosts")(_exact_hosts)
+    _check_private_hosts = field_validator("private_hosts")(exact_hosts)
 
     @field_validator("secrets")
     @classmethod

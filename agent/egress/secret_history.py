@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from urllib.parse import quote
 
-from agent.egress.config import SecretBinding
 from hourglass.secrets.known import KnownSecrets, Secret
+from hourglass.settings.secret_binding import SecretBinding
 
 MAX_BACKSLASHES = 2
 """Maximum number of backslashes in a secret. Each backslash can be escaped in several ways, which makes searching

@@ -11,13 +11,14 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
-from agent.egress.config import SecretBinding, SecretConfig
+from agent.egress.config import SecretConfig
 from agent.egress.secret_history import MAX_BACKSLASHES, SCHEME, SecretHistory, WireForm
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.cpu_budget import Steps
 from hourglass.secrets.files import decode_secret_text, read_key_file
 from hourglass.secrets.known import KNOWN, MIN_DISTINCT, MIN_LENGTH_IN_RESULTS, KnownSecrets, Secret
+from hourglass.settings.secret_binding import SecretBinding
 from hourglass.workflow.permissions import covers, placeholder_for
 
 MAX_LENGTH = 4_096

@@ -102,6 +102,7 @@ SECTIONS = (
             client.Result,
             client.Streamed,
             client.Registration,
+            client.Rollout,
             client.SafeBatch,
         ),
     ),

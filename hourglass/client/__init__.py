@@ -1,4 +1,4 @@
-"""A Python client that registers workflows, starts executions and reads their results.
+"""A Python client that registers and publishes workflows, starts executions and reads their results.
 
 The client is built on web3.py, which is installed with the `client` extra and imported when a client connects.
 
@@ -13,9 +13,10 @@ Example:
 
 from hourglass.client.client import Client
 from hourglass.client.execution import Execution
+from hourglass.client.releases import Rollout
 from hourglass.client.results import Result
 from hourglass.operations.registration import Registration
 from hourglass.operations.safe.files import SafeBatch
 from hourglass.operations.streaming import Streamed
 
-__all__ = ["Client", "Execution", "Registration", "Result", "SafeBatch", "Streamed"]
+__all__ = ["Client", "Execution", "Registration", "Result", "Rollout", "SafeBatch", "Streamed"]

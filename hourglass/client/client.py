@@ -17,6 +17,7 @@ from hourglass.client.accounts import resolve_account
 from hourglass.client.cursor import Cursor
 from hourglass.client.execution import Execution, resolve_phase_index
 from hourglass.client.progress import ClientProgress
+from hourglass.client.releases import ReleaseMethods
 from hourglass.client.reports import SignedReport, fetch_signed_report
 from hourglass.client.results import Result, cursor_at_head, follow_results
 from hourglass.client.safe import acting_connection, collect_batches
@@ -54,7 +55,7 @@ T = TypeVar("T")
 NOT_CONNECTED_MESSAGE = "The client is not connected: use it in `async with`."
 
 
-class Client:
+class Client(ReleaseMethods):
     """An async client for one `WorkflowStateMachine` contract.
 
     Use the client as an async context manager. Tasks on the same event loop may share it.
@@ -306,7 +307,8 @@ class Client:
             ConfigError: The client is read-only, the fee exceeds `max_fee`, the workflow has consumers and the
                 client lacks the `deliveries` or `reports` address, or the latest version is a release, which only
                 `publish` updates. With reason `version_not_trusted`, a policy rejects the definition, or its delay ends
-                after `timeout_s`: the proposal stands, so call the method again when the delay has ended.
+                after `timeout_s`: the proposal stands, so call the method again when the delay has ended. Inside
+                `as_safe`, catch this error within the block to get a batch with the proposal.
             ChainError: An RPC request or a transaction failed.
         """
         payer, sources = self._payer, tuple(map(Address.parse, trigger_sources))

@@ -52,6 +52,15 @@ class ExecutedFiles:
         return executed.module
 
     @contextmanager
+    def emptied(self) -> Iterator[None]:
+        """Use an empty cache inside the `with` block, and the present one again afterwards."""
+        files, self._files = self._files, {}
+        try:
+            yield
+        finally:
+            self._files = files
+
+    @contextmanager
     def record_modules(self, path: Path | None = None) -> Iterator[None]:
         """Cache the modules that are imported inside the `with` block. Only modules that contain a workflow, and the
         module at `path`, are cached.

@@ -24,7 +24,7 @@ from hourglass.workflow.authoring import Workflow
 
 INTERNAL_PACKAGES = ("agent", "aggregator", "messages")
 """Hourglass's top-level package names, which a project's own modules may also use."""
-_executed = ExecutedFiles()
+executed_files = ExecutedFiles()
 
 
 def load_workflow(spec: str) -> Workflow:
@@ -46,7 +46,7 @@ def load_for_handlers(spec: str) -> Workflow:
     """Load a workflow in the handler process. Raises ConfigError(UNKNOWN_NAME), or any error of the loaded code."""
     location, name = _parse_spec(spec)
     # An edit restarts the process. Loading a second copy of a module here would break pickling and shared state.
-    _executed.expires = False
+    executed_files.expires = False
     return _select_workflow(_import(location, _import_with_folder_first), location, name)
 
 
@@ -100,7 +100,7 @@ def _import(location: str, import_file: Callable[[Path], ModuleType]) -> ModuleT
         return import_file(Path(location).resolve())
     # Search the working directory like `python -m`, but last, so that it cannot shadow installed packages.
     sys.path.append(str(Path.cwd()))
-    with _executed.record_modules():
+    with executed_files.record_modules():
         return importlib.import_module(location)
 
 
@@ -119,36 +119,36 @@ def _select_workflow(module: ModuleType, location: str, name: str) -> Workflow:
 
 def _import_with_folder_first(path: Path) -> ModuleType:
     """Import a file with its folder at the front of `sys.path`."""
-    if module := _executed.get_cached_module(path):
+    if module := executed_files.get_cached_module(path):
         return module
     root, name = resolve_module_name(path)
     sys.path[:0] = dict.fromkeys((str(path.parent), root))
     # Two folders may each have a workflow.py. The first keeps the name, by which pickle finds its functions.
     same_named_modules = {
         other.stem: sys.modules.pop(other.stem)
-        for other in _executed.paths
+        for other in executed_files.paths
         if other.parent != path.parent and path.with_name(other.name).is_file() and other.stem in sys.modules
     }
     try:
-        with _executed.record_modules(path):
+        with executed_files.record_modules(path):
             if name != path.stem:
                 return importlib.import_module(name)
             if name not in same_named_modules:
                 return _exec_module(path, name)
-            return _exec_module(path, f"{name}_{len(_executed.paths)}", alias=name)
+            return _exec_module(path, f"{name}_{len(executed_files.paths)}", alias=name)
     finally:
         sys.modules.update(same_named_modules)
 
 
 def _import_without_shadowing(path: Path) -> ModuleType:
     """Import a file without shadowing modules that the command may import later."""
-    if module := _executed.get_cached_module(path):
+    if module := executed_files.get_cached_module(path):
         return module
     root, name = resolve_module_name(path)
     folders = [*dict.fromkeys((str(path.parent), root))]
     sys.path += folders
     package = name.rpartition(".")[0].partition(".")[0]
-    with _prefer_project_modules(folders, package), _executed.record_modules(path):
+    with _prefer_project_modules(folders, package), executed_files.record_modules(path):
         return importlib.import_module(name) if package else _exec_module(path, _unused_module_name(name))
 
 

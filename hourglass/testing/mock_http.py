@@ -6,7 +6,7 @@ from typing import Any
 
 import httpx
 
-from agent.egress.config import CREDENTIAL_HEADERS, EgressConfig, SecretBinding
+from agent.egress.config import EgressConfig
 from agent.egress.egress import Egress
 from agent.egress.gateway import Gateway
 from agent.egress.requests import Request, Response, decode_headers
@@ -14,6 +14,7 @@ from agent.egress.responses import too_large
 from agent.egress.secrets import BoundSecret
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
+from hourglass.settings.secret_binding import CREDENTIAL_HEADERS, SecretBinding
 from hourglass.workflow.permissions import Permissions
 
 MockHttp = (

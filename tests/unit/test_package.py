@@ -36,6 +36,17 @@ def test_programs_that_use_the_client_may_have_modules_with_the_names_of_ours(tm
     subprocess.run([sys.executable, program], check=True)
 
 
+def test_the_client_loads_no_node_and_loads_the_bus_client_only_to_publish() -> None:
+    program = """
+import sys
+import hourglass.client
+assert not {"agent", "aggregator", "nats", "typer", "hourglass.cli"} & sys.modules.keys()
+import hourglass.operations.releases.publishing, hourglass.operations.releases.rollback
+assert not {"agent", "aggregator", "typer", "hourglass.cli"} & sys.modules.keys()
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
 def test_the_command_and_the_chart_have_the_package_s_version() -> None:
     assert CliRunner().invoke(app, ["--version"]).stdout == f"{hourglass.__version__}\n"
     chart = yaml.safe_load((ROOT / "deploy" / "helm" / "hourglass" / "Chart.yaml").read_text("utf-8"))

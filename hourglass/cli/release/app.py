@@ -150,9 +150,9 @@ async def publish(
     Run the command again to resume after an interruption, or to restore the bundle on a wiped bus. Exits with 4 if a
     wait times out, and with 1 if the replacement of a stream cannot start.
     """
-    from hourglass.cli.release.publishing import publish_project
     from hourglass.cli.release.switch_output import show_switch, switch_exit_code
     from hourglass.operations.project.settings import require_project
+    from hourglass.operations.releases.publishing import publish_project
 
     folder, options = (
         require_project(),
@@ -194,8 +194,8 @@ async def rollback(
     `release publish`. Repeating the command resumes the same rollback; to go further back, name a digest. Exits with 4
     if a wait times out, and with 1 if the replacement of a stream cannot start.
     """
-    from hourglass.cli.release.rollback import roll_back
     from hourglass.cli.release.switch_output import show_switch, switch_exit_code
+    from hourglass.operations.releases.rollback import roll_back
 
     options = _switch_options(wait, timeout_s, force, skip_policies, trigger_source, max_fee)
     switch = await roll_back(await context.payer(), digest, project, options)

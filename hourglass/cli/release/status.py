@@ -11,10 +11,10 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.open_records import read_from_bus
 from hourglass.cli.common.output import Format, print_rows, print_wrapped
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.release.publishing import load_workflows
 from hourglass.common.timestamps import format_timestamp
 from hourglass.operations.project.settings import find_project
 from hourglass.operations.releases.history import ReleaseHistory, read_history, require_releases, short_digest
+from hourglass.operations.releases.publishing import load_workflows
 from hourglass.operations.releases.readiness import Readiness, operators_of, read_agent_notes, read_quorums
 from hourglass.workflow.definition import WorkflowDefinition
 

@@ -9,16 +9,14 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.schedule_rows import schedule_row
 from hourglass.cli.common.screen import print_note
-from hourglass.operations.policies.admission import resume_advice
 from hourglass.operations.releases.switching import Switch, SwitchOptions
 
 
 def switch_exit_code(switch: Switch, options: SwitchOptions) -> Exit:
     """Return FAILED if a stream's replacement did not start, or TIMEOUT if a wait ended too early."""
-    if any(step.state == "failed" for step in switch.handovers):
+    if switch.has_failed:
         return Exit.FAILED
-    is_late = options.wait and not switch.registrations
-    return Exit.TIMEOUT if is_late or any(step.state == "waiting" for step in switch.handovers) else Exit.FINE
+    return Exit.TIMEOUT if switch.has_timed_out(options) else Exit.FINE
 
 
 def show_switch(switch: Switch, output: Format) -> None:
@@ -37,23 +35,8 @@ def show_switch(switch: Switch, output: Format) -> None:
         if switch.schedules:
             fields["schedules"] = ", ".join(str(schedule.address) for schedule in switch.schedules)
         show_record(output, fields)
-    for step in switch.handovers:
-        if step.state != "replaced":
-            print_note(f"! The stream 0x{step.old.hex()} continues on its own version: {step.detail}.")
-        if step.state == "waiting" and step.new is not None:
-            print_note(f"→ hourglass why 0x{step.new.hex()}, then run this command again.")
-        elif step.state == "failed":
-            print_note("→ Remove the cause, then run this command again.")
-    if any(step.state != "replaced" for step in switch.handovers):
-        print_note("! Readers that start now get no values from those streams, only from the latest version.")
-    lacks_quorum = switch.readiness is not None and not switch.readiness.has_quorum
-    if switch.proposals:
-        print_note(resume_advice(switch.proposals))
-    if not switch.registrations and (lacks_quorum or not switch.proposals):
-        print_note(
-            "No quorum is ready, so nothing was registered. → Follow it with `hourglass release status`, and run "
-            "this command again to finish."
-        )
+    for text in switch.remaining_steps():
+        print_note(text)
 
 
 def _json_fields(switch: Switch) -> dict[str, Any]:

@@ -153,7 +153,6 @@ async def register(
     print_warnings(
         await review_contracts(payer.chain, definition, payer.address, deliveries_address), definition
     )
-    policy_timeout_s = 0.0 if is_for_safe() else timeout_s
     try:
         registration = await register(
             payer,
@@ -162,7 +161,7 @@ async def register(
             max_fee=max_fee,
             again=again,
             drop_release=without_release,
-            policy_timeout_s=None if skip_policies else policy_timeout_s,
+            policy_timeout_s=None if skip_policies else timeout_s,
         )
     except AdmissionPendingError as pending:
         if output is Format.json:

@@ -16,10 +16,10 @@ from agent.sandbox.quota import read_usage
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.progress import update_progress
 from hourglass.cli.common.sending import open_silent_payer
-from hourglass.cli.release.publishing import publish_project
 from hourglass.devtools.bench.network import WEIGHTS
 from hourglass.errors import ConfigError
 from hourglass.operations.payer import Payer
+from hourglass.operations.releases.publishing import publish_project
 from hourglass.operations.releases.switching import SwitchOptions
 from hourglass.reasons import Reason
 from hourglass.releases.limits import MIB

@@ -17,6 +17,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import PolicyState
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.finding import FoundPolicy, consumers_in, open_policies
 from hourglass.operations.policies.intervals import objection_to_intervals
+from hourglass.operations.safe_mode import is_for_safe
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 
@@ -186,10 +187,13 @@ class AdmissionPendingError(ConfigError):
 
 
 async def admit(payer: Payer, definition: WorkflowDefinition, timeout_s: float) -> None:
-    """Propose a definition and wait for its admission. Raises AdmissionPendingError if that exceeds the timeout."""
+    """Propose a definition and wait for its admission.
+
+    Raises AdmissionPendingError if a delay ends after the timeout. A Safe's proposal is never waited for.
+    """
     async with open_admission(payer, [definition]) as admission:
         await admission.propose()
-        if waiting := await admission.wait(timeout_s):
+        if waiting := await admission.wait(0.0 if is_for_safe() else timeout_s):
             raise AdmissionPendingError(waiting)
 
 

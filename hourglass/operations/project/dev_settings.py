@@ -2,7 +2,7 @@
 
 from pydantic import Field
 
-from agent.egress.config import SecretBinding
+from hourglass.settings.secret_binding import SecretBinding
 from hourglass.settings.types import StrictModel
 
 

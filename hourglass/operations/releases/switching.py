@@ -5,16 +5,20 @@ operators are ready, register the new workflow versions, and move running stream
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 
+from hourglass.bus.nats import NatsBus
 from hourglass.bus.port import StreamReader
+from hourglass.errors import BusError
 from hourglass.operations.payer import Payer
-from hourglass.operations.policies.admission import Proposal, open_admission
+from hourglass.operations.policies.admission import Proposal, open_admission, resume_advice
 from hourglass.operations.registration import Registration, is_already_registered, register
 from hourglass.operations.releases.handover import Handover, StreamMover
 from hourglass.operations.releases.readiness import Readiness, operators_of, read_agent_notes, read_quorums
 from hourglass.operations.schedules.creating import CreatedSchedule
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 
@@ -56,6 +60,63 @@ class Switch:
     """The proposals whose delay has not ended."""
     handovers: list[Handover] = field(default_factory=list)
     schedules: list[CreatedSchedule] = field(default_factory=list)
+
+    @property
+    def has_failed(self) -> bool:
+        """True if a stream's replacement did not start."""
+        return any(step.state == "failed" for step in self.handovers)
+
+    def has_timed_out(self, options: SwitchOptions) -> bool:
+        """Return True if a wait for operators, a trust policy or a stream's first value ended too early."""
+        is_late = options.wait and not self.registrations
+        return is_late or any(step.state == "waiting" for step in self.handovers)
+
+    def remaining_steps(self) -> list[str]:
+        """Return messages that say what the switch left undone, and how to continue."""
+        steps = []
+        for step in self.handovers:
+            if step.state != "replaced":
+                steps.append(f"! The stream 0x{step.old.hex()} continues on its own version: {step.detail}.")
+            if step.state == "waiting" and step.new is not None:
+                steps.append(f"→ hourglass why 0x{step.new.hex()}, then run this command again.")
+            elif step.state == "failed":
+                steps.append("→ Remove the cause, then run this command again.")
+        if any(step.state != "replaced" for step in self.handovers):
+            steps.append(
+                "! Readers that start now get no values from those streams, only from the latest version."
+            )
+        lacks_quorum = self.readiness is not None and not self.readiness.has_quorum
+        if self.proposals:
+            steps.append(resume_advice(self.proposals))
+        if not self.registrations and (lacks_quorum or not self.proposals):
+            steps.append(
+                "No quorum is ready, so nothing was registered. → Follow it with `hourglass release status`, and run "
+                "this command again to finish."
+            )
+        return steps
+
+
+@asynccontextmanager
+async def open_bus(payer: Payer, options: SwitchOptions) -> AsyncIterator[NatsBus | None]:
+    """Yield a connection to the bus. Raises ConfigError or BusError if the bus is unavailable.
+
+    With `options.force`, an unavailable bus yields None instead of an error.
+    """
+    config, bus = payer.network.bus, None
+    if config is None and not options.force:
+        raise invalid_config_error(
+            "The network file has no `bus` setting, so operators' readiness cannot be read. Add it, or pass --force "
+            "to register without that check."
+        )
+    async with AsyncExitStack() as stack:
+        try:
+            if config is not None:
+                bus = await stack.enter_async_context(NatsBus.connect(config))
+        except BusError as error:
+            if not options.force:
+                raise
+            payer.progress.note(f"Could not connect to the bus: {error}")
+        yield bus
 
 
 async def switch_to(

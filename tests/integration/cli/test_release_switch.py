@@ -23,8 +23,6 @@ from hourglass.cli.app import app
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
-from hourglass.cli.release.publishing import load_workflows, publish_project
-from hourglass.cli.release.rollback import roll_back
 from hourglass.cli.release.switch_output import switch_exit_code
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
@@ -34,6 +32,8 @@ from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_s
 from hourglass.operations.payer import Payer
 from hourglass.operations.registration import register
 from hourglass.operations.releases.handover import StreamMover
+from hourglass.operations.releases.publishing import load_workflows, publish_project
+from hourglass.operations.releases.rollback import roll_back
 from hourglass.operations.releases.switching import Switch, SwitchOptions
 from hourglass.operations.starting import start
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex

@@ -6,8 +6,8 @@ from random import Random
 import pytest
 
 from agent.egress.requests import parse_request
-from hourglass.cli.release.publishing import check_mirrors
 from hourglass.errors import HourglassError
+from hourglass.operations.releases.publishing import check_mirrors
 from hourglass.runtime.address_guard import AddressGuard, parse_private_host
 
 PIECES = [

@@ -7,9 +7,9 @@ import samples
 from samples import OPERATORS, SET, TABLE
 
 from hourglass.chain.releases import Announcement
-from hourglass.cli.release.publishing import check_mirrors, project_label
 from hourglass.errors import ConfigError
 from hourglass.operations.releases.history import ReleaseHistory
+from hourglass.operations.releases.publishing import check_mirrors, project_label
 from hourglass.operations.releases.readiness import Quorum, Readiness
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, BasisPoints, ChainTime, WorkflowId

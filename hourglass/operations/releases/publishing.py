@@ -1,9 +1,9 @@
 """Publishes a project: builds its bundle, uploads and announces it, and switches its workflows to it."""
 
-import logging
 import re
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Sequence
+from contextlib import nullcontext
+from dataclasses import replace
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -18,27 +18,22 @@ from hourglass.chain.releases import (
     Announcement,
     EvmReleases,
 )
-from hourglass.cli.common.findings import print_warnings
-from hourglass.cli.common.log_setup import set_up_lazy_logs
-from hourglass.cli.common.open_records import open_optional_bus
-from hourglass.cli.common.progress import await_with_progress, update_progress
-from hourglass.cli.common.screen import print_note
-from hourglass.cli.release.schedule_checks import check_schedules
 from hourglass.errors import BusError, ConfigError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
-from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.changes import review_contracts
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.releases.building import build_project
 from hourglass.operations.releases.history import require_releases, short_digest
-from hourglass.operations.releases.switching import Switch, SwitchOptions, switch_to
+from hourglass.operations.releases.schedule_checks import check_schedules
+from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
 from hourglass.operations.review.network_checks import PlannedRegistration
 from hourglass.operations.review.offline import offline_findings
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules, parse_limits
 from hourglass.operations.schedules.renewals import require_renewals
+from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle
@@ -59,6 +54,7 @@ async def publish_project(
     mirrors: Sequence[str] = (),
     deposit: str | None = None,
     renewal_deposit: str | None = None,
+    isolates_imports: bool = False,
 ) -> Switch:
     """Publish the project in this folder. Steps that an earlier run completed are skipped.
 
@@ -71,6 +67,7 @@ async def publish_project(
         mirrors: HTTPS URLs of the bundle. If empty, an existing announcement keeps its mirrors.
         deposit: The ether for each schedule that the workflows declare, or None to create no schedules.
         renewal_deposit: The ether for the renewal account, which is paid once, with a stream's new schedule.
+        isolates_imports: Load the project's files again. A process that may have imported them earlier needs this.
 
     Raises:
         ConfigError: An option or setting is invalid, the state machine would reject a workflow, or a scheduled stream
@@ -80,11 +77,13 @@ async def publish_project(
         BusError: The bus is unreachable, or rejected the upload of a release without mirrors.
         ChainError: An RPC request or a transaction failed.
     """
+    payer = replace(payer, project=folder)
     check_mirrors(mirrors)
     limits = None if deposit is None else parse_limits(payer.network, deposit, None, None)
     renewal_wei = ETHER.parse_amount(renewal_deposit or "0", "--renewal-deposit")
     releases = await require_releases(payer.chain, payer.network.chain)
-    bundle, workflows = build_project(folder), load_workflows(folder)
+    with fresh_imports(folder, payer.chain.chain_id) if isolates_imports else nullcontext():
+        bundle, workflows = build_project(folder), load_workflows(folder)
     if not workflows:
         raise invalid_config_error(
             "The project has only TaskMailbox handlers, and a task cannot name a release."
@@ -99,7 +98,7 @@ async def publish_project(
     if project is None:
         project = await _current_label(payer, workflows, announced)
     switch = Switch(known.project if known else project_label(project, workflows[0].name), bundle.digest)
-    print_note(
+    payer.progress.note(
         f"Release {short_digest(bundle.digest)} of {switch.project}: {len(bundle.files)} files, "
         f"{len(bundle.data):,} bytes. Published files are public."
     )
@@ -121,7 +120,7 @@ async def publish_project(
         await check_schedules(
             payer, definition, declared, creates_declared=limits is not None, force=options.force
         )
-    async with open_bus(payer.network, options) as bus:
+    async with open_bus(payer, options) as bus:
         await _upload(payer, bus, bundle, has_mirrors=bool(mirrors or (known and known.mirrors)))
         await _announce(payer, releases, switch.project, bundle, tuple(mirrors), known)
         await switch_to(payer, bus, switch, definitions, options)
@@ -189,30 +188,10 @@ def check_mirrors(mirrors: Sequence[str]) -> None:
             )
 
 
-@asynccontextmanager
-async def open_bus(network: NetworkConfig, options: SwitchOptions) -> AsyncIterator[NatsBus | None]:
-    """Yield a connection to the bus. Raises ConfigError or BusError if the bus is unavailable.
-
-    With `options.force`, an unavailable bus yields None instead of an error.
-    """
-    set_up_lazy_logs(logging.ERROR)
-    if options.force:
-        async with open_optional_bus(network) as optional:
-            yield optional if isinstance(optional, NatsBus) else None
-    elif network.bus is None:
-        raise invalid_config_error(
-            "The network file has no `bus` setting, so operators' readiness cannot be read. Add it, or pass --force "
-            "to register without that check."
-        )
-    else:
-        async with NatsBus.connect(network.bus) as bus:
-            yield bus
-
-
 async def _review(
     payer: Payer, workflow: Workflow, digest: bytes, options: SwitchOptions
 ) -> WorkflowDefinition:
-    """Check a workflow, print its warnings and fee, and return the definition to register.
+    """Check a workflow, report its warnings and fee, and return the definition to register.
 
     Raises ConfigError if the registration would be rejected. The check runs before the release is announced, so the
     author learns of a problem without waiting for operators.
@@ -231,11 +210,15 @@ async def _review(
         chain, definition, triggers, payer.address, deliveries_address
     ).review()
     contracts = await review_contracts(chain, definition, payer.address, deliveries_address)
-    print_warnings([*offline_findings(workflow, plain, triggers), *review.findings, *contracts], definition)
+    payer.progress.findings(
+        [*offline_findings(workflow, plain, triggers), *review.findings, *contracts], definition
+    )
     if errors := [finding.text for finding in review.findings if finding.severity is Severity.ERROR]:
         raise ConfigError(Reason.CALL_REFUSED, f"{plain.name!r} cannot be registered. {' '.join(errors)}")
     if (prices := review.costs.prices) is not None:
-        print_note(f"Registering {plain.name} will cost {prices.currency.format_amount(prices.register)}.")
+        payer.progress.note(
+            f"Registering {plain.name} will cost {prices.currency.format_amount(prices.register)}."
+        )
     return definition
 
 
@@ -247,13 +230,15 @@ async def _upload(payer: Payer, bus: NatsBus | None, bundle: Bundle, has_mirrors
             )
         return
     try:
-        await await_with_progress(
-            "Uploading", NatsStore(bus).put(payer.address, bundle.data, update_progress)
+        await payer.progress.during(
+            "Uploading", NatsStore(bus).put(payer.address, bundle.data, payer.progress.advance)
         )
     except BusError as error:
         if not has_mirrors:
             raise
-        print_note(f"! The bundle is not on the bus, so operators will use the mirrors. {error.detail}")
+        payer.progress.note(
+            f"! The bundle is not on the bus, so operators will use the mirrors. {error.detail}"
+        )
 
 
 async def _announce(

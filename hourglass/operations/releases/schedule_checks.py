@@ -7,7 +7,6 @@ when the schedule starts it.
 from collections.abc import Sequence
 from itertools import pairwise
 
-from hourglass.cli.common.screen import print_note
 from hourglass.extensions.schedules.contracts.client import ScheduleView
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.handover import StreamMover
@@ -54,7 +53,7 @@ async def check_schedules(
                 problem = "is not declared in this release, but will start its code"
             else:
                 continue
-            print_note(
+            payer.progress.note(
                 f"! Schedule {overview.schedule} of {name} ({overview.starts}) {problem}. "
                 f"To stop it, run `hourglass schedule pause {overview.schedule}`."
             )
@@ -63,7 +62,7 @@ async def check_schedules(
             and not creates_declared
             and (not active or await creator.count_missing(declared, active))
         ):
-            print_note(f"→ {name} declares schedules. To create them, publish with --deposit ETHER.")
+            payer.progress.note(f"→ {name} declares schedules. To create them, publish with --deposit ETHER.")
         views = [
             await account.schedules.view(overview.schedule, CHECKED_OCCURRENCES)
             for overview in active
@@ -105,7 +104,9 @@ async def _check_streams(
         stream_id = f"0x{stream.start.execution_id.hex()}"
         if not existing:
             if is_shorter:
-                print_note(f"! {subject}, less than before, and no schedule restarts the stream {stream_id}.")
+                payer.progress.note(
+                    f"! {subject}, less than before, and no schedule restarts the stream {stream_id}."
+                )
             continue
         text = (
             f"{subject}, so the stream {stream_id} will have gaps between the starts of schedule "
@@ -115,7 +116,7 @@ async def _check_streams(
         # Executions that last as long as before have only the gaps that the author already chose.
         if is_shorter and not force:
             raise invalid_config_error(f"{text} To accept the gaps, pass --force.")
-        print_note(f"! {text}")
+        payer.progress.note(f"! {text}")
 
 
 def _stream_durations_s(definition: WorkflowDefinition) -> dict[str, int]:

@@ -4,15 +4,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
-from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.screen import print_note
-from hourglass.cli.release.publishing import open_bus
-from hourglass.cli.release.schedule_checks import check_schedules
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.history import read_history, require_releases, short_digest
-from hourglass.operations.releases.switching import Switch, SwitchOptions, switch_to
+from hourglass.operations.releases.schedule_checks import check_schedules
+from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow, TriggerMode, WorkflowDefinition
 from hourglass.workflow.release import release_of
@@ -27,7 +24,7 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
     `switch_to`.
     """
     releases = await require_releases(payer.chain, payer.network.chain)
-    history = await await_with_progress(
+    history = await payer.progress.during(
         "Reading the releases", read_history(releases, payer.address, payer.progress)
     )
     target = history.rollback_target(project) if digest is None else history.find(digest)
@@ -38,22 +35,24 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
             "does not have its workflows: run `hourglass release publish` from its source."
         )
     if all(map(history.is_latest, versions.values())):
-        print_note(
+        payer.progress.note(
             f"Release {short_digest(target.digest)} is already current. To go further back, name a digest."
         )
         # The chain cannot tell a finished rollback from an earlier source that was published again by mistake.
         if replaced := next(filter(None, map(history.release_before, versions.values())), None):
-            print_note(
+            payer.progress.note(
                 f"It replaced release {short_digest(replaced)}. If that was a mistake, run "
                 f"`hourglass release rollback {short_digest(replaced)}`."
             )
     else:
         listing = ", ".join(f"{name} version {version.version}" for name, version in versions.items())
-        print_note(f"Returning to release {short_digest(target.digest)} of {target.project}: {listing}.")
+        payer.progress.note(
+            f"Returning to release {short_digest(target.digest)} of {target.project}: {listing}."
+        )
     same_project = {entry.digest for entry in history.announcements if entry.project == target.project}
     for version in filter(history.is_latest, history.versions):
         if version.definition.name not in versions and release_of(version.definition) in same_project:
-            print_note(
+            payer.progress.note(
                 f"! {version.definition.name} is not part of that release, and keeps its current code."
             )
     registered = history.versions_of(target.digest)
@@ -65,7 +64,7 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
         await check_schedules(payer, definition, None, force=options.force)
         await _warn_about_trigger_sources(payer, versions[definition.name], options)
     switch = Switch(target.project, target.digest)
-    async with open_bus(payer.network, options) as bus:
+    async with open_bus(payer, options) as bus:
         await switch_to(payer, bus, switch, definitions, options)
     return switch
 
@@ -81,7 +80,7 @@ async def _warn_about_trigger_sources(
         latest = await payer.chain.latest_workflow(payer.address, name)
         sources = () if latest is None else latest.authorized_triggers
     if lost := [str(source) for source in restored.authorized_triggers if source not in sources]:
-        print_note(
+        payer.progress.note(
             f"! Version {restored.version} of {name} had trigger sources that the rollback does not restore: "
             f"{', '.join(lost)}. To restore them, run this command with --trigger-source for every source."
         )
@@ -122,6 +121,6 @@ async def _with_settings(payer: Payer, versions: Sequence[RegisteredWorkflow]) -
         phases.append(replace(phase, consumer=local, remote_consumers=tuple(filter(None, remote))))
         for consumer in filter(None, (local, *remote)):
             where = "" if consumer is local else f" on chain {consumer.chain_id}"
-            print_note(f"{definition.name} delivers {phase.name} to {consumer.account}{where}.")
+            payer.progress.note(f"{definition.name} delivers {phase.name} to {consumer.account}{where}.")
     hash_only = await newest(chain.hash_only_phases)
     return replace(definition, phases=tuple(phases)).with_hash_only_phases(hash_only or frozenset())
