@@ -10,8 +10,6 @@ from typing import Any
 
 from mclbn256 import mclbn256
 
-from hourglass.bls.curve import FIELD_MODULUS
-
 ALT_BN128 = 4
 COMPILED_TIME_VARIABLE = 44
 TRY_AND_INCREMENT = 1
@@ -55,26 +53,28 @@ _set_integer = _bind_short_function("mclBnFp_setInt32", c_void_p, ctypes.c_int)
 _square_root = _bind_short_function("mclBnFp_squareRoot", c_void_p, c_void_p)
 
 
-def _read_montgomery_factor() -> int:
-    one = ctypes.create_string_buffer(FP_BYTES)
-    _set_integer(one, 1)
-    return int.from_bytes(one.raw, "little")
+def _stored_form(small_integer: int) -> int:
+    element = ctypes.create_string_buffer(FP_BYTES)
+    _set_integer(element, small_integer)
+    return int.from_bytes(element.raw, "little")
 
 
-MONTGOMERY_FACTOR = _read_montgomery_factor()
+MONTGOMERY_FACTOR = _stored_form(1)
 """The factor by which mcl multiplies the field elements that it stores."""
-MONTGOMERY_INVERSE = pow(MONTGOMERY_FACTOR, -1, FIELD_MODULUS)
+MODULUS = MONTGOMERY_FACTOR + _stored_form(-1)
+"""The prime of the library's field. The stored forms of an element and its negation add up to that prime."""
+MONTGOMERY_INVERSE = pow(MONTGOMERY_FACTOR, -1, MODULUS)
 
 
 def encode_element(number: int) -> bytes:
     """Return a field element as mcl stores it. This is not constant-time, so the number must be public."""
-    return (number * MONTGOMERY_FACTOR % FIELD_MODULUS).to_bytes(FP_BYTES, "little")
+    return (number * MONTGOMERY_FACTOR % MODULUS).to_bytes(FP_BYTES, "little")
 
 
 def decode_element(struct: bytes, index: int = 0) -> int:
     """Return the field element at this index of one of mcl's structs."""
     stored = int.from_bytes(struct[index * FP_BYTES : (index + 1) * FP_BYTES], "little")
-    return stored * MONTGOMERY_INVERSE % FIELD_MODULUS
+    return stored * MONTGOMERY_INVERSE % MODULUS
 
 
 def square_root(number: int) -> int | None:
