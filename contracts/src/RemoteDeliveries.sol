@@ -2,12 +2,11 @@
 pragma solidity ^0.8.30;
 
 import {ConsumerCalls} from "./ConsumerCalls.sol";
-import {IBN254CertificateVerifier, IBN254CertificateVerifierTypes} from "./interfaces/IBN254CertificateVerifier.sol";
 import {ICertificateVerifier, OperatorSet} from "./interfaces/ICertificateVerifier.sol";
-import {IECDSACertificateVerifier, IECDSACertificateVerifierTypes} from "./interfaces/IECDSACertificateVerifier.sol";
 import {Consumer, Report} from "./interfaces/IReports.sol";
 import {CertifiedResult, IStarters} from "./interfaces/IResultConsumer.sol";
 import {IWorkflowStateMachineErrors as Errors} from "./interfaces/IWorkflowStateMachine.sol";
+import {Certificates} from "./libraries/Certificates.sol";
 import {Quorum} from "./libraries/Quorum.sol";
 import {ReportDigests} from "./libraries/ReportDigests.sol";
 
@@ -229,32 +228,21 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
         OperatorSet memory operatorSet,
         bytes32 reportId,
         bytes32 reportHash,
-        bytes calldata certificate
+        bytes memory certificate
     ) private {
         uint32 latestTable = verifier.latestReferenceTimestamp(operatorSet);
         bytes32 expectedHash = ReportDigests.messageHash(homeChain, reports, reportId, latestTable, reportHash);
-        uint256[] memory weights;
-        if (isEcdsa) {
-            IECDSACertificateVerifierTypes.ECDSACertificate memory cert =
-                abi.decode(certificate, (IECDSACertificateVerifierTypes.ECDSACertificate));
-            _requireCertificateMatches(latestTable, expectedHash, cert.referenceTimestamp, cert.messageHash);
-            (weights,) = IECDSACertificateVerifier(address(verifier)).verifyCertificate(operatorSet, cert);
-        } else {
-            IBN254CertificateVerifierTypes.BN254Certificate memory cert =
-                abi.decode(certificate, (IBN254CertificateVerifierTypes.BN254Certificate));
-            _requireCertificateMatches(latestTable, expectedHash, cert.referenceTimestamp, cert.messageHash);
-            weights = IBN254CertificateVerifier(address(verifier)).verifyCertificate(operatorSet, cert);
-        }
+        _requireCertificateMatches(certificate, latestTable, expectedHash);
+        uint256[] memory weights = Certificates.verify(verifier, isEcdsa, operatorSet, certificate);
         uint256[] memory totals = verifier.getTotalStakeWeights(operatorSet, latestTable);
         Quorum.enforce(weights, totals, threshold, latestTable, Quorum.Limits(minStake(), maxTableAge()));
     }
 
-    function _requireCertificateMatches(
-        uint32 latestTable,
-        bytes32 expectedHash,
-        uint32 referenceTimestamp,
-        bytes32 messageHash
-    ) private pure {
+    function _requireCertificateMatches(bytes memory certificate, uint32 latestTable, bytes32 expectedHash)
+        private
+        pure
+    {
+        (uint32 referenceTimestamp, bytes32 messageHash) = Certificates.header(certificate);
         if (referenceTimestamp != latestTable) {
             revert OtherTable(latestTable, referenceTimestamp);
         }

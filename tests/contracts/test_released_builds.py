@@ -56,7 +56,7 @@ def test_projects_get_the_builds_that_the_package_deploys(export_abi: ModuleType
 def test_doctor_has_a_verdict_on_every_replaced_build() -> None:
     """Some builds from before dbc3f360 have none, and `doctor` reports them as unknown."""
     released = builds.released_builds()
-    assert REPLACED_BUILDS.keys() <= set(released)
+    assert REPLACED_BUILDS.keys() <= {build for build in released if not build.is_current}
     for build in released:
         successors = builds_of(build.name)[builds_of(build.name).index(build) + 1 :]
         if successors and successors[0].release not in {"babd88a9", "f1ac5e8d", "dbc3f360"}:

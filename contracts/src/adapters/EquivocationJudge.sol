@@ -11,6 +11,7 @@ import {
     IWorkflowStateMachineTypes as Types
 } from "../interfaces/IWorkflowStateMachine.sol";
 import {BN254} from "../libraries/BN254.sol";
+import {Certificates} from "../libraries/Certificates.sol";
 import {PhaseDigests} from "../libraries/PhaseDigests.sol";
 import {ISlasher} from "./ISlasher.sol";
 
@@ -278,16 +279,8 @@ contract EquivocationJudge {
         PhaseDigests.PhaseSlot memory slot,
         Statement calldata statement
     ) private view returns (bytes32) {
-        bytes32 messageHash = keccak256(
-            abi.encode(
-                PhaseDigests.PHASE_RESULT_TYPEHASH,
-                block.chainid,
-                stateMachine,
-                PhaseDigests.operatorSetKey(operatorSet),
-                slot,
-                statement.inputsHash,
-                statement.resultHash
-            )
+        bytes32 messageHash = Certificates.messageHash(
+            block.chainid, address(stateMachine), operatorSet, slot, statement.inputsHash, statement.resultHash
         );
         if (ecdsa && address(ecdsaVerifier) == address(0)) revert EcdsaVerifierUnknown();
         return (ecdsa ? ecdsaVerifier : verifier).calculateCertificateDigest(statement.referenceTimestamp, messageHash);

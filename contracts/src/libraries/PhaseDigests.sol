@@ -2,14 +2,13 @@
 pragma solidity ^0.8.30;
 
 import {OperatorSet} from "../interfaces/IBN254CertificateVerifier.sol";
+import {Certificates} from "./Certificates.sol";
 
 /// @title IDs and signed digests of workflows, executions and phases
 /// @notice IDs and signed digests include the chain ID and the contract address, which prevents replay across
 /// deployments.
 library PhaseDigests {
-    bytes32 internal constant PHASE_RESULT_TYPEHASH = keccak256(
-        "PhaseResult(uint256 chainId,address stateMachine,bytes32 operatorSetKey,bytes32 executionId,uint32 phaseIndex,uint32 attempt,uint32 tick,uint32 round,bytes32 inputsHash,bytes32 resultHash)"
-    );
+    bytes32 internal constant PHASE_RESULT_TYPEHASH = Certificates.PHASE_RESULT_TYPEHASH;
     bytes32 internal constant PHASE_INPUTS_TYPEHASH =
         keccak256("PhaseInputs(bytes32 payloadHash,uint32[] dependencies,bytes32[] resultHashes)");
 
@@ -82,23 +81,14 @@ library PhaseDigests {
         );
     }
 
-    /// @notice Returns the message hash that a certificate for this result signs.
+    /// @notice Returns the message hash that a certificate for this result signs, if this contract is the state
+    /// machine.
     function messageHash(OperatorSet memory operatorSet, PhaseSlot memory slot_, bytes32 inputs, bytes32 resultHash)
         internal
         view
         returns (bytes32)
     {
-        return keccak256(
-            abi.encode(
-                PHASE_RESULT_TYPEHASH,
-                block.chainid,
-                address(this),
-                operatorSetKey(operatorSet),
-                slot_,
-                inputs,
-                resultHash
-            )
-        );
+        return Certificates.messageHash(block.chainid, address(this), operatorSet, slot_, inputs, resultHash);
     }
 
     /// @notice Returns the inputs hash of a triggered phase, which also commits to the trigger data.

@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-import {IBN254CertificateVerifier, IBN254CertificateVerifierTypes} from "../interfaces/IBN254CertificateVerifier.sol";
 import {ICertificateVerifier, OperatorSet} from "../interfaces/ICertificateVerifier.sol";
-import {IECDSACertificateVerifier, IECDSACertificateVerifierTypes} from "../interfaces/IECDSACertificateVerifier.sol";
+import {Certificates} from "./Certificates.sol";
 import {PhaseDigests} from "./PhaseDigests.sol";
 import {Quorum} from "./Quorum.sol";
 
@@ -90,21 +89,8 @@ library StreamProofs {
             revert NotAThreshold(source.threshold);
         }
         if (proof.tick == 0) revert NotATick();
-        bytes32 expectedHash = messageHash(source, proof);
         uint256[] memory weights;
-        if (source.isEcdsa) {
-            IECDSACertificateVerifierTypes.ECDSACertificate memory cert =
-                abi.decode(proof.certificate, (IECDSACertificateVerifierTypes.ECDSACertificate));
-            if (cert.messageHash != expectedHash) revert OtherStream(expectedHash, cert.messageHash);
-            referenceTimestamp = cert.referenceTimestamp;
-            (weights,) = IECDSACertificateVerifier(address(source.verifier)).verifyCertificate(source.operatorSet, cert);
-        } else {
-            IBN254CertificateVerifierTypes.BN254Certificate memory cert =
-                abi.decode(proof.certificate, (IBN254CertificateVerifierTypes.BN254Certificate));
-            if (cert.messageHash != expectedHash) revert OtherStream(expectedHash, cert.messageHash);
-            referenceTimestamp = cert.referenceTimestamp;
-            weights = IBN254CertificateVerifier(address(source.verifier)).verifyCertificate(source.operatorSet, cert);
-        }
+        (weights, referenceTimestamp) = _signedStake(source, proof.certificate, messageHash(source, proof));
         _requireCurrent(source, referenceTimestamp);
         Quorum.requireUnexpired(referenceTimestamp, limits.maxTableAge);
         _requireQuorum(source, weights, referenceTimestamp, limits.minStake);
@@ -132,17 +118,18 @@ library StreamProofs {
         bytes32 signed = keccak256(abi.encodePacked(STREAM_VALUE, proof.time, proof.count, proof.value));
         PhaseDigests.PhaseSlot memory slot =
             PhaseDigests.PhaseSlot(executionId, source.phaseIndex, proof.attempt, proof.tick, proof.round);
-        return keccak256(
-            abi.encode(
-                PhaseDigests.PHASE_RESULT_TYPEHASH,
-                source.homeChain,
-                source.stateMachine,
-                PhaseDigests.operatorSetKey(source.operatorSet),
-                slot,
-                inputs,
-                signed
-            )
-        );
+        return Certificates.messageHash(source.homeChain, source.stateMachine, source.operatorSet, slot, inputs, signed);
+    }
+
+    /// @dev Returns the stake that signed the message `expected`, and the timestamp of its operator table.
+    function _signedStake(Source memory source, bytes memory certificate, bytes32 expected)
+        internal
+        returns (uint256[] memory weights, uint32 referenceTimestamp)
+    {
+        bytes32 signed;
+        (referenceTimestamp, signed) = Certificates.header(certificate);
+        if (signed != expected) revert OtherStream(expected, signed);
+        weights = Certificates.verify(source.verifier, source.isEcdsa, source.operatorSet, certificate);
     }
 
     /// @dev Reverts if the table precedes the latest table by more than `tableOverlap`, because its operators may have

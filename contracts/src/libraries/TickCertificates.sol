@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-import {IBN254CertificateVerifier, IBN254CertificateVerifierTypes} from "../interfaces/IBN254CertificateVerifier.sol";
 import {ICertificateVerifier, OperatorSet} from "../interfaces/ICertificateVerifier.sol";
-import {IECDSACertificateVerifier, IECDSACertificateVerifierTypes} from "../interfaces/IECDSACertificateVerifier.sol";
 import {IStreamMeter} from "../interfaces/IStreamMeter.sol";
 import {IWorkflowStateMachine, IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
+import {Certificates} from "./Certificates.sol";
 import {PhaseDigests} from "./PhaseDigests.sol";
 import {Quorum} from "./Quorum.sol";
 
@@ -57,28 +56,19 @@ library TickCertificates {
             .getOperatorCount(operatorSetOf(phase), phase.referenceTimestamp);
     }
 
-    /// @dev The verifier leaves the checks of the message and the table to its caller.
     function _verify(
         address verifier,
         Types.PhaseView memory phase,
         IStreamMeter.SignedTick calldata signed,
         bytes32 messageHash
     ) private returns (uint256[] memory weights) {
-        if (phase.curve == Types.CurveType.ECDSA) {
-            IECDSACertificateVerifierTypes.ECDSACertificate memory cert =
-                abi.decode(signed.certificate, (IECDSACertificateVerifierTypes.ECDSACertificate));
-            if (cert.messageHash != messageHash || cert.referenceTimestamp != phase.referenceTimestamp) {
-                revert IStreamMeter.TickNotCertified(signed.tick);
-            }
-            (weights,) = IECDSACertificateVerifier(verifier).verifyCertificate(operatorSetOf(phase), cert);
-        } else {
-            IBN254CertificateVerifierTypes.BN254Certificate memory cert =
-                abi.decode(signed.certificate, (IBN254CertificateVerifierTypes.BN254Certificate));
-            if (cert.messageHash != messageHash || cert.referenceTimestamp != phase.referenceTimestamp) {
-                revert IStreamMeter.TickNotCertified(signed.tick);
-            }
-            weights = IBN254CertificateVerifier(verifier).verifyCertificate(operatorSetOf(phase), cert);
+        bytes memory certificate = signed.certificate;
+        (uint32 referenceTimestamp, bytes32 signedHash) = Certificates.header(certificate);
+        if (signedHash != messageHash || referenceTimestamp != phase.referenceTimestamp) {
+            revert IStreamMeter.TickNotCertified(signed.tick);
         }
+        bool isEcdsa = phase.curve == Types.CurveType.ECDSA;
+        return Certificates.verify(ICertificateVerifier(verifier), isEcdsa, operatorSetOf(phase), certificate);
     }
 
     function _messageHash(
@@ -90,11 +80,8 @@ library TickCertificates {
         PhaseDigests.PhaseSlot memory slot = PhaseDigests.PhaseSlot(
             id.executionId, id.phaseIndex, id.attempt, signed.tick, signed.round
         );
-        bytes32 valueHash = keccak256(signed.value);
-        bytes32 setKey = PhaseDigests.operatorSetKey(operatorSetOf(phase));
-        bytes32 inputs = phase.inputsHash;
-        return keccak256(
-            abi.encode(PhaseDigests.PHASE_RESULT_TYPEHASH, block.chainid, machine, setKey, slot, inputs, valueHash)
+        return Certificates.messageHash(
+            block.chainid, address(machine), operatorSetOf(phase), slot, phase.inputsHash, keccak256(signed.value)
         );
     }
 }

@@ -86,7 +86,6 @@ REPLACED_BUILDS: dict[Build, Flaw | None] = {
     Build("RemoteWorkflowStarter", "f1ac5e8d"): None,
     Build("Freezer", "f1ac5e8d"): None,
     Build("Governor", "f1ac5e8d"): None,
-    Build("EquivocationJudge", "dbc3f360"): None,
 }
 """The builds that the package no longer deploys, each with its flaw, or with None if it is still safe to use."""
 PROXY = "ERC1967Proxy"
