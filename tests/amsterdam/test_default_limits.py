@@ -25,7 +25,6 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.transactions.batches import MAX_BATCH_CALLS
 from hourglass.chain.transactions.measured_gas import max_certificate_gas
-from hourglass.cli.consumer.deploying import STARTER_GAS
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench import deliveries as bench_deliveries
 from hourglass.devtools.bench import gas as bench_gas
@@ -33,6 +32,7 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteD
 from hourglass.extensions.delivery.contracts.reports import EvmReports
 from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
 from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from hourglass.operations.feeds.consumers import STARTER_GAS
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import (
     FIRST,

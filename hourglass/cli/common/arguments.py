@@ -15,17 +15,17 @@ from hourglass.cli.common.completion import (
     recent_starts_filter,
 )
 from hourglass.errors import ChainError, ConfigError, DecodeError
+from hourglass.operations.arguments import parse_duration_option
 from hourglass.reasons import Reason
 from hourglass.settings.hex_text import try_decode_hex
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
-from hourglass.workflow.durations import has_unit, whole_seconds
+from hourglass.workflow.durations import has_unit
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
     ChainTime,
     ExecutionId,
     OperatorSetId,
-    PhaseIndex,
     WorkflowId,
     to_address,
 )
@@ -33,7 +33,7 @@ from hourglass.workflow.identifiers import (
 if TYPE_CHECKING:
     from hourglass.chain.config import ChainConfig
     from hourglass.chain.port import Chain
-    from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+    from hourglass.workflow.definition import RegisteredWorkflow
 
 T = TypeVar("T")
 EXECUTION_PREFIX_PATTERN = re.compile(r"(0x)?([0-9a-f]{4,63})…?")
@@ -235,14 +235,6 @@ def resolve_operator(text: str, names: Mapping[str, str]) -> Address:
     return parse_address_argument(next((address for address, name in names.items() if name == text), text))
 
 
-def parse_duration_option(text: str, option: str) -> int:
-    """Return the whole seconds of a duration such as 30s, 90m or 7d. Raises ConfigError(INVALID_CONFIG)."""
-    try:
-        return whole_seconds(text)
-    except ValueError as error:
-        raise invalid_config_error(f"{option} {text!r}: {error}.") from None
-
-
 def parse_since(text: str, now: ChainTime) -> ChainTime:
     """Convert the `--since` option to a timestamp. Raises ConfigError(INVALID_CONFIG).
 
@@ -258,17 +250,6 @@ def parse_since(text: str, now: ChainTime) -> ChainTime:
         raise invalid_config_error(
             f"--since {text!r}: expected a time span such as 90m, 24h or 7d, or a day such as 2026-01-31."
         ) from error
-
-
-def resolve_phase(definition: "WorkflowDefinition", text: str) -> PhaseIndex:
-    """Find a phase by name or number. Raises ConfigError(UNKNOWN_NAME), which lists the phases."""
-    names = [phase.name for phase in definition.phases]
-    if text in names:
-        return PhaseIndex(names.index(text))
-    if text.isascii() and text.isdigit() and int(text) < len(names):
-        return PhaseIndex(int(text))
-    listed = ", ".join(repr(name) for name in names)
-    raise unknown_name_error(f"{definition.name!r} has no phase {text!r}; it has {listed}.")
 
 
 async def resolve_workflow(chain: "Chain", text: str, creator: Callable[[], Address]) -> "RegisteredWorkflow":
@@ -319,6 +300,16 @@ def parse_payload(text: str, option: str = "--input") -> bytes:
         return bytes.fromhex(text[2:]) if text.startswith("0x") else text.encode("utf-8")
     except (OSError, ValueError) as error:
         raise invalid_config_error(f"{option} {text}: {error}.") from error
+
+
+def parse_keys(keys: Iterable[str]) -> Mapping[bytes, str]:
+    """Return the keys that the user typed, by ID. Raises ConfigError."""
+    from hourglass.workflow.keyed.keys import parse_chosen_keys
+
+    try:
+        return parse_chosen_keys(keys)
+    except ValueError as error:
+        raise invalid_config_error(f"The keys cannot be used: {error}.") from error
 
 
 def parse_assignments(texts: Iterable[str]) -> dict[str, str]:

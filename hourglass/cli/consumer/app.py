@@ -8,19 +8,18 @@ import typer
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.quorum_limits import DAY_S
-from hourglass.cli.common.arguments import parse_address_argument
+from hourglass.cli.common.arguments import parse_address_argument, parse_keys
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.policy_fields import describe_bounds, describe_guard, describe_policy
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.consumer.deploying import check_call_permission, check_starter_balance
-from hourglass.cli.deploy.keyed_feed import parse_keys
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
 from hourglass.extensions.delivery.contracts.guards import read_guard
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.extensions.delivery.contracts.trust_policy import policy_of
+from hourglass.operations.feeds.consumers import check_call_permission, check_starter_balance
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.drawing.diagram import format_duration
 from hourglass.workflow.identifiers import Address, OperatorSetId

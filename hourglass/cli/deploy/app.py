@@ -4,8 +4,6 @@ No Solidity toolchain is required.
 """
 
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
-from functools import partial
 from typing import Annotated
 
 import typer
@@ -18,13 +16,14 @@ from hourglass.cli.common.arguments import (
     DeployOnChain,
     FeedDescription,
     parse_address_argument,
+    parse_payload,
     resolve_workflow,
 )
 from hourglass.cli.common.completion import complete_workflows
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.policy_argument import parse_policy
 from hourglass.cli.common.policy_options import (
-    BoundOptions,
     ConnectOption,
     InputOption,
     MaxChangeOption,
@@ -32,28 +31,28 @@ from hourglass.cli.common.policy_options import (
     PhaseOption,
     PolicyOption,
     StaleAfterOption,
-    parse_period,
     require_policy_for,
 )
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.consumer.deploying import (
-    ConsumedWorkflow,
+from hourglass.cli.deploy.adapters import execution_cover, load_pricer
+from hourglass.cli.deploy.consumers import ConsumedWorkflow, print_deployment
+from hourglass.cli.deploy.keyed_feed import key_adapter, keyed_feed
+from hourglass.cli.deploy.other_chains import remote_deliveries, reports
+from hourglass.cli.deploy.policy import deploy_policy
+from hourglass.cli.deploy.site import select_site
+from hourglass.cli.deploy.stream_feed import stream_feed
+from hourglass.cli.deploy.upgrade import upgrade
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
+from hourglass.operations.feeds.bounds import BoundOptions, parse_period
+from hourglass.operations.feeds.consumers import (
     ConsumerDeployer,
     check_call_permission,
     check_starter_balance,
     execution_fee,
 )
-from hourglass.cli.consumer.subscribing import PolicyOptions, connect_consumer, subscribe
-from hourglass.cli.deploy.adapters import execution_cover, load_pricer
-from hourglass.cli.deploy.keyed_feed import key_adapter, keyed_feed
-from hourglass.cli.deploy.other_chains import remote_deliveries, reports, resolve_destination_creator
-from hourglass.cli.deploy.policy import deploy_policy
-from hourglass.cli.deploy.stream_feed import stream_feed
-from hourglass.cli.deploy.upgrade import upgrade
-from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
-from hourglass.extensions.delivery.contracts.consumers import require_deliveries
-from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
+from hourglass.operations.feeds.subscribing import PolicyOptions
 from hourglass.operations.project.changes import changed_contract_message, changed_contracts
 from hourglass.operations.project.contracts import deploy_contracts, deploy_destination_contracts
 from hourglass.operations.project.references import read_references
@@ -62,6 +61,8 @@ from hourglass.settings.abi_values import build_calldata
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 
 app = typer.Typer()
+
+ANY_INPUT = "*"
 
 ConsumedWorkflowArgument = Annotated[
     str,
@@ -129,17 +130,17 @@ async def price_feed(
     require_policy_for(policy, phase=phase, input=payload, connect=connect, **limits)
     require_policy_for(policy, allow_non_positive=allow_non_positive)
     source = ConsumedWorkflow.from_argument(context, workflow, creator, int)
-    if policy is not None:
-        max_age_s = 0 if max_age is None else parse_period(max_age, "--max-age")
-        bounds = BoundOptions(max_change, stale_after, allow_non_positive).parse(max_age_s)
-        options = PolicyOptions(policy, phase, payload, connect, max_age_s or None)
-        deployer = await _consumer_deployer(context, source, on_chain, creator_there, options)
-        feed = await deployer.deploy("PriceFeed", bounds, decimals, description or source.name)
-        deployer.print_deployment(feed, "", output)
-        return
-    deployer = await _consumer_deployer(context, source, on_chain, creator_there)
-    feed = await deployer.deploy("PriceFeed", decimals, description or source.name)
-    deployer.print_deployment(feed, "", output)
+    max_age_s = None if max_age is None else parse_period(max_age, "--max-age")
+    bounds = (
+        BoundOptions(max_change, stale_after, allow_non_positive).parse(max_age_s or 0)
+        if policy is not None
+        else None
+    )
+    options = _policy_options(context, on_chain, policy, phase, payload, connect, max_age_s)
+    deployer = await _consumer_deployer(context, source, on_chain, creator_there, options)
+    print_deployment(
+        source, deployer, await deployer.deploy_price_feed(decimals, description, bounds), "", output
+    )
 
 
 @app.command(name="fixed-call")
@@ -179,14 +180,18 @@ async def fixed_call(
     source = ConsumedWorkflow.from_argument(context, workflow, creator, bool, int)
     require_policy_for(policy, phase=phase, input=payload, connect=connect, max_age=max_age)
     max_age_s = None if max_age is None else parse_period(max_age, "--max-age")
-    options = None if policy is None else PolicyOptions(policy, phase, payload, connect, max_age_s)
+    options = _policy_options(context, on_chain, policy, phase, payload, connect, max_age_s)
     deployer = await _consumer_deployer(context, source, on_chain, creator_there, options)
     chain = deployer.payer.chain
     if not await chain.has_code(target_address):
         raise unknown_name_error(f"--target {target_address} has no contract code.")
     guard = await deployer.deploy("FixedCall", str(target_address), data)
-    deployer.print_deployment(
-        guard, await check_call_permission(chain, guard.address, target_address, data, call), output
+    print_deployment(
+        source,
+        deployer,
+        guard,
+        await check_call_permission(chain, guard.deployed.address, target_address, data, call),
+        output,
     )
 
 
@@ -241,8 +246,27 @@ async def workflow_starter(
         "WorkflowStarter", str(target_chain.state_machine), started_workflow.workflow_id, fee
     )
     if is_same_machine and started_workflow.creator == account:
-        await deployer.authorize_starter(starter.address)
-    deployer.print_deployment(starter, await check_starter_balance(chain, starter.address, fee), output)
+        await deployer.authorize_starter(starter.deployed.address)
+    print_deployment(
+        source, deployer, starter, await check_starter_balance(chain, starter.deployed.address, fee), output
+    )
+
+
+def _policy_options(
+    context: Context,
+    on_chain: int | None,
+    policy: str | None,
+    phase: str | None,
+    payload: str,
+    connects: bool,
+    max_age_s: int | None,
+) -> PolicyOptions | None:
+    if policy is None:
+        return None
+    address = parse_policy(on_chain or context.network.chain.chain_id, policy)
+    return PolicyOptions(
+        address, phase, None if payload == ANY_INPUT else parse_payload(payload), connects, max_age_s
+    )
 
 
 async def _consumer_deployer(
@@ -256,36 +280,16 @@ async def _consumer_deployer(
 
     Raises ChainError, or ConfigError if the network has no delivery contract on that chain.
     """
-    if options is not None:
-        if creator_there is not None:
-            raise invalid_config_error(
-                "--creator-there does not apply with --policy: the policy's owner has that role."
-            )
-        payer = await context.payer(on_chain)
-        if on_chain is None:
-            deliveries = await require_deliveries(payer.chain, payer.network.chain)
-        else:
-            deliveries = EvmDeliveries(payer.chain, payer.chain.state_machine)
-        registered = await context.workflow(source.name, str(source.creator))
-        subscription = await subscribe(payer, deliveries.address, registered, options, source.phases)
-        connecting = (
-            partial(connect_consumer, context, registered, subscription.phase) if options.connects else None
-        )
-        source = replace(source, phases=(registered.definition.phases[subscription.phase].name,))
-        return ConsumerDeployer(payer, deliveries, source, on_chain, None, subscription, connecting)
-    if on_chain is not None:
-        remote_creator = await resolve_destination_creator(
-            await context.chain(), source.creator, on_chain, creator_there
-        )
-        payer = await context.payer(on_chain)
-        deliveries = EvmDeliveries(payer.chain, payer.chain.state_machine)
-        return ConsumerDeployer(payer, deliveries, source, on_chain, remote_creator)
-    if creator_there is not None:
+    if options is not None and creator_there is not None:
         raise invalid_config_error(
-            "--creator-there needs --chain: it applies only to contracts on a destination chain."
+            "--creator-there does not apply with --policy: the policy's owner has that role."
         )
-    payer = await context.payer()
-    return ConsumerDeployer(payer, await require_deliveries(payer.chain, payer.network.chain), source)
+    remote_creator = None if creator_there is None else parse_address_argument(creator_there)
+    site = await select_site(context, on_chain)
+    if options is None:
+        return await ConsumerDeployer.unguarded(site, source.creator, source.name, remote_creator)
+    registered = await context.workflow(source.name, str(source.creator))
+    return await ConsumerDeployer.guarded(site, registered, options, source.phases)
 
 
 @app.command()

@@ -1,6 +1,5 @@
 """`hourglass deploy keyed-feed` and `key-adapter`: deploy the contracts that serve a keyed stream's values."""
 
-from collections.abc import Iterable, Mapping
 from typing import Annotated, Any
 
 import typer
@@ -13,31 +12,33 @@ from hourglass.cli.common.arguments import (
     StreamInput,
     StreamOption,
     parse_address_argument,
+    parse_keys,
+    parse_payload,
 )
 from hourglass.cli.common.context import AccountContext
-from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.output import Format, Output, print_rows
+from hourglass.cli.common.policy_argument import parse_policy
 from hourglass.cli.common.policy_options import (
-    BoundOptions,
     ConnectOption,
     MaxChangeOption,
     NonPositiveOption,
     StaleAfterOption,
 )
+from hourglass.cli.deploy.site import select_site
 from hourglass.cli.deploy.stream_feed import (
     DecimalsOption,
-    FeedOptions,
     MaxAgeOption,
     MinStakeOption,
     TableAgeOption,
-    deploy_feed,
-    select_stream_phase,
+    show_feed,
 )
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
+from hourglass.operations.arguments import select_stream_phase
+from hourglass.operations.feeds.bounds import BoundOptions
+from hourglass.operations.feeds.stream_feeds import DEFAULT_MAX_AGE_S, FeedOptions, deploy_keyed_feed
 from hourglass.operations.payer import Payer
-from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
+from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.keyed.keys import parse_chosen_keys
-from hourglass.workflow.series import keyed_plan_of
 
 
 async def keyed_feed(
@@ -52,7 +53,7 @@ async def keyed_feed(
     phase: StreamOption = None,
     creator: CreatorOption = None,
     decimals: DecimalsOption = 8,
-    max_age: MaxAgeOption = 60,
+    max_age: MaxAgeOption = DEFAULT_MAX_AGE_S,
     min_stake: MinStakeOption = None,
     max_table_age: TableAgeOption = None,
     payload: StreamInput = "",
@@ -72,24 +73,18 @@ async def keyed_feed(
     For Chainlink's interface, run `hourglass deploy key-adapter` afterwards.
     """
     options = FeedOptions(
-        payload=payload,
+        payload=parse_payload(payload),
+        decimals=decimals,
         min_stake=min_stake,
         max_table_age=max_table_age,
-        policy=policy,
+        policy=parse_policy(on_chain or context.network.chain.chain_id, policy),
         bounds=BoundOptions(max_change, stale_after, allow_non_positive).parse(max_age),
         connects=connect,
-        on_chain=on_chain,
     )
     registered = await context.workflow(workflow, creator)
     index = select_stream_phase(registered.definition, phase)
-    stream = registered.definition.phases[index]
-    if (plan := keyed_plan_of(stream)) is None:
-        raise invalid_config_error(
-            f"{stream.name!r} has no keys, because its handler does not return dict[str, int]: use "
-            "`hourglass deploy stream-feed`."
-        )
-    contract = "KeyedFeed", decimals, plan.interval_s
-    show_record(output, await deploy_feed(context, registered, index, options, contract))
+    site = await select_site(context, on_chain)
+    show_feed(await deploy_keyed_feed(site, registered, index, options), registered, output)
 
 
 async def key_adapter(
@@ -114,14 +109,6 @@ async def key_adapter(
             "chain with --chain."
         )
     print_rows(output, "", [await _deploy_adapter(payer, address, id, key) for id, key in chosen.items()])
-
-
-def parse_keys(keys: Iterable[str]) -> Mapping[bytes, str]:
-    """Return the keys that the user typed, by ID. Raises ConfigError."""
-    try:
-        return parse_chosen_keys(keys)
-    except ValueError as error:
-        raise invalid_config_error(f"The keys cannot be used: {error}.") from error
 
 
 async def _deploy_adapter(payer: Payer, feed: Address, id: bytes, key: str) -> dict[str, Any]:

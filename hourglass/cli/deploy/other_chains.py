@@ -4,8 +4,6 @@ from typing import Annotated
 
 import typer
 
-from hourglass.chain.account_code import is_contract_account
-from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import EndpointConfig
 from hourglass.chain.destination_config import OtherChainConfig
@@ -19,14 +17,15 @@ from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import create_payer
-from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
+from hourglass.operations.feeds.limits import choose_min_stake, parse_table_age
+from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, OperatorSetId
 from hourglass.workflow.phase_arguments import parse_threshold
 
 RPC_TIMEOUT_S = 10.0
@@ -141,34 +140,6 @@ async def remote_deliveries(
     )
 
 
-async def find_verifier(chain: EvmChain, avs: Address, number: int) -> tuple[Address, bool]:
-    """Find the certificate verifier that holds the operator set's tables.
-
-    Returns the verifier's address and True if the set uses ECDSA keys. Raises ConfigError if the set has no table.
-    """
-    for function, is_ecdsa in (("verifier", False), ("ecdsaVerifier", True)):
-        (verifier,) = await chain.view(chain.machine, chain.state_machine, function)
-        if verifier == ZERO_ADDRESS:
-            continue
-        (latest_timestamp,) = await chain.view(
-            load_contract("OperatorTable"), verifier, "latestReferenceTimestamp", (str(avs), number)
-        )
-        if latest_timestamp:
-            return verifier, is_ecdsa
-    raise invalid_config_error(
-        f"Operator set {number} of {avs} has no stake table on chain {chain.chain_id}."
-    )
-
-
-async def require_verifier(chain: EvmChain, verifier: Address) -> None:
-    """Raise ConfigError(INVALID_CONFIG) if no verifier contract is deployed at this address."""
-    if not await chain.has_code(verifier):
-        raise invalid_config_error(
-            f"Chain {chain.chain_id} has no verifier at {verifier}: EigenLayer does not transport operator tables "
-            "to this chain."
-        )
-
-
 async def _connect_payer(context: Context, rpc_url: str) -> Payer:
     """Connect the command's account to an RPC endpoint, which may serve any chain."""
     if not is_endpoint(rpc_url):
@@ -184,26 +155,3 @@ async def _connect_payer(context: Context, rpc_url: str) -> Payer:
         open_remote_deliveries(chain_config.to_chain_config(), monotonic=True)
     )
     return create_payer(context.account, remote.chain, context.network, context.progress, chain_config)
-
-
-async def resolve_destination_creator(
-    source_chain: EvmChain, creator: Address, chain_id: int, given: str | None
-) -> Address | None:
-    """Return the account that acts for the workflow creator on a destination chain.
-
-    Returns None if no account was given and the creator is an externally owned account. Such an account has the same
-    owner on every chain, so it can act for itself.
-
-    Raises:
-        ConfigError: The creator is a contract and no account was given. Someone else may control the creator's address
-            on the destination chain, and could make the consumer ignore all results.
-    """
-    if given is not None:
-        return parse_address_argument(given)
-    if await is_contract_account(source_chain, creator):
-        raise invalid_config_error(
-            f"The workflow's creator {creator} is a contract. On chain {chain_id}, someone else may control that "
-            "address and could make the consumer ignore every result. Pass an account that you control on that "
-            "chain with --creator-there."
-        )
-    return None

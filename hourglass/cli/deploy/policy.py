@@ -4,9 +4,6 @@ from typing import Annotated
 
 import typer
 
-from hourglass.certificate.digests import workflow_id
-from hourglass.chain.account_code import is_contract_account
-from hourglass.chain.client import EvmChain
 from hourglass.cli.common.arguments import (
     CreatorOption,
     DeployOnChain,
@@ -17,25 +14,16 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.policy_fields import describe_policy
-from hourglass.cli.common.policy_options import MAX_SECONDS, parse_period, parse_release
-from hourglass.cli.common.screen import print_note
-from hourglass.extensions.delivery.contracts.guards import read_guard_address
+from hourglass.cli.common.policy_options import parse_release
+from hourglass.cli.deploy.site import select_site
 from hourglass.extensions.delivery.contracts.trust_policy import (
-    PolicyAccounts,
-    PolicyRules,
     TrustPolicy,
-    default_overlap_s,
-    policy_creation_code,
 )
-from hourglass.operations.payer import Payer
-from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
-from hourglass.workflow.definition import RegisteredWorkflow, TriggerMode
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex
+from hourglass.operations.feeds.bounds import parse_period
+from hourglass.operations.feeds.policy import PolicyTerms, deploy_trust_policy
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 from hourglass.workflow.phase_arguments import parse_threshold
-from hourglass.workflow.release import release_of
-
-FULL_STAKE_BPS = 10_000
-MAX_SEARCHED_VERSIONS = 256
 
 
 async def deploy_policy(
@@ -123,122 +111,27 @@ async def deploy_policy(
             "--overlap and --proposer need --delay: a pinned policy admits no new version."
         )
     delay_s, digest = 0 if delay is None else parse_period(delay, "--delay"), parse_release(release)
-    source, first = await context.chain(), await context.workflow(workflow, creator)
-    if digest is not None:
-        first = await _version_with_release(source, first, digest)
-    phases = first.definition.phases
-    used = (first.operator_set(PhaseIndex(index)) for index in range(len(phases)))
-    named = [parse_operator_set(text, str(first.avs)) for text in operator_set or ()]
-    rules = PolicyRules(
-        first.avs,
-        tuple(dict.fromkeys(named or used)),
-        parse_threshold(threshold, "--threshold")
-        if threshold
-        else min(p.consensus_threshold for p in phases),
-        min(phase.required_stake for phase in phases) if min_stake is None else min_stake,
-        delay_s,
-        parse_period(overlap, "--overlap") if overlap else min(default_overlap_s(delay_s), MAX_SECONDS),
-        allow_trigger_sources,
+    registered = await context.workflow(workflow, creator)
+    terms = PolicyTerms(
+        owner=parse_address_argument(owner),
+        delay_s=delay_s,
+        release=digest,
+        operator_sets=[parse_operator_set(text, str(registered.avs)) for text in operator_set or ()],
+        threshold=parse_threshold(threshold, "--threshold") if threshold else None,
+        min_stake=min_stake,
+        overlap_s=parse_period(overlap, "--overlap") if overlap else None,
+        proposer=None if proposer is None else _parse_proposer(proposer),
+        starters=[parse_address_argument(text) for text in starter or ()],
+        allows_trigger_sources=allow_trigger_sources,
     )
-    _check_rules(rules, first)
-    payer = await context.payer(on_chain)
-    accounts = PolicyAccounts(
-        await _require_guard(payer, on_chain),
-        parse_address_argument(owner),
-        await _choose_proposer(source, first.creator, proposer, on_chain) if delay_s else ZERO_ADDRESS,
-        [parse_address_argument(text) for text in starter or ()],
-    )
-    if accounts.owner == ZERO_ADDRESS:
-        raise invalid_config_error(f"--owner {owner}: name an account that you control.")
-    if accounts.owner == first.creator and not await is_contract_account(source, first.creator):
-        print_note("! The owner is the creator's own key, so a thief of that key could override every veto.")
-    if not rules.min_stake:
-        print_note("! The policy has no minimum stake. Set `required_stake` on every phase to give it one.")
-    address, gas_used = await payer.deploy(
-        "TrustPolicy", policy_creation_code(accounts, rules, first.definition)
-    )
-    fields = await describe_policy(TrustPolicy(payer.chain, address))
+    site = await select_site(context, on_chain)
+    deployed, first = await deploy_trust_policy(site, registered, terms)
+    fields = await describe_policy(TrustPolicy(site.target.chain, deployed.address))
     show_record(
-        output, fields | {"chain id": payer.chain.chain_id, "version": first.version, "gas used": gas_used}
+        output,
+        fields | {"chain id": deployed.chain_id, "version": first.version, "gas used": deployed.gas_used},
     )
 
 
-def _check_rules(rules: PolicyRules, first: RegisteredWorkflow) -> None:
-    """Raise ConfigError if the constructor would revert. The CREATE2 factory would hide its reason."""
-    if not 1 <= rules.min_threshold <= FULL_STAKE_BPS:
-        raise invalid_config_error(
-            f"The policy's threshold would be {rules.min_threshold / 100:g} %: it and every phase need a threshold of "
-            "0.01% to 100%."
-        )
-    for index, phase in enumerate(first.definition.phases):
-        operator_set = first.operator_set(PhaseIndex(index))
-        has_sources = phase.options.trigger_mode is TriggerMode.SOURCE
-        for is_broken, text in (
-            (operator_set not in rules.operator_sets, f"uses {operator_set}, which --operator-set omits"),
-            (
-                phase.consensus_threshold < rules.min_threshold,
-                f"has a threshold of {phase.consensus_threshold / 100:g} %, below --threshold",
-            ),
-            (
-                phase.required_stake < rules.min_stake,
-                f"has a `required_stake` of {phase.required_stake}, below --min-stake",
-            ),
-            (has_sources and not rules.allows_trigger_sources, "needs --allow-trigger-sources"),
-        ):
-            if is_broken:
-                raise invalid_config_error(
-                    f"Phase {phase.name!r} of version {first.version} {text}. Change the option or the workflow."
-                )
-
-
-async def _version_with_release(
-    chain: EvmChain, latest: RegisteredWorkflow, digest: bytes
-) -> RegisteredWorkflow:
-    """Return the only definition up to `latest` that names the release. Raises ConfigError.
-
-    Anybody with the creator's key can register other phases under the same digest, so a conflict is not guessed at.
-    """
-    name, found = latest.definition.name, dict[bytes, RegisteredWorkflow]()
-    for version in range(latest.version, max(0, latest.version - MAX_SEARCHED_VERSIONS), -1):
-        each = await chain.workflow(
-            workflow_id(chain.chain_id, chain.state_machine, latest.creator, name, version)
-        )
-        if each is not None and release_of(each.definition) == digest:
-            found.setdefault(each.definition_hash, each)
-    if not found:
-        raise unknown_name_error(
-            f"No recent version of {name!r} runs release 0x{digest.hex()}: see `hourglass release list`."
-        )
-    if len(found) > 1:
-        *_, oldest = found.values()
-        raise invalid_config_error(
-            f"Different definitions of {name!r} name release 0x{digest.hex()}, and operators serve only one of them. "
-            f"To trust the oldest, pass its ID as WORKFLOW: 0x{oldest.workflow_id.hex()}."
-        )
-    return next(iter(found.values()))
-
-
-async def _require_guard(payer: Payer, on_chain: int | None) -> Address:
-    """Return the guard of the deliveries contract on the payer's chain. Raises ConfigError if it has none."""
-    config = payer.network.chain
-    deliveries = config.deliveries if on_chain is None else config.state_machine
-    guard = None if deliveries is None else await read_guard_address(payer.chain, Address.parse(deliveries))
-    if guard is None:
-        raise invalid_config_error(
-            f"The network's deliveries contract on chain {payer.chain.chain_id} has no guard, which a policy needs. "
-            "The AVS adds one with `hourglass avs apply`."
-        )
-    return guard
-
-
-async def _choose_proposer(
-    source: EvmChain, creator: Address, given: str | None, on_chain: int | None
-) -> Address:
-    if given is not None:
-        return ZERO_ADDRESS if given == "none" else parse_address_argument(given)
-    if on_chain is not None and await is_contract_account(source, creator):
-        raise invalid_config_error(
-            f"The workflow's creator {creator} is a contract, and someone else may control that address on chain "
-            f"{on_chain}. Pass an account that you control there with --proposer."
-        )
-    return creator
+def _parse_proposer(text: str) -> Address:
+    return ZERO_ADDRESS if text == "none" else parse_address_argument(text)

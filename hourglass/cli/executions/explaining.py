@@ -6,13 +6,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from hourglass.cli.common.arguments import parse_address_argument, resolve_execution_id, resolve_phase
+from hourglass.cli.common.arguments import parse_address_argument, resolve_execution_id
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.delivery_states import DeliveryState, read_delivery_states
 from hourglass.cli.common.open_records import find_task_attempt, open_records
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
+from hourglass.operations.arguments import resolve_phase
 from hourglass.records.explanation import Explanation, explain_attempt, explain_execution
 from hourglass.records.node_logs import log_files
 from hourglass.records.verdict_text import VerdictText

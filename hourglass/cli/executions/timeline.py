@@ -11,13 +11,14 @@ from hourglass.chain.block_time import SETTLED_SPAN, measure_block_time_s
 from hourglass.chain.execution_events import find_block_at_time
 from hourglass.chain.port import Chain
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
-from hourglass.cli.common.arguments import parse_since, resolve_phase
+from hourglass.cli.common.arguments import parse_since
 from hourglass.cli.common.context import Context, find_workflow
 from hourglass.cli.common.open_records import open_records
 from hourglass.cli.common.output import Format, apply_style, print_rows
 from hourglass.cli.common.progress import show_progress
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.errors import HourglassError
+from hourglass.operations.arguments import resolve_phase
 from hourglass.records.answers import Source
 from hourglass.records.event_log import EventLog
 from hourglass.records.node_logs import LogReader, log_files

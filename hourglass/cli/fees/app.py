@@ -15,7 +15,6 @@ from hourglass.cli.common.arguments import (
     fetch_execution_workflow,
     parse_address_argument,
     parse_execution_id,
-    resolve_phase,
 )
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
@@ -26,6 +25,7 @@ from hourglass.cli.fees.claims import FeeClaimer
 from hourglass.cli.fees.stream_bills import StreamBill
 from hourglass.common.amounts import format_gwei
 from hourglass.errors import ConfigError
+from hourglass.operations.arguments import resolve_phase
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex

@@ -14,7 +14,6 @@ from typing import Any
 
 from hourglass.chain.codec import load_contract
 from hourglass.cli.common.arguments import require_latest_workflow
-from hourglass.cli.deploy.other_chains import find_verifier
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.client.execution import wait_until_ended
 from hourglass.common.keccak import keccak
@@ -23,6 +22,7 @@ from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.overhead import cpu_ms
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
 from hourglass.operations.connection import Connection
+from hourglass.operations.feeds.verifiers import find_verifier
 from hourglass.operations.payer import Payer
 from hourglass.operations.streaming import verified_proofs
 from hourglass.records.sources import Sources

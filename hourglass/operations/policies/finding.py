@@ -15,6 +15,7 @@ from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.operations.progress import Progress
 from hourglass.project.contract_addresses import read_addresses
+from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ChainId
 
@@ -101,6 +102,17 @@ async def find_policies(
                     raise
                 progress.note(f"! The trust policies on chain {chain_id} were not checked. {error.detail}")
         yield found
+
+
+async def require_policy_at(chain: EvmChain, address: Address) -> TrustPolicy:
+    """Return the policy at an address, or the policy of the consumer there. Raises ConfigError or ChainError."""
+    policy = await policy_at(chain, address) or await policy_of(chain, address)
+    if policy is None:
+        raise unknown_name_error(
+            f"On chain {chain.chain_id}, {address} is neither a trust policy nor a consumer with one. Check the "
+            "address and --chain."
+        )
+    return policy
 
 
 async def _policies_on(

@@ -22,10 +22,10 @@ from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.quorum_limits import DAY_S
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.app import app
-from hourglass.cli.deploy.stream_feed import choose_table_age, expiry_warning
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_feed
+from hourglass.operations.feeds.stream_feeds import choose_table_age, expiry_warning
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,

@@ -12,13 +12,13 @@ from pydantic import ValidationError
 from aggregator.config import PaceConfig
 from hourglass import moved_by
 from hourglass.cli.app import app
-from hourglass.cli.common.arguments import parse_duration_option
 from hourglass.cli.common.duration_options import parse_seconds
 from hourglass.cli.common.settings_models import SettingsKind
 from hourglass.cli.config.schema import build_schema
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.monitoring.alerts.rules import RULES
 from hourglass.monitoring.config import AlertsConfig
+from hourglass.operations.arguments import parse_duration_option
 from hourglass.workflow.durations import parse_duration
 from hourglass.workflow.schedules import build_schedule
 

@@ -13,9 +13,9 @@ from hourglass.cli.common.arguments import (
     parse_execution_id,
     parse_payload,
     resolve_execution_id,
-    resolve_phase,
 )
 from hourglass.errors import ConfigError
+from hourglass.operations.arguments import resolve_phase
 from hourglass.settings.hex_text import parse_hex_option
 from hourglass.testing.chain_under_test import build_phase_definition
 from hourglass.workflow.definition import WorkflowDefinition

@@ -2,7 +2,7 @@
 
 from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S, default_min_stake
-from hourglass.cli.common.arguments import parse_duration_option
+from hourglass.operations.arguments import parse_duration_option
 from hourglass.settings.usage_errors import invalid_config_error
 
 MIN_TABLE_AGE_S = 60

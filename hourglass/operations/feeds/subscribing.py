@@ -3,22 +3,19 @@
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.cli.common.arguments import parse_payload, resolve_phase
-from hourglass.cli.common.context import Context
-from hourglass.cli.common.policy_argument import require_policy
-from hourglass.cli.common.screen import print_note
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call, require_deliveries
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
 from hourglass.extensions.delivery.contracts.remote_consumers import with_default_confirmations
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.operations.arguments import resolve_phase
 from hourglass.operations.payer import Payer
+from hourglass.operations.policies.finding import require_policy_at
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainId, PhaseIndex
 
-ANY_INPUT = "*"
 DELIVERY_TIME_S = 86_400
 """The default time for a delivery, after the phase's timeout. Aggregators retry for about as long."""
 MAX_AGE_S = 2**32 - 1
@@ -26,11 +23,12 @@ MAX_AGE_S = 2**32 - 1
 
 @dataclass(frozen=True, slots=True)
 class PolicyOptions:
-    """The options with which a consumer is deployed behind a policy, as the user typed them."""
+    """The options with which a consumer is deployed behind a policy."""
 
-    policy: str
+    policy: Address
     phase: str | None
-    payload: str
+    payload: bytes | None
+    """The only accepted payload, or None for any."""
     connects: bool
     max_age_s: int | None = None
 
@@ -80,8 +78,8 @@ async def subscribe(
     phase = resolve_phase(workflow.definition, options.phase or names[0])
     timeout_s = workflow.definition.phases[phase].timeout_s
     max_age_s = options.max_age_s or min(timeout_s + DELIVERY_TIME_S, MAX_AGE_S)
-    if options.payload != ANY_INPUT:
-        return Subscription(policy, workflow, phase, keccak(parse_payload(options.payload)), max_age_s)
+    if options.payload is not None:
+        return Subscription(policy, workflow, phase, keccak(options.payload), max_age_s)
     if not await policy.read_one("listsStarters"):
         raise invalid_config_error(
             f"With --input '*', the creator's key could choose any input. List the starters of policy {policy} first, "
@@ -91,10 +89,10 @@ async def subscribe(
 
 
 async def require_policy_of(
-    payer: Payer, text: str, workflow: RegisteredWorkflow, connects: bool
+    payer: Payer, address: Address, workflow: RegisteredWorkflow, connects: bool
 ) -> TrustPolicy:
     """Return the policy at an address, after checking that it is for this workflow. Raises ConfigError."""
-    policy, name = await require_policy(payer.chain, text), workflow.definition.name
+    policy, name = await require_policy_at(payer.chain, address), workflow.definition.name
     if await policy.read_one("workflowNameHash") != keccak(name.encode()):
         raise invalid_config_error(f"Policy {policy} belongs to another workflow than {name!r}.")
     if connects and payer.address != workflow.creator:
@@ -102,15 +100,16 @@ async def require_policy_of(
             f"--connect needs the account of the workflow's creator, {workflow.creator}."
         )
     if not await policy.read_one("isTrusted", workflow.definition_hash):
-        print_note(f"! Policy {policy} does not trust version {workflow.version} of {name} at present.")
+        payer.progress.note(
+            f"! Policy {policy} does not trust version {workflow.version} of {name} at present."
+        )
     return policy
 
 
 async def connect_consumer(
-    context: Context, workflow: RegisteredWorkflow, phase: PhaseIndex, consumer: Consumer
+    payer: Payer, workflow: RegisteredWorkflow, phase: PhaseIndex, consumer: Consumer
 ) -> None:
     """Set a phase's consumer in one version, unless it is set already. Raises ConfigError or ChainError."""
-    payer = await context.payer()
     if consumer.chain_id is None:
         deliveries = await require_deliveries(payer.chain, payer.network.chain)
         before = await deliveries.get_consumer(workflow.workflow_id, phase)
@@ -125,4 +124,4 @@ async def connect_consumer(
         return
     await payer.send(call, "Connecting")
     if before is not None:
-        print_note(f"! {before.account} no longer receives this phase's results.")
+        payer.progress.note(f"! {before.account} no longer receives this phase's results.")

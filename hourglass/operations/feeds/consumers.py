@@ -1,25 +1,22 @@
-"""Deploys a workflow's consumer contracts and lists the remaining setup steps."""
+"""Deploys a workflow's consumer contracts, and checks what they still need."""
 
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from shlex import quote
+from typing import Self
 
+from hourglass.chain.account_code import is_contract_account
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.fees.tokens import ETHER, read_currency
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, show_record
-from hourglass.cli.common.screen import print_note
-from hourglass.cli.consumer.subscribing import Subscription
-from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
+from hourglass.operations.feeds.bounds import Bounds
+from hourglass.operations.feeds.site import DeployedContract, Site
+from hourglass.operations.feeds.subscribing import PolicyOptions, Subscription, connect_consumer, subscribe
 from hourglass.operations.payer import Payer
-from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
@@ -34,61 +31,10 @@ delivery.
 
 
 @dataclass(frozen=True, slots=True)
-class ConsumedWorkflow:
-    """The workflow whose results a consumer accepts."""
-
-    name: str
-    creator: Address
-    spec: str
-    """The workflow file as the user typed it, or empty if the user gave only a workflow name."""
-    phases: tuple[str, ...]
-    """The names of the phases whose result type the consumer accepts. Empty if no workflow file was given."""
-
-    @classmethod
-    def from_argument(
-        cls, context: Context, workflow: str, creator: str | None, *types: type
-    ) -> "ConsumedWorkflow":
-        """Create an instance from the WORKFLOW argument, which is either a file or a workflow name.
-
-        `types` lists the result types that the consumer accepts. An empty list accepts every type.
-
-        Raises:
-            ConfigError: No phase in the file returns an accepted type.
-        """
-        creator_address = context.address(creator)
-        if ":" not in workflow and not workflow.endswith(".py"):
-            return cls(workflow, creator_address, "", ())
-        loaded = load_workflow(workflow)
-        phases = [
-            phase.name for phase in loaded.phases if not types or phase.result_type.python_type in types
-        ]
-        if not phases:
-            wanted = " or ".join(result_type.__name__ for result_type in types)
-            raise invalid_config_error(
-                f"The contract accepts results of type {wanted}, which no phase of {loaded.name!r} returns."
-            )
-        return cls(loaded.name, creator_address, workflow, tuple(phases))
-
-    def setup_steps(self, argument: str) -> list[str]:
-        """Return the instructions for connecting the workflow to the consumer contract."""
-        phase = (
-            f"the phase {' or '.join(self.phases)}" if self.phases else "the phase whose result it accepts"
-        )
-        where = f" in {self.spec.partition(':')[0]}" if self.spec else ""
-        return [
-            f"Give {phase}{where} this argument: {argument}",
-            f"hourglass workflow register {quote(self.spec) if self.spec else 'FILE.py'}",
-        ]
-
-
-@dataclass(frozen=True, slots=True)
 class DeployedConsumer:
     """A deployed consumer."""
 
-    contract: str
-    address: Address
-    gas_used: int
-    """The gas used by the deployment, or 0 if the contract already existed."""
+    deployed: DeployedContract
     not_before: int = 0
     """The contract accepts only results of executions that started at or after this Unix time."""
     previous_consumers: tuple[Address, ...] = ()
@@ -99,17 +45,68 @@ class DeployedConsumer:
 class ConsumerDeployer:
     """Deploys consumer contracts for one workflow."""
 
-    payer: Payer
+    site: Site
     deliveries: EvmDeliveries
-    source: ConsumedWorkflow
-    chain_id: int | None = None
-    """The destination chain's ID, or None if the consumers are on the state machine's chain."""
+    creator: Address
+    name: str
+    """The workflow's name."""
     remote_creator: Address | None = None
     """The account that acts for the workflow creator on the destination chain, if any."""
     subscription: Subscription | None = None
     """The policy, phase and payload. If set, the contract's guarded variant is deployed."""
-    connect: Callable[[Consumer], Awaitable[None]] | None = None
-    """A function that makes the new contract the phase's consumer at once."""
+    connects: bool = False
+    """True if the new contract becomes the consumer of the subscription's phase at once."""
+
+    @classmethod
+    async def guarded(
+        cls, site: Site, workflow: RegisteredWorkflow, options: PolicyOptions, fitting: tuple[str, ...]
+    ) -> Self:
+        """Prepare to deploy consumers with a trust policy. Raises ConfigError or ChainError.
+
+        `fitting` names the phases whose result type the consumer accepts, if that is known.
+        """
+        deliveries = await site.deliveries()
+        subscription = await subscribe(site.target, deliveries.address, workflow, options, fitting)
+        return cls(
+            site, deliveries, workflow.creator, workflow.definition.name, None, subscription, options.connects
+        )
+
+    @classmethod
+    async def unguarded(cls, site: Site, creator: Address, name: str, remote_creator: Address | None) -> Self:
+        """Prepare to deploy consumers that trust the creator alone. The workflow need not be registered yet.
+
+        On a destination chain, `remote_creator` acts for the creator. An externally owned account has the same owner
+        on every chain, so it can act for itself. Raises ConfigError or ChainError.
+        """
+        chain_id = site.destination_id
+        if chain_id is None and remote_creator is not None:
+            raise invalid_config_error(
+                "--creator-there needs --chain: it applies only to contracts on a destination chain."
+            )
+        if (
+            chain_id is not None
+            and remote_creator is None
+            and await is_contract_account(site.source.chain, creator)
+        ):
+            raise invalid_config_error(
+                f"The workflow's creator {creator} is a contract. On chain {chain_id}, someone else may control that "
+                "address and could make the consumer ignore every result. Pass an account that you control on that "
+                "chain with --creator-there."
+            )
+        return cls(site, await site.deliveries(), creator, name, remote_creator)
+
+    @property
+    def payer(self) -> Payer:
+        """The account on the consumers' chain."""
+        return self.site.target
+
+    async def deploy_price_feed(
+        self, decimals: int, description: str, bounds: Bounds | None
+    ) -> DeployedConsumer:
+        """Deploy a feed that receives each result. A feed has `bounds` exactly if it has a policy."""
+        assert (bounds is None) == (self.subscription is None)
+        limits = () if bounds is None else (bounds,)
+        return await self.deploy("PriceFeed", *limits, decimals, description or self.name)
 
     async def deploy(self, contract: str, *arguments: object) -> DeployedConsumer:
         """Deploy a consumer contract, or reuse an identical existing deployment.
@@ -119,16 +116,17 @@ class ConsumerDeployer:
         """
         if self.remote_creator is not None:
             contract, arguments = f"Remote{contract}", (*arguments, str(self.remote_creator))
-        trusted: tuple[object, ...] = str(self.deliveries.address), str(self.source.creator), self.source.name
+        trusted: tuple[object, ...] = str(self.deliveries.address), str(self.creator), self.name
         if self.subscription is not None:
             contract, trusted = f"Guarded{contract}", (self.subscription.as_tuple(self.deliveries.address),)
         code = load_contract(contract).encode_creation_code(*trusted, *arguments)
-        deployed, gas_used = await self.payer.deploy(contract, code)
-        if self.connect is not None:
-            await self.connect(Consumer(deployed, chain_id=self.chain_id))
-        (since,) = await self.payer.chain.view(load_contract(contract), deployed, "notBefore")
+        deployed, subscription = await self.site.deploy(contract, code), self.subscription
+        if subscription is not None and self.connects:
+            consumer = Consumer(deployed.address, chain_id=self.site.destination_id)
+            await connect_consumer(self.site.source, subscription.workflow, subscription.phase, consumer)
+        (since,) = await self.payer.chain.view(load_contract(contract), deployed.address, "notBefore")
         return DeployedConsumer(
-            contract, deployed, gas_used, since, await self._find_previous_consumers(contract, deployed)
+            deployed, since, await self._find_previous_consumers(contract, deployed.address)
         )
 
     async def _find_previous_consumers(self, contract: str, deployed: Address) -> tuple[Address, ...]:
@@ -137,9 +135,9 @@ class ConsumerDeployer:
         Usually a different release of Hourglass Workflow deployed them, because different bytecode gives a different
         address.
         """
-        if self.chain_id is not None:
+        if self.site.destination_id is not None:
             return ()
-        workflow = await self.payer.chain.latest_workflow(self.source.creator, self.source.name)
+        workflow = await self.payer.chain.latest_workflow(self.creator, self.name)
         if workflow is None:
             return ()
         others, kind = [], ConsumerKind(contract.removeprefix("Guarded"))
@@ -158,42 +156,6 @@ class ConsumerDeployer:
         """
         if not await self.deliveries.is_sponsored_starter(self.payer.address, starter):
             await self.payer.send(self.deliveries.build_set_starter_call(starter))
-
-    def print_deployment(self, deployed: DeployedConsumer, missing: str, output: Format) -> None:
-        """Print the deployment and the remaining steps. `missing` is an additional setup step, or empty."""
-        if not deployed.gas_used:
-            # The address is deterministic, so a third party may have deployed the contract earlier.
-            print_note(
-                "The contract already exists. Nothing was sent. It accepts results of executions started since "
-                f"{format_timestamp(deployed.not_before)}; to exclude all executions so far, call its "
-                "`ignoreEarlier()`."
-            )
-        for other in deployed.previous_consumers:
-            print_note(
-                f"! {other} currently receives the results, and will until you register the workflow with the new "
-                "address. Its ether and permissions are not transferred."
-            )
-        consumer, options = f'"{deployed.address}"', []
-        if deployed.contract.endswith("WorkflowStarter"):
-            options.append(f"gas_limit={STARTER_GAS:_}")
-        if self.chain_id is not None:
-            options.append(f"chain_id={self.chain_id}")
-        if options:
-            consumer = f"Consumer({', '.join((consumer, *options))})"
-        argument = f"deliver_to={consumer}"
-        steps = [*self.source.setup_steps(argument), *([missing] if missing else [])]
-        fields = {
-            "contract": deployed.contract,
-            "consumer": str(deployed.address),
-            "workflow": self.source.name,
-            "creator": str(self.source.creator),
-            "gas used": deployed.gas_used,
-        }
-        is_table = output is Format.table
-        show_record(
-            output,
-            fields | ({"to do": "\n".join(steps)} if is_table else {"argument": argument, "to do": steps}),
-        )
 
 
 async def check_call_permission(

@@ -1,0 +1,1 @@
+"""Deploys feeds, the other built-in consumer contracts, and their trust policies."""

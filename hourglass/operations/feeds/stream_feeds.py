@@ -1,0 +1,190 @@
+"""Deploys pull oracles for a stream's values."""
+
+from dataclasses import dataclass
+
+from hourglass.certificate.operator_set_checks import OperatorSetState
+from hourglass.chain.codec import load_contract
+from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
+from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.common.keccak import keccak
+from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.operations.feeds.bounds import Bounds
+from hourglass.operations.feeds.limits import choose_min_stake, parse_table_age
+from hourglass.operations.feeds.site import DeployedContract, Site
+from hourglass.operations.feeds.subscribing import connect_consumer, require_policy_of
+from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.definition import Consumer, PhaseDefinition, RegisteredWorkflow
+from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainTime, OperatorSetId, PhaseIndex
+from hourglass.workflow.series import keyed_plan_of, stream_format_of
+from hourglass.workflow.streams import StreamFormat
+
+TABLE_OVERLAP_S = 8 * 86_400
+"""Seconds for which a feed still accepts an operator table after a newer table has replaced it."""
+TRANSPORT_DELAY_S = DAY_S
+"""Extra seconds added to the default of `--max-table-age`, in case EigenLayer publishes the next operator table late.
+"""
+
+DEFAULT_MAX_AGE_S = 60
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FeedOptions:
+    """The options that every kind of stream feed has."""
+
+    payload: bytes
+    decimals: int
+    policy: Address | None
+    bounds: Bounds
+    """A feed without a policy uses only the maximum age."""
+    connects: bool
+    min_stake: int | None = None
+    max_table_age: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class StreamFeed:
+    """A deployed stream feed or keyed feed, and the limits that were chosen for it."""
+
+    deployed: DeployedContract
+    phase: str
+    min_stake: int
+    max_table_age_s: int
+
+
+async def deploy_stream_feed(
+    site: Site,
+    registered: RegisteredWorkflow,
+    index: PhaseIndex,
+    options: FeedOptions,
+    description: str = "",
+    price_id: bytes = bytes(WORD_BYTES),
+) -> StreamFeed:
+    """Deploy a feed for a stream of single values. Raises ConfigError or ChainError."""
+    _check_format(registered.definition.phases[index], has_policy=options.policy is not None)
+    name = "StreamFeed" if options.policy is None else "GuardedStreamFeed"
+    labels = price_id, description or registered.definition.name
+    return await _deploy_feed(site, registered, index, options, name, options.decimals, *labels)
+
+
+async def deploy_keyed_feed(
+    site: Site, registered: RegisteredWorkflow, index: PhaseIndex, options: FeedOptions
+) -> StreamFeed:
+    """Deploy one feed for all keys of a keyed stream. It needs a policy. Raises ConfigError or ChainError."""
+    assert options.policy is not None
+    stream = registered.definition.phases[index]
+    if (plan := keyed_plan_of(stream)) is None:
+        raise invalid_config_error(
+            f"{stream.name!r} has no keys, because its handler does not return dict[str, int]: use "
+            "`hourglass deploy stream-feed`."
+        )
+    return await _deploy_feed(
+        site, registered, index, options, "KeyedFeed", options.decimals, plan.interval_s
+    )
+
+
+async def _deploy_feed(
+    site: Site,
+    registered: RegisteredWorkflow,
+    index: PhaseIndex,
+    options: FeedOptions,
+    name: str,
+    *own: object,
+) -> StreamFeed:
+    """Deploy the contract `name`. `own` has the constructor arguments that only this kind of feed takes."""
+    source_chain, payer = site.source.chain, site.target
+    stream_phase, operator_set = registered.definition.phases[index], registered.operator_set(index)
+    if not stream_phase.consensus_threshold:
+        raise invalid_config_error(
+            f"A single operator could decide the value of {stream_phase.name!r}: give the phase a threshold."
+        )
+    verifier, is_ecdsa = await find_verifier(source_chain, operator_set.avs, operator_set.number)
+    state = await operator_set_state(source_chain, operator_set)
+    limits = (
+        choose_min_stake(options.min_stake, state, stream_phase.required_stake),
+        choose_table_age(options.max_table_age, stream_phase, state),
+    )
+    if warning := expiry_warning(limits[1], stream_phase, state, (await source_chain.head()).timestamp):
+        payer.progress.note(f"! {warning}")
+    await require_verifier(payer.chain, verifier)
+    source = (
+        source_chain.chain_id,
+        str(source_chain.state_machine),
+        str(registered.creator),
+        keccak(registered.definition.name.encode("utf-8")),
+        index,
+        keccak(options.payload),
+        (str(operator_set.avs), operator_set.number),
+        str(verifier),
+        is_ecdsa,
+        stream_phase.consensus_threshold,
+        TABLE_OVERLAP_S,
+    )
+    if options.policy is None:
+        arguments = source, registered.version, options.bounds[0], *own, limits
+        code = load_contract("StreamFeedWithLimits").encode_creation_code(*arguments)
+    else:
+        trusted = await require_policy_of(payer, options.policy, registered, options.connects)
+        await _check_quorum(trusted, operator_set, stream_phase.consensus_threshold, limits[0])
+        code = load_contract(name).encode_creation_code(
+            source, limits, str(trusted.address), options.bounds, *own
+        )
+    deployed = await site.deploy(name, code)
+    if options.connects:
+        await connect_consumer(
+            site.source, registered, index, Consumer(deployed.address, chain_id=site.destination_id)
+        )
+    return StreamFeed(deployed, stream_phase.name, *limits)
+
+
+def _check_format(phase: PhaseDefinition, has_policy: bool) -> None:
+    """Raise ConfigError if the feed could not verify the stream's values."""
+    if stream_format_of(phase.metadata) is StreamFormat.KEYED:
+        raise invalid_config_error(f"{phase.name!r} is a keyed stream: use `hourglass deploy keyed-feed`.")
+    is_plain = stream_format_of(phase.metadata) is StreamFormat.PLAIN
+    if has_policy and is_plain:
+        raise invalid_config_error(
+            f"A feed with a policy needs a stream that signs its definition: give {phase.name!r} "
+            "`sign_definition=True`, and register the workflow again."
+        )
+    if not has_policy and not is_plain:
+        raise invalid_config_error(
+            f"{phase.name!r} signs its definition, which only a feed with a trust policy verifies: pass --policy."
+        )
+
+
+async def _check_quorum(
+    policy: TrustPolicy, operator_set: OperatorSetId, threshold: int, min_stake: int
+) -> None:
+    """Raise ConfigError if the feed's quorum breaks the policy's rules. The CREATE2 factory would hide the reason."""
+    try:
+        await policy.read("requireQuorum", (str(operator_set.avs), operator_set.number), threshold, min_stake)
+    except RevertedError as error:
+        raise invalid_config_error(
+            f"Policy {policy} does not allow this feed's quorum: {error.detail}"
+        ) from error
+
+
+def choose_table_age(given: str | None, phase: PhaseDefinition, state: OperatorSetState) -> int:
+    """Parse `--max-table-age`, or choose a default that is long enough for the stream's executions.
+
+    Raises ConfigError if the given age is invalid.
+    """
+    if given is None:
+        needed_s = state.renewed_every_s + phase.timeout_s + TRANSPORT_DELAY_S
+        return min(max(DEFAULT_TABLE_AGE_S, needed_s), MAX_TABLE_AGE_S)
+    return parse_table_age(given)
+
+
+def expiry_warning(age_s: int, phase: PhaseDefinition, state: OperatorSetState, now: ChainTime) -> str:
+    """Return a warning if the maximum table age could make the feed reject valid values, or an empty string."""
+    limit = f"The feed accepts an operator table for {age_s / DAY_S:g} days"
+    if state.reference_timestamp is not None and now > state.reference_timestamp + age_s:
+        return f"{limit}, and the latest one is older. It accepts no value until a new table is published."
+    if state.renewed_every_s + phase.timeout_s > age_s:
+        return (
+            f"{limit}, but an execution may use one for {(state.renewed_every_s + phase.timeout_s) / DAY_S:.3g} "
+            "days. Shorten the stream's timeout, or start a new execution every day."
+        )
+    return ""
