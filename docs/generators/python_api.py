@@ -103,6 +103,8 @@ SECTIONS = (
             client.Streamed,
             client.Registration,
             client.Rollout,
+            client.DeployedSchedule,
+            client.DeployedContract,
             client.SafeBatch,
         ),
     ),

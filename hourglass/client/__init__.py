@@ -15,8 +15,20 @@ from hourglass.client.client import Client
 from hourglass.client.execution import Execution
 from hourglass.client.releases import Rollout
 from hourglass.client.results import Result
+from hourglass.client.service import DeployedSchedule
+from hourglass.operations.feeds.site import DeployedContract
 from hourglass.operations.registration import Registration
 from hourglass.operations.safe.files import SafeBatch
 from hourglass.operations.streaming import Streamed
 
-__all__ = ["Client", "Execution", "Registration", "Result", "Rollout", "SafeBatch", "Streamed"]
+__all__ = [
+    "Client",
+    "DeployedContract",
+    "DeployedSchedule",
+    "Execution",
+    "Registration",
+    "Result",
+    "Rollout",
+    "SafeBatch",
+    "Streamed",
+]

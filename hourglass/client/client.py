@@ -21,6 +21,7 @@ from hourglass.client.releases import ReleaseMethods
 from hourglass.client.reports import SignedReport, fetch_signed_report
 from hourglass.client.results import Result, cursor_at_head, follow_results
 from hourglass.client.safe import acting_connection, collect_batches
+from hourglass.client.service import ServiceMethods
 from hourglass.client.web3_chain import open_web3_chain
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
@@ -55,7 +56,7 @@ T = TypeVar("T")
 NOT_CONNECTED_MESSAGE = "The client is not connected: use it in `async with`."
 
 
-class Client(ReleaseMethods):
+class Client(ReleaseMethods, ServiceMethods):
     """An async client for one `WorkflowStateMachine` contract.
 
     Use the client as an async context manager. Tasks on the same event loop may share it.

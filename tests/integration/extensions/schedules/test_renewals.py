@@ -258,7 +258,8 @@ async def test_a_renewal_account_pays_once_for_each_stream_and_table(tmp_path: P
         paid = before - await world.home.balance(world.account(ALICE).address)
         assert (round(paid / 10**18, 1), await world.renewal_account(ALICE)) == (5, None)
         assert "`hourglass schedule renewals ticker --deposit ETHER`" in notes
-        await world.run(ALICE, "schedule renewals --deposit 1")
+        shown, _ = await world.run(ALICE, "schedule renewals --deposit 1")
+        assert shown["state"] == "is active", "programs compare this released value"
         account = await world.renewal_account(ALICE)
 
         async def renew(execution: ExecutionId, who: int = hostile) -> ExecutionId:
