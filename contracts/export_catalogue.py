@@ -43,18 +43,6 @@ NOTICES = {
     # ERC-20
     "approve(address,uint256)": "Lets `spender` take up to `amount` of the caller's tokens, in their smallest unit",
     "transfer(address,uint256)": "Sends `amount` of the caller's tokens, in their smallest unit",
-    # EigenLayer
-    "createTask((address,(address,uint32),bytes))": "Creates a task for an operator set, and collects its fee",
-    "deregisterFromOperatorSets((address,address,uint32[]))": "Removes an operator from operator sets",
-    "deregisterKey(address,(address,uint32))": "Removes an operator's signing key for an operator set",
-    "initialize(address,uint16,address)": "Sets the mailbox's owner, fee split and fee collector, once",
-    "registerExecutorOperatorSet((address,uint32),bool)": "Opens an operator set to new tasks, or closes it",
-    "registerForOperatorSets(address,(address,uint32[],bytes))": (
-        "Adds an operator to operator sets, which may slash its allocated stake"
-    ),
-    "registerKey(address,(address,uint32),bytes,bytes)": "Registers an operator's signing key for an operator set",
-    "setFeeSplit(uint16)": "Sets the share of each task's fee that the mailbox's collector receives, in basis points",
-    "setFeeSplitCollector(address)": "Sets the account that receives the mailbox's share of task fees",
 }
 """Notices of the functions whose source is not in this repository, by signature."""
 ERC20: list[Entry] = [
@@ -86,7 +74,7 @@ def catalogue(artifacts: Mapping[str, Mapping[str, Any]]) -> str:
     packaged = [json.loads(path.read_bytes()) for path in paths]
     errors = _by_selector(_entries(packaged, "error"))
     names = {entry["name"] for entry in _entries(artifacts.values(), "function")}
-    sections = {
+    sections: dict[str, Mapping[str, object]] = {
         "functions": {selector: _merge(found) for selector, found in _by_selector(functions).items()},
         "errors": {selector: canonical_signature(found[0]) for selector, found in errors.items()},
         "roles": {

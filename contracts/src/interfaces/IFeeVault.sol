@@ -243,7 +243,8 @@ interface IFeeVault is IFeeVaultEvents, IFeeVaultErrors, IFeeCredits {
     /// not settled yet (AlreadySettled); the signed stake is positive (NoStakeSigned).
     function settle(bytes32 executionId, uint32 phaseIndex, Settlement calldata settlement) external;
 
-    /// @notice Variant of `settle` for operator sets with ECDSA keys. Records the signers instead of the non-signers.
+    /// @notice Distributes a completed phase's fee, like `settle` but for ECDSA keys. Records the signers instead of
+    /// the non-signers.
     /// Requirements: as for `settle`.
     /// @param signers The addresses of the signing keys, in ascending order.
     function settleSigners(
@@ -278,7 +279,7 @@ interface IFeeVault is IFeeVaultEvents, IFeeVaultErrors, IFeeCredits {
         bytes calldata proof
     ) external returns (uint256 amount);
 
-    /// @notice Variant of `claim` for operator sets with ECDSA keys.
+    /// @notice Credits an operator with its share of a phase's reward pool, like `claim` but for ECDSA keys.
     /// Requirements: the phase is settled (NotSettled) and used ECDSA keys (OtherCurve); `signers` matches the recorded
     /// list (OtherSigners); the operator's key is in that list (NotASigner) and is registered (UnknownSigningKey); the
     /// operator has not claimed (AlreadyClaimed); the share is not zero (EmptyShare).

@@ -47,7 +47,7 @@ interface IPythFeeds is IPythPrices {
         uint64 maxPublishTime
     ) external payable returns (PriceFeed[] memory);
 
-    /// @notice The general form of both functions above.
+    /// @notice Verifies the updates and returns a price between the two times for each ID, with the chosen checks.
     /// @param checkUpdateDataIsMinimal Reverts with InvalidArgument unless the updates hold one value per ID.
     /// @param storeUpdatesIfFresh Also stores each returned price that `updatePriceFeeds` would store.
     /// @return priceFeeds The prices, in the order of `priceIds`.

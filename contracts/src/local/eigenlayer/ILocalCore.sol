@@ -30,8 +30,10 @@ interface IAllocationManagerMembership {
     /// before registering again.
     error AlreadyMemberOfSet();
 
+    /// @notice Adds an operator to operator sets, which may slash its allocated stake.
     function registerForOperatorSets(address operator, RegisterParams calldata params) external;
 
+    /// @notice Removes an operator from operator sets.
     function deregisterFromOperatorSets(DeregisterParams calldata params) external;
 
     /// @notice Returns the number of blocks for which an operator stays slashable after leaving an operator set.
@@ -89,6 +91,7 @@ interface IKeyRegistrarChanges {
     /// new key.
     error KeyAlreadyRegistered();
 
+    /// @notice Registers an operator's signing key for an operator set.
     function registerKey(
         address operator,
         OperatorSet calldata operatorSet,
@@ -96,6 +99,7 @@ interface IKeyRegistrarChanges {
         bytes calldata signature
     ) external;
 
+    /// @notice Removes an operator's signing key for an operator set.
     function deregisterKey(address operator, OperatorSet calldata operatorSet) external;
 
     function allocationManager() external view returns (address);

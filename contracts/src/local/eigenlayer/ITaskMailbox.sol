@@ -163,6 +163,7 @@ interface ITaskMailboxEvents is ITaskMailboxTypes {
 interface ITaskMailbox is ITaskMailboxErrors, ITaskMailboxEvents {
     // ── Administration ───────────────────────────────────────────────────────────────────────────────
 
+    /// @notice Sets the mailbox's owner, fee split and fee collector, once.
     function initialize(address owner, uint16 feeSplit, address feeSplitCollector) external;
 
     /// @notice Sets an operator set's task configuration and registers the set. Only the set's owner, according to the
@@ -172,14 +173,18 @@ interface ITaskMailbox is ITaskMailboxErrors, ITaskMailboxEvents {
         ExecutorOperatorSetTaskConfig calldata config
     ) external;
 
+    /// @notice Opens an operator set to new tasks, or closes it.
     function registerExecutorOperatorSet(OperatorSet calldata operatorSet, bool isRegistered) external;
 
+    /// @notice Sets the share of each task's fee that the mailbox's collector receives, in basis points.
     function setFeeSplit(uint16 feeSplit) external;
 
+    /// @notice Sets the account that receives the mailbox's share of task fees.
     function setFeeSplitCollector(address feeSplitCollector) external;
 
     // ── Tasks ────────────────────────────────────────────────────────────────────────────────────────
 
+    /// @notice Creates a task for an operator set, and collects its fee.
     function createTask(TaskParams calldata taskParams) external returns (bytes32 taskHash);
 
     /// @notice Submits a task's result with its certificate. Anyone may call this function, unless the task hook
