@@ -12,7 +12,9 @@ from safe_commands import SafeUser
 from hourglass.bls.signatures import SecretKey
 from hourglass.chain.calls import Account
 from hourglass.chain.codec import load_contract
+from hourglass.client import Client
 from hourglass.errors import ConfigError
+from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import OperatorRegistration, deploy_local
 from hourglass.testing.second_chain import start_destination_chain
@@ -156,6 +158,26 @@ async def test_a_destination_consumer_needs_a_policy_that_allows_the_reporting_q
     assert await team.read("GuardedFixedCall", consumer, "maxResultAge") == 60 + 86_400
     await team.as_owner("policy", "allow-starter", policy, starter, "--remove", *THERE)
     assert not await team.read("TrustPolicy", policy, "isStarter", starter)
+
+
+async def test_a_client_writes_a_safes_batch_for_a_destination_chain(team: Team) -> None:
+    file, safe, creator = team.user.folder / "price.py", team.safes[1], str(team.creator.address)
+    file.write_text(SOURCE.format(timeout=60).replace("-> bool", "-> int").replace("True", "1"))
+    watch, there = load_workflow(str(file)), safe.chain.chain_id
+    async with Client.from_network(team.user.folder / "network.yaml", team.creator) as client:
+        await client.register(watch)
+        async with client.as_safe(safe.address, team.user.folder) as batches:
+            policy = await client.deploy_policy(
+                watch, owner=safe.address, delay=DELAY_S, threshold="60%", chain=there, creator=creator
+            )
+            feed = await client.deploy_feed(
+                watch, watch.phases[0], policy=policy.address, chain=there, creator=creator
+            )
+    (batch,) = batches
+    assert batch.chain_id == feed.chain_id == there
+    assert await safe.chain.request("eth_getCode", str(feed.address), "latest") == "0x"
+    await safe.execute_file(batch.file)
+    assert await team.read(feed.contract, str(feed.address), "policy") == policy.address
 
 
 async def test_a_project_deploys_a_guarded_consumer_on_a_destination_chain(
