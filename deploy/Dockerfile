@@ -11,6 +11,9 @@ ARG NODE=node:22-bookworm-slim
 
 FROM ${BASE} AS base
 RUN command -v tini || (apt-get update && apt-get install -y --no-install-recommends tini && rm -rf /var/lib/apt/lists/*)
+# Slim images have no bytecode for most of the standard library. Without it, every node, worker and health check would
+# compile its imports again.
+RUN python3 -c 'import compileall, sysconfig; compileall.compile_dir(sysconfig.get_path("stdlib"), quiet=2)'
 # The sandbox needs libseccomp, which Debian's images have because apt depends on it.
 RUN ldconfig -p | grep -q libseccomp.so.2
 # tini keeps the container's initial environment, including passwords, and AVS code runs as the same user. Making the

@@ -187,8 +187,11 @@ class Hosts:
 
     def wait_until_ready(self, *names: str) -> None:
         """Wait until these nodes are at work, or all. Raises TimeoutError with the last words of one that is not."""
+        names = names or (*AGGREGATORS, *OPERATORS)
+        # A probe runs in the node's container, and would take CPU time from a node that is starting.
+        self.wait_until_up(*names)
         until = time.monotonic() + READY_S
-        for name in names or (*AGGREGATORS, *OPERATORS):
+        for name in names:
             while (complaint := self.complaint(name)) is not None:
                 if time.monotonic() > until:
                     raise TimeoutError(f"{name} is not ready: {complaint}\n{self.logs()[name]}")
@@ -198,9 +201,11 @@ class Hosts:
         """Wait for what every release says. Raises TimeoutError with the last words of one that does not."""
         until = time.monotonic() + READY_S
         for name in names:
-            while "\nready" not in f"\n{self._said(name)}":
-                if time.monotonic() > until:
-                    raise TimeoutError(f"{name} does not come up:\n{self._said(name)}")
+            while not self.host(name).logs(stderr=False).startswith(b"ready"):
+                self.host(name).reload()
+                state = self.host(name).attrs["State"]
+                if time.monotonic() > until or not state["Running"]:
+                    raise TimeoutError(f"{name} does not come up: {state}\n{self._said(name)}")
                 time.sleep(0.5)
 
     def wait_until_healthy(self, server: str) -> None:

@@ -1,9 +1,9 @@
 """`docker compose up`, as anybody would try it."""
 
+import asyncio
 import json
 import time
 from collections.abc import Iterator
-from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
@@ -16,39 +16,36 @@ pytestmark = [pytest.mark.containers, pytest.mark.timeout(400)]
 
 ORACLE = "/examples/price_oracle/workflow.py:quick"
 PATIENCE_S = 120.0 * PATIENCE
+EXECUTE = ("workflow", "execute", "price-oracle-quick", "--input", "ETH/USD", "-o", "json")
 
 
-@pytest.fixture
-async def prometheus() -> int:
-    """A port for it."""
-    return await free_port()
+@pytest.fixture(scope="module")
+def prometheus() -> int:
+    """A port for Prometheus."""
+    return asyncio.run(free_port())
 
 
-@pytest.fixture
-async def api() -> int:
-    """A port for an aggregator's API."""
-    return await free_port()
-
-
-@pytest.fixture
-def compose(images: None, prometheus: int, api: int, tmp_path: Path) -> Iterator[Compose]:
-    with compose_project(tmp_path, PROMETHEUS_PORT=str(prometheus), API_PORT=str(api)) as run:
+@pytest.fixture(scope="module")
+def compose(images: None, prometheus: int, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Compose]:
+    """The running network, with the oracle registered. Every test leaves it running."""
+    folder = tmp_path_factory.mktemp("network")
+    with compose_project(folder, PROMETHEUS_PORT=str(prometheus), API_PORT="0") as run:
+        run("up", "-d")
+        run("run", "--rm", "hourglass", "workflow", "register", ORACLE)
         yield run
 
 
+def completes(compose: Compose) -> bool:
+    return bool(json.loads(compose("run", "--rm", "hourglass", *EXECUTE))["status"] == "COMPLETED")
+
+
 def test_one_command_brings_up_a_network_of_containers_that_works(compose: Compose) -> None:
-    compose("up", "-d", *NODES)
-    compose("run", "--rm", "hourglass", "workflow", "register", ORACLE)
-    execute = ("workflow", "execute", "price-oracle-quick", "--input", "ETH/USD", "-o", "json")
-    assert json.loads(compose("run", "--rm", "hourglass", *execute))["status"] == "COMPLETED"
+    assert completes(compose)
 
 
 def test_restart_bus_replaces_every_server_and_keeps_the_answers(compose: Compose) -> None:
     servers = [name for name in NODES if name.startswith("nats-")]
-    execute = ("workflow", "execute", "price-oracle-quick", "--input", "ETH/USD", "-o", "json")
-    compose("up", "-d", *NODES)
-    compose("run", "--rm", "hourglass", "workflow", "register", ORACLE)
-    compose("run", "--rm", "hourglass", *execute)
+    assert completes(compose)
     containers, oldest = compose("ps", "-q", *servers).split(), _oldest_answer(compose)
 
     printed = compose(script=("./restart-bus",))
@@ -57,7 +54,7 @@ def test_restart_bus_replaces_every_server_and_keeps_the_answers(compose: Compos
     ]
     assert not set(containers) & set(compose("ps", "-q", *servers).split())
     assert _oldest_answer(compose) == oldest
-    assert json.loads(compose("run", "--rm", "hourglass", *execute))["status"] == "COMPLETED"
+    assert completes(compose)
 
 
 def _oldest_answer(compose: Compose) -> str:
@@ -72,7 +69,6 @@ def _oldest_answer(compose: Compose) -> str:
 
 
 def test_prometheus_watches_every_node(compose: Compose, prometheus: int) -> None:
-    compose("up", "-d")
     until = time.monotonic() + PATIENCE_S
     while (states := _states(prometheus)) != ["up"] * 7:
         assert time.monotonic() < until, states
