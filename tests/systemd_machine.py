@@ -1,23 +1,22 @@
-"""A machine of its own under a real systemd: this one's files in a container, with our units and none of its own."""
+"""A machine under a real systemd: a folder that systemd-nspawn boots, with this machine's network."""
 
 import os
 import shutil
-import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-import pytest
+from effort import PATIENCE
+from system_tools import NSPAWN, require, require_root, unavailable
 
 ROOT = Path(__file__).parents[1]
 UNITS = ROOT / "deploy" / "systemd"
-SYSTEMD = Path("/lib/systemd/systemd")
-BOOT_S = 60.0
+BOOT_S = 60.0 * PATIENCE
 POLL_S = 0.1
 COMMAND = """\
 #!/opt/hourglass/bin/python3
@@ -32,28 +31,40 @@ BindReadOnlyPaths={}
 """
 """Tests may run with a Python that is in somebody's home, which services do not see."""
 OPTIONS = ("--volatile=overlay", "--register=no", "--keep-unit", "--link-journal=no", "--console=pipe")
+LANDLOCK = "--system-call-filter=landlock_create_ruleset landlock_add_rule landlock_restrict_self"
+"""A real host has these calls, but the default filter of older versions of nspawn lacks them."""
 APART = """\
 for hierarchy in /sys/fs/cgroup /sys/fs/cgroup/systemd /sys/fs/cgroup/unified; do
     [ -e "$hierarchy/cgroup.procs" ] && mkdir "$hierarchy/$1" && echo $$ > "$hierarchy/$1/cgroup.procs"
 done
-mount --bind / "$2" && shift 2 && exec "$@"
+echo $$ && mount --bind "$2" "$3" && shift 3 && exec "$@" > /dev/null
 """
-"""nspawn wants this machine's root, without what is mounted in it, as a folder; and two machines in one control group
-would end each other's services."""
+"""nspawn wants the root, without what is mounted in it, as a folder; and two machines in one control group would end
+each other's services."""
+CLEAN_UP = """\
+for hierarchy in /sys/fs/cgroup /sys/fs/cgroup/systemd /sys/fs/cgroup/unified; do
+    [ ! -e "$hierarchy/$1" ] || find "$hierarchy/$1" -depth -type d -delete
+done
+rm -rf "/run/systemd/nspawn/propagate/$1"
+"""
+
+
+def as_root(*command: str, given: bytes = b"") -> subprocess.CompletedProcess[bytes]:
+    """Run a command as root on this machine."""
+    return subprocess.run([*require_root(), *command], input=given, capture_output=True, check=False)
 
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """A booted one. It has the network of this one."""
+    """A booted machine. Changes to its files are discarded at the end."""
 
     init: int
-    """Its process 1, as it is called here."""
+    """The ID of its process 1 on this machine."""
 
-    def run(self, *command: str, given: bytes = b"") -> str:
-        """Run a command in it, as root; what it printed."""
-        enter = ("nsenter", f"--target={self.init}", "--all", "--", *command)
-        done = subprocess.run(enter, input=given, capture_output=True, check=False)
-        assert done.returncode == 0, (done.stdout + done.stderr).decode()
+    def run(self, *command: str, given: bytes = b"", code: int = 0) -> str:
+        """Run a command as root, require its exit code, and return its output."""
+        done = as_root("nsenter", f"--target={self.init}", "--all", "--", *command, given=given)
+        assert done.returncode == code, (done.stdout + done.stderr).decode()
         return done.stdout.decode().strip()
 
     def put(self, path: str, content: bytes, owner: str) -> None:
@@ -61,42 +72,59 @@ class Machine:
         self.run("install", "-D", "-m", "600", "-o", owner, "/dev/stdin", path, given=content)
 
     def state(self, unit: str, name: str) -> str:
-        """A property of a unit."""
+        """Return a property of a unit."""
         return self.run("systemctl", "show", "--value", f"--property={name}", unit)
 
     def log(self) -> str:
-        """What our services have said."""
+        """Return the log of our services."""
         return self.run("journalctl", "--no-pager", "--unit=hourglass-*")
 
 
 @contextmanager
-def booted() -> Iterator[Machine]:
-    """Our units are installed in it as docs/operators/systemd.md says, and not started yet."""
-    nspawn = shutil.which("systemd-nspawn")
-    if os.name != "posix" or os.geteuid() != 0 or nspawn is None or not SYSTEMD.exists():
-        pytest.skip(
-            "a machine under systemd needs root, systemd and systemd-nspawn (Debian: systemd-container)"
-        )
-    with TemporaryDirectory() as name:
-        folder, own = Path(name), f"hourglass-{os.getpid()}"
-        root = folder / "root"
+def booted(system: Path, mounts: Mapping[str, Path]) -> Iterator[Machine]:
+    """Boot the system in a folder. `mounts` maps paths in the machine to the files that appear there, read-only."""
+    with TemporaryDirectory() as temporary:
+        root, errors, name = Path(temporary, "root"), Path(temporary, "errors"), f"hourglass-{os.getpid()}"
         root.mkdir()
-        binds = [f"--bind-ro={here}:{there}" for there, here in _files(folder).items()]
-        arguments = [f"--directory={root}", f"--machine={own}", *OPTIONS, *binds, "--boot"]
-        container = subprocess.Popen(
-            ["unshare", "--mount", "sh", "-c", APART, "sh", own, str(root), nspawn, *arguments],
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-        )
-        try:
-            machine = Machine(_init_of(container))
-            machine.run("systemctl", "is-system-running", "--wait")
-            machine.run("systemd-sysusers")
-            machine.run("systemd-tmpfiles", "--create", "hourglass.conf")
-            yield machine
-        finally:
-            _end(container, own)
+        binds = [f"--bind-ro={here}:{there}" for there, here in mounts.items()]
+        options = [f"--directory={root}", f"--machine={name}", *OPTIONS, LANDLOCK, *binds]
+        nspawn = [*require(NSPAWN), *options, "--boot"]
+        apart = [*require_root(), "unshare", "--mount", "sh", "-c", APART, "sh", name, str(system), str(root)]
+        with (
+            errors.open("wb") as log,
+            subprocess.Popen(
+                [*apart, *nspawn], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log
+            ) as process,
+        ):
+            assert process.stdout is not None
+            pid = int(process.stdout.readline() or process.pid)
+            try:
+                if (init := _wait_for_init(process, pid)) is None:
+                    unavailable(f"systemd does not boot: {errors.read_text('utf-8')}")
+                machine = Machine(init)
+                # The exit code would also report failures of the distribution's own units.
+                machine.run("sh", "-c", "systemctl is-system-running --wait || true")
+                yield machine
+            finally:
+                # All that runs in the machine ends with its process 1, and would not with nspawn.
+                if children := _children(pid):
+                    as_root("sh", "-c", 'kill -KILL "$@"', "sh", *map(str, children))
+                process.wait()
+                as_root("sh", "-c", CLEAN_UP, "sh", name)
+
+
+@contextmanager
+def booted_with_checkout() -> Iterator[Machine]:
+    """Boot this machine's files, with our units in place of its own and this checkout as /opt/hourglass.
+
+    No service of ours is started yet.
+    """
+    with TemporaryDirectory() as folder, booted(Path("/"), _files(Path(folder))) as machine:
+        # Commands that run as a service's user must reach a Python in a home directory too.
+        machine.run("chmod", "o+x", *map(str, Path(sys.base_prefix).parents))
+        machine.run("systemd-sysusers")
+        machine.run("systemd-tmpfiles", "--create", "hourglass.conf")
+        yield machine
 
 
 def _files(folder: Path) -> dict[str, Path]:
@@ -134,30 +162,18 @@ def _write(path: Path, text: str) -> Path:
     return path
 
 
-def _children(container: "subprocess.Popen[bytes]") -> list[int]:
+def _children(pid: int) -> list[int]:
     with suppress(OSError):
-        return [*map(int, Path(f"/proc/{container.pid}/task/{container.pid}/children").read_text().split())]
+        return [*map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split())]
     return []
 
 
-def _end(container: "subprocess.Popen[bytes]", name: str) -> None:
-    # All that runs in the machine ends with its process 1, and would not with nspawn.
-    for child in _children(container):
-        os.kill(child, signal.SIGKILL)
-    container.communicate()
-    groups = Path("/sys/fs/cgroup")
-    for group in (groups / name, groups / "systemd" / name, groups / "unified" / name):
-        for folder, _, _ in os.walk(group, topdown=False):
-            Path(folder).rmdir()
-    shutil.rmtree(Path("/run/systemd/nspawn/propagate") / name, ignore_errors=True)
-
-
-def _init_of(container: "subprocess.Popen[bytes]") -> int:
-    """Its process 1, once systemd has it."""
+def _wait_for_init(process: "subprocess.Popen[bytes]", nspawn_pid: int) -> int | None:
+    """Return the machine's process 1 once systemd accepts commands, or None if that does not happen."""
     until = time.monotonic() + BOOT_S
-    while container.poll() is None and time.monotonic() < until:
-        for child in _children(container):
-            if Path(f"/proc/{child}/root/run/systemd/private").exists():
+    while process.poll() is None and time.monotonic() < until:
+        for child in _children(nspawn_pid):
+            if as_root("test", "-e", f"/proc/{child}/root/run/systemd/private").returncode == 0:
                 return child
         time.sleep(POLL_S)
-    pytest.fail("no machine under systemd came up")
+    return None

@@ -1,100 +1,94 @@
-"""An operator's services under a real systemd, in all their bounds: they do their work, and what fails comes back."""
+"""The shipped units under a real systemd, with all their restrictions. Every test leaves the services running."""
 
 import asyncio
-from collections.abc import Iterator
+import json
+from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 import pytest
+import pytest_asyncio
 import yaml
-from effort import PATIENCE
-from local_network_driver import LocalNetworkDriver, Start
-from served_signer import move_keys_out, secrets_of
-from systemd_machine import Machine, booted
+from systemd_machine import Machine, booted_with_checkout
+from systemd_operator import AGENT, AGENT_SETTINGS, AGGREGATOR, SIGNER, SPEC, UNITS, Operator, operator_on
 
 from hourglass.cli.common.exit_codes import Exit
+from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
 
-SIGNER, AGENT, AGGREGATOR = "hourglass-signer", "hourglass-agent", "hourglass-aggregator"
-
-
-@pytest.fixture(scope="module")
-def machine() -> Iterator[Machine]:
-    with booted() as one:
-        yield one
+HOURGLASS = "/opt/hourglass/bin/hourglass"
 
 
-def hand_over(machine: Machine, play: LocalNetworkDriver) -> None:
-    """The first operator, whose agent and aggregator have ended, has its files on the machine."""
-    node = play.network.agents[0]
-    signer = move_keys_out(node.process, str(node.account.address)).log.parent
-    for file in secrets_of(yaml.safe_load((signer / "config.yaml").read_text())):
-        machine.put(f"/etc/{SIGNER}/{file.name}", file.read_bytes(), SIGNER)
-    for file in signer.parent.glob("journal.sqlite*"):
-        machine.put(f"/var/lib/{SIGNER}/{file.name}", file.read_bytes(), SIGNER)
-    settings = yaml.safe_load((signer / "config.yaml").read_text().replace(str(signer), f"/etc/{SIGNER}"))
-    settings["journal"] = f"/var/lib/{SIGNER}/journal.sqlite"
-    settings["key_locks"] = "/run/lock/hourglass"
-    settings["listen"] = {
-        "socket": "/run/hourglass/signer.sock",
-        "users": [int(machine.run("id", "-u", AGENT))],
-    }
-    write(machine, f"/etc/{SIGNER}/signer.yaml", settings, SIGNER)
-
-    settings = yaml.safe_load((signer.parent / "config.yaml").read_text())
-    settings["signer"]["socket"] = "/run/hourglass/signer.sock"
-    write(machine, "/etc/hourglass/agent.yaml", settings, AGENT)
-
-    aggregator = play.network.aggregators[0].process
-    settings = yaml.safe_load((aggregator.log.parent / "config.yaml").read_text())
-    machine.put("/etc/hourglass/account.key", Path(settings["key"]["file"]).read_bytes(), AGGREGATOR)
-    settings["key"]["file"] = "/etc/hourglass/account.key"
-    settings["api"]["port"] = int(aggregator.ready_text)
-    write(machine, "/etc/hourglass/aggregator.yaml", settings, AGGREGATOR)
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def services() -> AsyncIterator[Operator]:
+    with booted_with_checkout() as machine:
+        async with operator_on(machine) as operator:
+            yield operator
 
 
-def write(machine: Machine, path: str, settings: dict[str, Any], owner: str) -> None:
-    machine.put(path, yaml.safe_dump(settings).encode(), owner)
+@pytest_asyncio.fixture(loop_scope="module")
+async def operator(services: Operator) -> Operator:
+    await services.until_checks_fail()
+    return services
 
 
 @contextmanager
-def telling(machine: Machine) -> Iterator[None]:
-    """A failure comes with what the services have said last."""
+def changed_agent(machine: Machine, override: str = "", **changes: object) -> Iterator[None]:
+    """Restart the agent with an override of its unit and changed settings, and undo both on exit."""
+    settings, drop_in = machine.run("cat", AGENT_SETTINGS), f"/run/systemd/system/{AGENT}.service.d/test.conf"
+
+    def restart(settings: str, override: str) -> None:
+        machine.put(AGENT_SETTINGS, settings.encode(), AGENT)
+        machine.put(drop_in, f"[Service]\n{override}\n".encode(), "root")
+        machine.run("systemctl", "daemon-reload")
+        machine.run("systemctl", "restart", AGENT)
+
+    restart(yaml.safe_dump(yaml.safe_load(settings) | changes), override)
     try:
         yield
-    except BaseException as error:
-        error.add_note("\n".join(machine.log().splitlines()[-30:]))
-        raise
+    finally:
+        restart(settings, "")
 
 
-async def test_a_service_that_no_restart_would_mend_stays_down(machine: Machine) -> None:
-    machine.run("systemctl", "start", AGENT)
-    async with asyncio.timeout(60 * PATIENCE):
-        while machine.state(AGENT, "ActiveState") != "failed":
-            await asyncio.sleep(0.1)
-    assert machine.state(AGENT, "ExecMainStatus") == str(int(Exit.USAGE))
-    assert machine.state(AGENT, "NRestarts") == "0"
-    assert "agent.yaml" in machine.log()
+async def test_release_with_numpy_signs_under_the_shipped_unit(operator: Operator, tmp_path: Path) -> None:
+    execution = await asyncio.to_thread(operator.run_numpy_release, tmp_path)
+    assert execution["status"] == "COMPLETED"
+    assert int(execution["result"], 16) == 2 * 3 * 7
 
 
 async def test_systemd_runs_agent_signer_and_aggregator_and_restarts_them_when_killed(
-    machine: Machine, start: Start, workflows: Path
+    operator: Operator,
 ) -> None:
-    spec = f"{workflows / 'single.py'}:single"
-    play = await start(spec)
-    # Without this operator there is no quorum, and without the aggregator nothing at all.
-    await play.network.agents[0].process.stop()
-    await play.network.aggregators[0].process.stop()
-    hand_over(machine, play)
-    with telling(machine):
-        machine.run("systemctl", "start", SIGNER, AGENT, AGGREGATOR)
-        first = await play.execute(spec, b"carry on")
-        assert await play.until_ended(first) is ExecutionStatus.COMPLETED
+    machine, play = operator.machine, operator.play
+    assert await play.until_ended(await play.execute(SPEC, b"carry on")) is ExecutionStatus.COMPLETED
+    machine.run("systemctl", "kill", "--signal=KILL", *UNITS)
+    assert await play.until_ended(await play.execute(SPEC, b"carry on")) is ExecutionStatus.COMPLETED
+    assert {machine.state(unit, "NRestarts") for unit in (SIGNER, AGGREGATOR)} == {"1"}
 
-        machine.run("systemctl", "kill", "--signal=KILL", SIGNER, AGENT, AGGREGATOR)
-        second = await play.execute(spec, b"carry on")
-        assert await play.until_ended(second) is ExecutionStatus.COMPLETED
-        assert {machine.state(unit, "NRestarts") for unit in (SIGNER, AGGREGATOR)} == {"1"}
+
+async def test_health_and_doctor_fail_if_the_unit_keeps_workers_from_starting(operator: Operator) -> None:
+    machine, code = operator.machine, Reason.WORKER_CANNOT_START.code
+    doctor = ("runuser", "-u", AGENT, "--", HOURGLASS, "doctor", "agent", "--config", AGENT_SETTINGS)
+    with changed_agent(machine, "SystemCallFilter=~setuid", workflows=[]):
+        await operator.until_checks_fail("workers")
+        machine.run(HOURGLASS, "health", operator.api_url, code=1)
+        report = json.loads(await asyncio.to_thread(machine.run, *doctor, "-o", "json", code=1))
+    failed = [
+        (row["check"], row["reason"]) for row in report["checks"] if row["verdict"] in ("fails", "stops")
+    ]
+    assert failed == [("running", code)]
+
+
+async def test_a_service_that_no_restart_would_mend_stays_down(operator: Operator) -> None:
+    machine = operator.machine
+
+    async def has_failed() -> bool:
+        return machine.state(AGENT, "ActiveState") == "failed"
+
+    with changed_agent(machine, no_such_setting=True):
+        await operator.play.until("the agent to fail", has_failed)
+        assert machine.state(AGENT, "ExecMainStatus") == str(int(Exit.USAGE))
+        assert machine.state(AGENT, "NRestarts") == "0"
+        assert "no_such_setting" in machine.log()

@@ -1,0 +1,1 @@
+workflows: [workflow.py:matrix]
