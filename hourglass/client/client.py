@@ -59,7 +59,8 @@ NOT_CONNECTED_MESSAGE = "The client is not connected: use it in `async with`."
 class Client(ReleaseMethods, ServiceMethods):
     """An async client for one `WorkflowStateMachine` contract.
 
-    Use the client as an async context manager. Tasks on the same event loop may share it.
+    Use the client as an async context manager. Tasks on the same event loop may share it. `from_network` creates a
+    client from a network file, which `publish` and `rollback` need.
 
     Args:
         rpc: An HTTP or WebSocket URL, an IPC socket path, or an `AsyncWeb3` instance, whose middleware and signer are

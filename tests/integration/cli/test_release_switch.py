@@ -188,9 +188,7 @@ async def test_publish_and_rollback_resume_after_every_transaction(
             ticker = await payer.chain.latest_workflow(payer.address, "ticker")
             assert ticker is not None
             await start(payer.chain, payer.sender, ticker, b"own")
-            await payer.send(
-                EvmSchedules.build_owner_call(Address.parse(first.schedules[0]["schedule"]), "startNow")
-            )
+            await payer.send(EvmSchedules.build_owner_call(first.schedules[0].address, "startNow"))
             rollback = partial(roll_back, payer, None, None, SwitchOptions(force=True))
             for command in (author.publishing(2, "shop", "ticker", deposit="1"), rollback):
                 await finish(command, interrupt)
@@ -264,7 +262,7 @@ async def test_an_empty_schedule_does_not_block_the_handover_of_other_streams(
         await open_vault(payer.chain, payer.sender.account)
         first = await author.publishing(1, "ticker", deposit="1")()
         await author.publishing(2, "ticker")()
-        schedule = Address.parse(first.schedules[0]["schedule"])
+        schedule = first.schedules[0].address
         faulty = await payer.chain.latest_workflow(payer.address, "ticker")
         assert faulty is not None
         await payer.send(EvmSchedules.build_owner_call(schedule, "startNow"))
@@ -288,9 +286,7 @@ async def test_a_handover_does_not_make_a_schedule_skip_its_next_occurrence(
     monkeypatch.setitem(globals(), "SOURCE", hourly)
     async with author_on(shared_chain, tmp_path) as author:
         payer, chain, timed = author.payer, author.payer.chain, load_contract("TimedSchedule")
-        schedule = Address.parse(
-            (await author.publishing(1, "ticker", deposit="1")()).schedules[0]["schedule"]
-        )
+        schedule = (await author.publishing(1, "ticker", deposit="1")()).schedules[0].address
 
         async def move_to(timestamp: int) -> None:
             await chain.rpc.request("evm_setNextBlockTimestamp", hex(timestamp))
@@ -319,7 +315,7 @@ async def test_a_switch_that_opens_a_gap_is_refused_before_anything_is_sent(
         payer = author.payer
         monkeypatch.setitem(globals(), "SOURCE", long)
         first = await author.publishing(1, "ticker", deposit="1")()
-        await author.run("schedule", "run-now", first.schedules[0]["schedule"])
+        await author.run("schedule", "run-now", str(first.schedules[0].address))
         monkeypatch.setitem(globals(), "SOURCE", short)
         forced, nonce = author.publishing(2, "ticker"), await payer.chain.next_nonce(payer.address)
         unforced = partial(publish_project, payer, tmp_path / "release-2", SwitchOptions())
@@ -351,9 +347,9 @@ async def test_publish_and_rollback_name_schedules_that_may_not_match(
         capsys.readouterr()
         _, added = (await author.publishing(2, "audit", deposit="1")()).schedules
         said = " ".join(capsys.readouterr().err.split())
-        assert f"pause {dropped['schedule']}" in said
-        assert f"pause {kept['schedule']}" not in said
-        assert f"pause {added['schedule']}" in await author.run("release", "rollback", "--force")
+        assert f"pause {dropped.address}" in said
+        assert f"pause {kept.address}" not in said
+        assert f"pause {added.address}" in await author.run("release", "rollback", "--force")
 
 
 @pytest.mark.usefixtures("live_streams")
@@ -363,9 +359,7 @@ async def test_max_fee_limits_a_stream_that_its_schedule_restarts(
     async with author_on(shared_chain, tmp_path) as author:
         payer = author.payer
         await open_vault(payer.chain, payer.sender.account)  # 0.003 ether to register, 0.01 to execute
-        schedule = Address.parse(
-            (await author.publishing(1, "ticker", deposit="1")()).schedules[0]["schedule"]
-        )
+        schedule = (await author.publishing(1, "ticker", deposit="1")()).schedules[0].address
         await author.publishing(2, "ticker")()
         await payer.send(EvmSchedules.build_owner_call(schedule, "startNow"))
         before = await payer.chain.balance(schedule)
@@ -435,7 +429,7 @@ async def test_the_gap_check_sees_every_stream_and_the_workflows_timeout(
     async with author_on(shared_chain, tmp_path) as author:
         monkeypatch.setitem(globals(), "SOURCE", source)
         first = await author.publishing(1, "ticker", deposit="1")()
-        await author.run("schedule", "run-now", first.schedules[0]["schedule"])
+        await author.run("schedule", "run-now", str(first.schedules[0].address))
         monkeypatch.setitem(globals(), "SOURCE", source.replace(*change))
         author.publishing(2, "ticker")
         with pytest.raises(ConfigError, match="will have gaps"):
