@@ -83,14 +83,20 @@ async def _read_consumer(chain: EvmChain, address: Address, kind: ConsumerKind) 
     since = await chain.view_or_none(load_contract("PriceFeed"), address, "notBefore")
     if since is not None:
         fields["counts executions since"] = format_timestamp(since)
-    read = {
-        ConsumerKind.KEYED_FEED: _read_keyed_feed,
-        ConsumerKind.STREAM_FEED: _read_stream_feed,
-        ConsumerKind.PRICE_FEED: _read_price_feed,
-        ConsumerKind.FIXED_CALL: _read_fixed_call,
-        ConsumerKind.WORKFLOW_STARTER: _read_starter,
-    }.get(kind)
-    return fields if read is None else {"contract": kind.value} | fields | await read(chain, address)
+    match kind:
+        case ConsumerKind.KEYED_FEED:
+            fields |= await _read_keyed_feed(chain, address)
+        case ConsumerKind.STREAM_FEED:
+            fields |= await _read_stream_feed(chain, address)
+        case ConsumerKind.PRICE_FEED:
+            fields |= await _read_price_feed(chain, address)
+        case ConsumerKind.FIXED_CALL:
+            fields |= await _read_fixed_call(chain, address)
+        case ConsumerKind.WORKFLOW_STARTER:
+            fields |= await _read_starter(chain, address)
+        case _:
+            return fields
+    return {"contract": kind.value} | fields
 
 
 async def _read_creator(chain: EvmChain, address: Address) -> str:
