@@ -28,6 +28,7 @@ from hourglass.chain.transactions.measured_gas import max_certificate_gas
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench import deliveries as bench_deliveries
 from hourglass.devtools.bench import gas as bench_gas
+from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.extensions.delivery.contracts.reports import EvmReports
 from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
@@ -102,6 +103,7 @@ async def test_aggregator_updates_a_stream_feed(
             send=send,
             sender=me,
             creators=frozenset({me}),
+            reimbursements=Reimbursements(chain, me),
         )
         key, now = (bytes(32), FIRST, keccak(b"")), (await chain.head()).timestamp
         for tick, missing in enumerate((0, 0, absent, absent), start=1):
@@ -139,7 +141,7 @@ async def test_report_reaches_a_price_feed(
         table, gas = await table_of(opened), []
         for missing in (0, 0, absent, absent):
             submission = await opened.submission(PRICE, absent=0)
-            execution = await chain.compute_execution_id(submission.execution_id)
+            execution = await chain.execution(submission.execution_id)
             consumer = Consumer(feed, chain_id=chain.chain_id, confirmations=0)
             await opened.send(
                 EvmReports(chain, reports).build_set_consumer_call(
