@@ -312,11 +312,11 @@ MUTANTS = (
     ),
     Mutant(
         "a failed job is never retried",
-        "a reorg can reopen its phase, and nobody works on it",
+        "one RPC error loses a delivery or a refund for good",
         KIND_OF_WORK,
         "            progress.is_in_flight = False\n",
         "",
-        test="tests/unit/aggregator/test_phase_work.py::test_a_phase_that_a_reorg_closes_and_opens_again_is_worked_again",
+        test="tests/unit/aggregator/test_kinds_of_work.py::test_what_fails_is_tried_ever_later_and_stops_nothing_else",
     ),
     # Transactions
     Mutant(
@@ -533,6 +533,14 @@ MUTANTS = (
         ' and await self._read_at(admitted_at, "current") == definition_hash)',
         ")",
         test="tests/unit/extensions/delivery/test_trust_policy.py::test_pending_definition_is_trusted_throughout_only_if_the_endpoint_proves_it",
+    ),
+    Mutant(
+        "a policy's veto counts as an admission",
+        "the vetoed version is registered, and its consumers get no more results",
+        "hourglass/operations/policies/admission.py",
+        "        elif state.pending != self.hash:",
+        "        elif state.pending not in (None, self.hash):",
+        test="tests/unit/operations/test_proposal_state.py::test_proposal_that_is_no_longer_pending_stops_the_registration",
     ),
     # Stream fees
     Mutant(
