@@ -48,7 +48,7 @@ BYZANTINE = (
         "        for certified in request.certified or ():\n"
         "            view, slot = snapshot.view, self.slot.in_round(certified.round)\n"
         "            about = message_hash(slot, view.operator_set, view.inputs_hash, certified.result)\n"
-        "            if certified.claim[2:] == (view.reference_timestamp, about) and not self._has_responded(replace(request, certified=None)):\n"
+        "            if certified.claimed_result[2:] == (view.reference_timestamp, about) and not self._has_responded(replace(request, certified=None)):\n"
         "                claimed = replace(view, result_hash=keccak(certified.result))\n"
         "                self.io.record_speculation_base(slot.execution_id, [(certified.phase_index, claimed)])\n"
         "        if request.certified is not None and not snapshot.is_speculative:\n",
