@@ -535,6 +535,8 @@ class Duty:
     async def _respond(self, response: Outcome, message: AggregatorMessage) -> None:
         """Publish a response. A rejection is logged, and published as a refusal if an aggregator may be waiting."""
         if isinstance(response, Rejection):
+            if self._is_release:
+                response = replace(response, is_about_release=True)
             self.io.log_rejection(self.slot, response)
             if response.reason in UNPUBLISHED_REASONS:
                 return

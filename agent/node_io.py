@@ -332,5 +332,7 @@ class NodeIO:
         """Count and log a rejection."""
         if rejection.reason is Reason.WRONG_PROPOSER:
             self.reader.streams.refresh_soon(slot)  # The list of aggregators may have changed.
+        if rejection.is_about_release:
+            self.missed_phases.record_release(slot)
         self.missed_ticks.record_failure(slot, rejection.reason)
         self.refusals.record(rejection.reason, rejection.detail, slot=slot, advice=rejection.advice)

@@ -33,7 +33,7 @@ class Tool:
     programs: tuple[str, ...]
     """Alternative names. A name of two words is a plugin of the program."""
     packages: tuple[str, ...]
-    """Alternative packages. The first that the distribution has is installed."""
+    """Alternative lists of packages. The first list that the distribution has is installed."""
 
     def find(self) -> list[str] | None:
         """Return the command that runs the program, or None if the program is missing."""
@@ -49,7 +49,7 @@ DOCKER = Tool(("docker",), ("docker-cli", "docker.io"))
 COMPOSE = Tool(("docker compose", "docker-compose"), ("docker-compose-v2", "docker-compose"))
 IPTABLES = Tool(("iptables",), ("iptables",))
 TC = Tool(("tc",), ("iproute2",))
-MMDEBSTRAP = Tool(("mmdebstrap",), ("mmdebstrap",))
+MMDEBSTRAP = Tool(("mmdebstrap",), ("mmdebstrap debian-archive-keyring",))
 TINI = Tool(("tini",), ("tini",))
 PROMTOOL = Tool(("promtool",), ("promtool", "prometheus"))
 SYSTEMD_ANALYZE = Tool(("systemd-analyze",), ("systemd",))
@@ -104,15 +104,16 @@ def install(tools: Sequence[Tool]) -> None:
     apt += ("-o", f"DPkg::Lock::Timeout={LOCK_TIMEOUT_S}")
     # One broken package source fails the update, although the others may suffice. Only the installation decides.
     updated = _run(*apt, "update")
-    installed = _run(*apt, "install", "--no-install-recommends", *sorted(set(map(_choose_package, missing))))
+    packages = {package for tool in missing for package in _choose_packages(tool)}
+    installed = _run(*apt, "install", "--no-install-recommends", *sorted(packages))
     if any(tool.find() is None for tool in missing):
         raise UnavailableError(f"cannot install {names}: {(updated.stderr + installed.stderr).strip()}")
 
 
-def _choose_package(tool: Tool) -> str:
+def _choose_packages(tool: Tool) -> list[str]:
+    choices = [names.split() for names in tool.packages]
     # For a virtual package, apt-cache succeeds but prints nothing.
-    known = (name for name in tool.packages if _run("apt-cache", "show", name).stdout)
-    return next(known, tool.packages[-1])
+    return next((names for names in choices if _run("apt-cache", "show", *names).stdout), choices[-1])
 
 
 def _run(*command: str) -> subprocess.CompletedProcess[str]:

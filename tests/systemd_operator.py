@@ -48,23 +48,22 @@ class Operator:
 
         await self.play.until(f"the agent's failing checks to be {names}", holds)
 
-    def run_numpy_release(self, folder: Path) -> Any:
-        """Publish and execute a release that needs NumPy, and return the execution as JSON."""
+    def publish_numpy_release(self, folder: Path) -> None:
+        """Give the operator and the author the NumPy wheel, and publish the release that needs it."""
         download = ("download", "--quiet", "--require-hashes", "-r", NUMPY_RELEASE / "requirements.txt")
         subprocess.run([sys.executable, "-m", "pip", *download, "-d", folder], check=True)
         (wheel,) = folder.glob("*.whl")
         self.machine.put(f"{WHEELS}/{wheel.name}", wheel.read_bytes(), AGENT)
         with zipfile.ZipFile(wheel) as archive:
             archive.extractall(packages := folder / "packages")
+        self.run_as_author("release", "publish", PYTHONPATH=str(packages))
 
-        def author(*arguments: str) -> Any:
-            options = "--network", str(self.play.network.network_file), "-o", "json"
-            done = commands.run(*arguments, *options, cwd=NUMPY_RELEASE, PYTHONPATH=str(packages))
-            assert done.returncode == 0, done.stdout + done.stderr
-            return json.loads(done.stdout)
-
-        author("release", "publish")
-        return author("workflow", "execute", "matrix")
+    def run_as_author(self, *arguments: str, **environment: str) -> Any:
+        """Run a command in the release's folder, and return its JSON output."""
+        options = "--network", str(self.play.network.network_file), "-o", "json"
+        done = commands.run(*arguments, *options, cwd=NUMPY_RELEASE, **environment)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return json.loads(done.stdout)
 
 
 @asynccontextmanager

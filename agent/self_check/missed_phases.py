@@ -1,7 +1,8 @@
 """Marks the agent as not ready after it has missed several consecutive phases.
 
 A phase is missed if the agent refused it for a reason that the operator, the workflow author or the infrastructure must
-fix. Transient reasons do not count, such as an unmet condition or a phase that ended while the agent was down.
+fix. Transient reasons do not count, such as an unmet condition or a phase that ended while the agent was down. In a
+phase that a release runs, only what the operator must fix counts, so that a broken release leaves the agent ready.
 
 A phase is also missed if other operators completed it and this agent never received a request. Without this check, a
 bus that drops all messages would look like an idle network. Phases that were never completed are ignored, because no
@@ -60,6 +61,9 @@ class MissedPhases:
         default_factory=lambda: BoundedCache(MAX_TRACKED_SLOTS)
     )
     """The reason why each slot was not signed, or None if it was signed. Ordered by first response."""
+    _release_slots: BoundedCache[ObservationSlot, None] = field(
+        default_factory=lambda: BoundedCache(MAX_TRACKED_SLOTS)
+    )
     _received: BoundedCache[PhaseAttempt, None] = field(
         default_factory=lambda: BoundedCache(MAX_TRACKED_ATTEMPTS)
     )
@@ -79,6 +83,10 @@ class MissedPhases:
         """Record that a message about the slot was received."""
         self._received[slot.execution_id, slot.phase_index, slot.attempt] = None
 
+    def record_release(self, slot: ObservationSlot) -> None:
+        """Record that a release runs the slot. Call this before recording the slot's refusal."""
+        self._release_slots[slot] = None
+
     def record_response(self, response: Observation | Attestation | Refusal) -> None:
         """Record a response that the agent published."""
         match response:
@@ -90,7 +98,7 @@ class MissedPhases:
                     del self._unsigned[response.slot]
             case Refusal():
                 reason = reason_by_code(response.reason_code)
-                if reason is not None and _counts_as_miss(reason):
+                if reason is not None and _counts_as_miss(reason, response.slot in self._release_slots):
                     self._record_miss(response.slot, reason)
 
     def _record_miss(self, slot: ObservationSlot, reason: Reason) -> None:
@@ -134,7 +142,10 @@ class MissedPhases:
         self._completed = tuple(completed)
 
 
-def _counts_as_miss(reason: Reason) -> bool:
+def _counts_as_miss(reason: Reason, is_release: bool) -> bool:
+    # A release can end its own process. The check `workers` finds the crashes that the host causes.
+    if is_release and (reason.fault in (Fault.AUTHOR, Fault.WORLD) or reason is Reason.PERFORMER_CRASHED):
+        return False
     return reason is Reason.NOT_A_MEMBER or (
         reason.fault in COUNTED_FAULTS and reason not in TRANSIENT_REASONS
     )

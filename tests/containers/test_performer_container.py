@@ -140,6 +140,7 @@ async def test_without_an_engine_the_agent_does_not_start(
         monkeypatch.setattr("aiodocker.docker._sock_search_paths", ())
     else:
         monkeypatch.setenv("DOCKER_HOST", host)
-    with pytest.raises(ConfigError, match="No Docker engine"):
+    with pytest.raises(ConfigError) as caught:
         async with open_docker_engine(ContainerConfig(image="any:tag"), OPERATOR):
             pass
+    assert caught.value.reason is Reason.INVALID_CONFIG

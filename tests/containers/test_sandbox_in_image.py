@@ -20,3 +20,13 @@ def test_hostile_release_is_confined_in_the_image(options: str) -> None:
         ["docker", "run", *container, *program], capture_output=True, text=True, check=False
     )
     assert done.stdout.endswith("every attempt was denied\n"), done.stdout + done.stderr
+
+
+@pytest.mark.usefixtures("images")
+def test_agent_in_the_image_compiles_no_module_when_it_starts() -> None:
+    """Compiling costs each node, worker and health check CPU time and memory, at every start."""
+    program = ["--entrypoint", "python3", "hourglass-agent", "-v", "-c", "import hourglass.cli.nodes.agent"]
+    done = subprocess.run(["docker", "run", "--rm", *program], capture_output=True, text=True, check=True)
+    loaded = [line for line in done.stderr.splitlines() if line.startswith("# code object from")]
+    assert loaded
+    assert [line for line in loaded if ".pyc" not in line] == []

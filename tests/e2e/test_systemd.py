@@ -4,7 +4,6 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 import pytest_asyncio
@@ -12,9 +11,12 @@ import yaml
 from systemd_machine import Machine, booted_with_checkout
 from systemd_operator import AGENT, AGENT_SETTINGS, AGGREGATOR, SIGNER, SPEC, UNITS, Operator, operator_on
 
+from agent.self_check.missed_phases import MAX_CONSECUTIVE_MISSES
 from hourglass.cli.common.exit_codes import Exit
+from hourglass.monitoring.readiness import CACHE_TTL_S
 from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.identifiers import ExecutionId
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
 
@@ -22,9 +24,10 @@ HOURGLASS = "/opt/hourglass/bin/hourglass"
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def services() -> AsyncIterator[Operator]:
+async def services(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Operator]:
     with booted_with_checkout() as machine:
         async with operator_on(machine) as operator:
+            await asyncio.to_thread(operator.publish_numpy_release, tmp_path_factory.mktemp("numpy"))
             yield operator
 
 
@@ -52,10 +55,23 @@ def changed_agent(machine: Machine, override: str = "", **changes: object) -> It
         restart(settings, "")
 
 
-async def test_release_with_numpy_signs_under_the_shipped_unit(operator: Operator, tmp_path: Path) -> None:
-    execution = await asyncio.to_thread(operator.run_numpy_release, tmp_path)
+async def test_release_with_numpy_signs_under_the_shipped_unit(operator: Operator) -> None:
+    execution = await asyncio.to_thread(operator.run_as_author, "workflow", "execute", "matrix")
     assert execution["status"] == "COMPLETED"
     assert int(execution["result"], 16) == 2 * 3 * 7
+
+
+async def test_release_that_crashes_its_workers_leaves_the_agent_ready(operator: Operator) -> None:
+    for _ in range(MAX_CONSECUTIVE_MISSES):
+        started = await asyncio.to_thread(operator.run_as_author, "workflow", "execute", "crash", "--no-wait")
+        execution = ExecutionId(bytes.fromhex(started["execution"][2:]))
+
+        async def has_crashed(execution: ExecutionId = execution) -> bool:
+            return Reason.PERFORMER_CRASHED.code in (await operator.play.reasons(execution, 0)).values()
+
+        await operator.play.until("the release to crash", has_crashed)
+    await asyncio.sleep(CACHE_TTL_S)
+    operator.machine.run(HOURGLASS, "health", operator.api_url)
 
 
 async def test_systemd_runs_agent_signer_and_aggregator_and_restarts_them_when_killed(

@@ -1,1 +1,1 @@
-workflows: [workflow.py:matrix]
+workflows: [workflow.py:matrix, workflow.py:crash]

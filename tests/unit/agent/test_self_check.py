@@ -83,6 +83,25 @@ async def test_what_the_operator_need_not_mend_does_not_count(reason: Reason) ->
     assert await why_not(missed) is None
 
 
+@pytest.mark.parametrize(
+    ("reason", "counts"),
+    [
+        (Reason.HANDLER_FAILED, False),
+        (Reason.PERFORMER_CRASHED, False),
+        (Reason.HTTP_TIMED_OUT, False),
+        (Reason.SECRET_MISSING, True),
+    ],
+)
+async def test_refusals_of_a_release_count_only_if_the_operator_must_act(
+    reason: Reason, counts: bool
+) -> None:
+    missed = MissedPhases(Logged())
+    for number in range(3):
+        missed.record_release(refusal(number, reason).slot)
+        missed.record_response(refusal(number, reason))
+    assert await why_not(missed) is (reason if counts else None)
+
+
 class Logged:
     """A chain with a block for each look, and these events in it."""
 
