@@ -45,6 +45,11 @@ class BaseCall:
     """
     is_essential: ClassVar[bool] = False
     """True if operators lose pay unless the call is mined in time. It has the same budget as a certificate."""
+    is_credited: ClassVar[bool] = False
+    """True if the fee vault credits the sender with an amount that depends on the gas price.
+
+    Estimates run at a gas price of zero and so skip the credit. The sender adds the credit's gas to the estimate.
+    """
 
     @property
     def is_reimbursed_in_full(self) -> bool:

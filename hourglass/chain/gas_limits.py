@@ -6,6 +6,8 @@ GAS_MARGIN_PERCENT = 25
 A transaction can need more gas when it is mined than when it was estimated. For example, the verifier may have to store
 another operator that did not sign.
 """
+CREDIT_GAS = 15_000
+"""The gas of a reimbursement from a stream deposit, without the new storage slot of a first credit. 13,300 measured."""
 GAS_CAP = 2**24
 """The maximum gas per transaction (EIP-7825). Simulations also start with this limit, because an invalid certificate
 can consume all available gas.

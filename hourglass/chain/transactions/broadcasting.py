@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from hourglass.chain.calls import Batch, Call, CallContract, FeeQuote, SigningAccount
 from hourglass.chain.contract_errors import FINAL_REASONS
 from hourglass.chain.endpoints.provider_errors import parse_min_tip_wei
+from hourglass.chain.gas_limits import CREDIT_GAS
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.nonces import (
@@ -58,6 +59,8 @@ class Broadcaster:
             await self.estimate(call.calls[-1], after_pool)
             return call.gas
         used = await self.chain.estimate_gas(call, self.account.address, after_pool=after_pool)
+        if call.is_credited:
+            used += CREDIT_GAS + await self.chain.new_storage_slot_gas()
         return max(used, call.min_gas)
 
     async def send_with_new_nonce(

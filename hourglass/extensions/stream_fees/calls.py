@@ -13,6 +13,7 @@ class MeterCall(CallContract):
 
     is_single_use = True
     is_reimbursable = True
+    is_credited = True
 
     execution: ExecutionId = field(kw_only=True)
 
