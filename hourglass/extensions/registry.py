@@ -5,7 +5,6 @@ from functools import partial
 
 from aggregator.extension import ExtensionFactory
 from aggregator.metrics import METRICS as CORE_METRICS
-from hourglass.chain.client import EvmChain
 from hourglass.chain.past_events import EventContract
 from hourglass.extensions.delivery.contracts.port import Deliveries
 from hourglass.extensions.delivery.contracts.reports_port import Reports
@@ -13,10 +12,11 @@ from hourglass.extensions.delivery.extension import DeliveryExtension, Destinati
 from hourglass.extensions.delivery.metrics import METRICS as DELIVERY_METRICS
 from hourglass.extensions.delivery.sponsorship import DeliveryPayers
 from hourglass.extensions.schedules.contracts.port import Schedules
-from hourglass.extensions.schedules.contracts.renewals import Renewals
+from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
 from hourglass.extensions.schedules.extension import SchedulesExtension
 from hourglass.extensions.schedules.metrics import METRICS as SCHEDULE_METRICS
 from hourglass.extensions.stream_fees.extension import StreamFeesExtension
+from hourglass.extensions.stream_fees.meters import Meters
 
 METRICS = (*CORE_METRICS, *DELIVERY_METRICS, *SCHEDULE_METRICS)
 """The definitions of all aggregator metrics, including the extensions'. The documentation is generated from this list.
@@ -31,8 +31,8 @@ def aggregator_extensions(
     payers: DeliveryPayers | None = None,
     schedules: Schedules | None = None,
     schedule_creations: EventContract | None = None,
-    renewals: Renewals | None = None,
-    fee_chain: EvmChain | None = None,
+    renewals: RenewalAccounts | None = None,
+    meters: Meters | None = None,
 ) -> list[ExtensionFactory]:
     """Return the extensions for `aggregator.node.run`.
 
@@ -41,5 +41,5 @@ def aggregator_extensions(
     return [
         partial(DeliveryExtension, deliveries, reports, other_chains, payers),
         partial(SchedulesExtension, schedules, schedule_creations, renewals=renewals),
-        partial(StreamFeesExtension, fee_chain),
+        partial(StreamFeesExtension, meters),
     ]

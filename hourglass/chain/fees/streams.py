@@ -1,5 +1,6 @@
 """Client for the `StreamMeter` contract, which charges streams by time and pays operators by the tick."""
 
+from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import astuple, dataclass, field
 from functools import partial
@@ -8,10 +9,12 @@ from typing import Any
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.calls import CallContract
+from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.block_ranges import FIRST_RANGE, WIDEST_RANGE, RangeSize, read_in_ranges
 from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.port import Chain
 from hourglass.errors import RevertedError
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import (
@@ -122,11 +125,102 @@ class Period:
     """Pairs of an operator's table index and the number of ticks that it missed."""
 
 
+def _meter_contract() -> Contract:
+    return load_contract("StreamMeter")
+
+
+class Meter(ABC):
+    """The part of a meter's client that aggregators use. Every read may raise ChainError.
+
+    Subclasses read the contract's state. They share the code that reads its events and builds its calls.
+    """
+
+    chain: Chain
+    address: Address
+
+    @abstractmethod
+    async def bill(self, execution: ExecutionId) -> Bill | None:
+        """Return an execution's bill, or None if it paid for no stream here."""
+
+    @abstractmethod
+    async def deposit(self, execution: ExecutionId, bill: Bill) -> Deposit:
+        """Return the remaining deposit of an execution."""
+
+    @abstractmethod
+    async def progress(self, stream: StreamId) -> Progress:
+        """Return the settled part of a stream."""
+
+    async def periods(self, stream: StreamId, first: BlockNumber, last: BlockNumber) -> tuple[Period, ...]:
+        """Return the periods that were settled or corrected in these blocks, each in its latest form."""
+        found: dict[int, Period] = {}
+        topics = stream.execution, stream.phase.to_bytes(WORD_BYTES, "big")
+        async for event in self._events("PeriodReported", topics, first, last):
+            if event["attempt"] == stream.attempt:
+                period = Period(*event["period"])
+                found[period.last_tick] = period
+        return tuple(found.values())
+
+    async def open_bills(
+        self, first: BlockNumber, last: BlockNumber, closed_by: BlockNumber
+    ) -> set[ExecutionId]:
+        """Return the executions whose bills were opened in these blocks and not closed by block `closed_by`."""
+        opened = {event["executionId"] async for event in self._events("BillOpened", (), first, last)}
+        return opened - {
+            event["executionId"] async for event in self._events("BillClosed", (), first, closed_by)
+        }
+
+    async def _events(
+        self, name: str, topics: Sequence[bytes], first: BlockNumber, last: BlockNumber
+    ) -> AsyncIterator[dict[str, Any]]:
+        read = partial(self.chain.logs_matching, self.address, (_meter_contract().event_topic(name), *topics))
+        async for _, logs in read_in_ranges(read, first, last, size=RangeSize(FIRST_RANGE, WIDEST_RANGE)):
+            for log in logs:
+                if known := _meter_contract().event(list(log.topics), log.data):
+                    yield known[1]
+
+    # ── Calls ─────────────────────────────────────────────────────────────────────────────────────────
+
+    def build_settle_call(
+        self,
+        stream: StreamId,
+        first_tick: int,
+        signed: tuple[int, int, bytes, bytes],
+        missed: Mapping[int, int],
+    ) -> CallContract:
+        """Build a call that settles the period from `first_tick` on. Only listed aggregators may send it.
+
+        `signed` holds a tick, its round, its signed value and its certificate. `missed` maps operators' table indices
+        to the number of ticks that they missed.
+        """
+        return self._build_call("settle", astuple(stream), first_tick, signed, sorted(missed.items()))
+
+    def build_correct_call(self, stream: StreamId, period: Period, missed: Mapping[int, int]) -> CallContract:
+        """Build a call that lowers a period's missed ticks to `missed`. Only listed aggregators may send it."""
+        counts = [missed.get(index, 0) for index, _ in period.absences]
+        return self._build_call("correct", astuple(stream), astuple(period), counts)
+
+    def build_close_call(self, execution: ExecutionId) -> CallContract:
+        """Build a call that credits the payer with the unused part of an execution's deposit."""
+        return self._build_call("close", execution)
+
+    def build_claim_call(self, stream: StreamId, table: AnyTable, operator_index: int) -> CallContract:
+        """Build a call that credits an operator's signed ticks to it, and its missed ticks to the payer."""
+        if not isinstance(table, OperatorTable):
+            return self._build_call("claim", astuple(stream), operator_index, ((0, 0), ()), b"")
+        info = table.operators[operator_index].info
+        row = ((info.pubkey.x, info.pubkey.y), info.weights)
+        return self._build_call("claim", astuple(stream), operator_index, row, table.proof(operator_index))
+
+    def _build_call(self, function: str, *arguments: object) -> CallContract:
+        return CallContract(self.address, _meter_contract().encode_call(function, *arguments))
+
+
 @dataclass(slots=True)
-class StreamMeter(DeployedContract):
+class StreamMeter(DeployedContract, Meter):
     """A client for one deployed `StreamMeter` contract."""
 
-    contract: Contract = field(default_factory=partial(load_contract, "StreamMeter"), init=False)
+    chain: EvmChain
+    contract: Contract = field(default_factory=_meter_contract, init=False)
 
     @classmethod
     async def of_vault(cls, vault: FeeVault | None) -> "StreamMeter | None":
@@ -170,61 +264,3 @@ class StreamMeter(DeployedContract):
         """Return how many of the charged ticks an operator missed, and how many have been claimed."""
         missed, claimed = await self.read("ticksOf", astuple(stream), operator_index)
         return missed, claimed
-
-    async def periods(self, stream: StreamId, first: BlockNumber, last: BlockNumber) -> tuple[Period, ...]:
-        """Return the periods that were settled or corrected in these blocks, each in its latest form."""
-        found: dict[int, Period] = {}
-        topics = stream.execution, stream.phase.to_bytes(WORD_BYTES, "big")
-        async for event in self._events("PeriodReported", topics, first, last):
-            if event["attempt"] == stream.attempt:
-                period = Period(*event["period"])
-                found[period.last_tick] = period
-        return tuple(found.values())
-
-    async def open_bills(self) -> set[ExecutionId]:
-        """Return the executions whose bills are open, by reading all of the meter's past events."""
-        first, last = await self.chain.start_block(), (await self.chain.head()).number
-        opened = {event["executionId"] async for event in self._events("BillOpened", (), first, last)}
-        return opened - {event["executionId"] async for event in self._events("BillClosed", (), first, last)}
-
-    async def _events(
-        self, name: str, topics: Sequence[bytes], first: BlockNumber, last: BlockNumber
-    ) -> AsyncIterator[dict[str, Any]]:
-        read = partial(self.chain.logs_matching, self.address, (self.contract.event_topic(name), *topics))
-        async for _, logs in read_in_ranges(read, first, last, size=RangeSize(FIRST_RANGE, WIDEST_RANGE)):
-            for log in logs:
-                if known := self.contract.event(list(log.topics), log.data):
-                    yield known[1]
-
-    # ── Calls ─────────────────────────────────────────────────────────────────────────────────────────
-
-    def build_settle_call(
-        self,
-        stream: StreamId,
-        first_tick: int,
-        signed: tuple[int, int, bytes, bytes],
-        missed: Mapping[int, int],
-    ) -> CallContract:
-        """Build a call that settles the period from `first_tick` on. Only listed aggregators may send it.
-
-        `signed` holds a tick, its round, its signed value and its certificate. `missed` maps operators' table indices
-        to the number of ticks that they missed.
-        """
-        return self.build_call("settle", astuple(stream), first_tick, signed, sorted(missed.items()))
-
-    def build_correct_call(self, stream: StreamId, period: Period, missed: Mapping[int, int]) -> CallContract:
-        """Build a call that lowers a period's missed ticks to `missed`. Only listed aggregators may send it."""
-        counts = [missed.get(index, 0) for index, _ in period.absences]
-        return self.build_call("correct", astuple(stream), astuple(period), counts)
-
-    def build_close_call(self, execution: ExecutionId) -> CallContract:
-        """Build a call that credits the payer with the unused part of an execution's deposit."""
-        return self.build_call("close", execution)
-
-    def build_claim_call(self, stream: StreamId, table: AnyTable, operator_index: int) -> CallContract:
-        """Build a call that credits an operator's signed ticks to it, and its missed ticks to the payer."""
-        if not isinstance(table, OperatorTable):
-            return self.build_call("claim", astuple(stream), operator_index, ((0, 0), ()), b"")
-        info = table.operators[operator_index].info
-        row = ((info.pubkey.x, info.pubkey.y), info.weights)
-        return self.build_call("claim", astuple(stream), operator_index, row, table.proof(operator_index))

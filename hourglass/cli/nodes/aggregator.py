@@ -35,6 +35,7 @@ from hourglass.extensions.delivery.extension import DestinationChain
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.renewals import open_renewals
+from hourglass.extensions.stream_fees.meters import EvmMeters
 from hourglass.workflow.identifiers import Address
 
 app = typer.Typer()
@@ -126,7 +127,7 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
             schedules=schedules,
             schedule_creations=None if schedules is None else schedules.creation_tracker,
             renewals=open_renewals(chain, config.chain),
-            fee_chain=chain,
+            meters=EvmMeters(chain),
         )
         await run_aggregator(config, chain, bus, account, ready, contracts, stop.requested, extensions)
 

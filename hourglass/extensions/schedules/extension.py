@@ -11,7 +11,7 @@ from hourglass.chain.past_events import EventContract
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.extensions.schedules.console_pages import SchedulePages
 from hourglass.extensions.schedules.contracts.port import Schedules, StartOccurrence
-from hourglass.extensions.schedules.contracts.renewals import Renewals, RenewStream
+from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts, RenewStream
 from hourglass.extensions.schedules.jobs.payments import PaymentWork
 from hourglass.extensions.schedules.jobs.renewals import RenewalWork
 from hourglass.extensions.schedules.jobs.starts import StartWork
@@ -33,7 +33,7 @@ class SchedulesExtension(Extension):
         schedules: Schedules | None,
         creations: EventContract | None,
         core: NodeCore,
-        renewals: Renewals | None = None,
+        renewals: RenewalAccounts | None = None,
     ) -> None:
         self._renewals = () if renewals is None else (_build_renewal_job(core, renewals),)
         if renewals is not None:
@@ -69,7 +69,7 @@ class SchedulesExtension(Extension):
         return SchedulePages(self._starts).pages()
 
 
-def _build_renewal_job(core: NodeCore, renewals: Renewals) -> RenewalWork:
+def _build_renewal_job(core: NodeCore, renewals: RenewalAccounts) -> RenewalWork:
     return RenewalWork(
         turns=core.turns,
         stopping=core.stopping,

@@ -4,9 +4,9 @@ from collections.abc import Mapping, Sequence
 
 from aggregator.extension import Extension, Job, NodeCore
 from hourglass.chain.calls import Call
-from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.extensions.stream_fees.calls import CloseBill, CorrectPeriod, MeterCall, SettlePeriod
+from hourglass.extensions.stream_fees.meters import Meters
 from hourglass.extensions.stream_fees.refunds import RefundWork
 from hourglass.extensions.stream_fees.settlements import SettlementWork
 
@@ -15,16 +15,18 @@ class StreamFeesExtension(Extension):
     """Aggregator extension for stream fees. It finds the meter through the state machine's fee vault.
 
     Args:
-        chain: The node's chain, or None for a chain in memory, which has no fee vault.
+        meters: Finds the meters. Without it, the extension runs no jobs.
     """
 
-    def __init__(self, chain: EvmChain | None, core: NodeCore) -> None:
+    def __init__(self, meters: Meters | None, core: NodeCore) -> None:
         self._causes = core.source.causes
         self._jobs: Sequence[Job] = ()
-        if chain is None:
+        if meters is None:
             return
         send = core.order.send_deferred
-        refunds = RefundWork(turns=core.turns, stopping=core.stopping, chain=chain, send=send)
+        refunds = RefundWork(
+            turns=core.turns, stopping=core.stopping, chain=core.chain, meters=meters, send=send
+        )
         settlements = SettlementWork(
             turns=core.turns, stopping=core.stopping, refunds=refunds, edges=core.edges, send=send
         )

@@ -11,10 +11,13 @@ from typing import Any
 from aggregator.leader_rotation import RetryPolicy, RetryState, retry_forever
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
-from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.streams import Bill, StreamMeter
-from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.fees.streams import Bill, Meter
+from hourglass.chain.port import Chain
+from hourglass.errors import ChainError
 from hourglass.extensions.stream_fees.calls import CloseBill
+from hourglass.extensions.stream_fees.meters import Meters
+from hourglass.reasons import Reason
+from hourglass.workflow.events import LoggedEvent, WorkflowCancelled, WorkflowCompleted, WorkflowFailed
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 
 RETRY_POLICY = RetryPolicy(initial_backoff_s=3.0, max_backoff_s=300.0)
@@ -23,50 +26,67 @@ MAX_POLL_INTERVAL_S = 600.0
 MISSING_POLL_INTERVAL_S = 30.0
 FORGET_MISSING_S = 3_600.0
 """Seconds after which a bill that every read lacks counts as removed by a reorg. Until then, the endpoint may lag."""
+SEARCH_INTERVAL_S = 60.0
+"""Minimum seconds between two searches for new bills. No meter's window is shorter, so a search is rarely late."""
 REREAD_BLOCKS = 64
 """The number of blocks whose events are read again, in case a reorg has moved one."""
 
 
 @dataclass(slots=True, eq=False)
 class OpenBill:
-    """A bill whose deposit has not been refunded."""
+    """A bill whose deposit has not been refunded in a finalized block."""
 
     execution: ExecutionId
-    meter: StreamMeter
+    meter: Meter
     progress: RetryState
     has_waited: bool = False
     """True once the aggregators before this one have been given their turns."""
     missing_since: float | None = None
     """The time of the first of the consecutive reads that did not return the bill."""
+    closed_by: BlockNumber | None = None
+    """The head block at the first of the consecutive reads that found the bill closed."""
 
 
 @dataclass(eq=False, kw_only=True)
 class RefundWork(Work[OpenBill]):
-    """Closes the bills of the streams that this node has seen, and those that were open when it started."""
+    """Closes every bill, also if this node has seen no tick of the execution's streams."""
 
     max_concurrency = 8
 
     name: str = "refunds"
-    chain: EvmChain
+    chain: Chain
+    meters: Meters
     send: SendCall
     bills: dict[ExecutionId, OpenBill] = field(default_factory=dict)
-    _meters: dict[Address, StreamMeter] = field(default_factory=dict)
+    _known_meters: dict[Address, Meter] = field(default_factory=dict)
     """Every meter seen so far. Running executions stay with their meter when the vault is replaced."""
     _searched_to: BlockNumber | None = None
     """The last block that has been searched for changes of the vault."""
     _searching: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _bills_searched_to: BlockNumber | None = None
+    _latest_end: BlockNumber = BlockNumber(0)
+    """The block in which an execution last ended."""
+    _has_new_end: asyncio.Event = field(default_factory=asyncio.Event)
 
-    async def find_bill(self, execution: ExecutionId) -> tuple[StreamMeter, Bill] | None:
+    async def find_bill(self, execution: ExecutionId) -> tuple[Meter, Bill] | None:
         """Return an execution's open bill and its meter, and close that bill later. Raises ChainError."""
-        await self._add_meter(await FeeVault.find(self.chain))
+        await self._add_current_meter()
         if (found := await self._find_in_known_meters(execution)) is not None:
             return found
         await self._add_past_meters()
         return await self._find_in_known_meters(execution)
 
     def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
-        """Return the task that finds the bills from before this node started."""
-        return (self._recover_bills(),)
+        """Return the task that finds the bills in the meters' events."""
+        return (self._search_bills_forever(),)
+
+    def add(self, logged: Any) -> None:
+        """Schedule a search for bills when an execution ends."""
+        if isinstance(logged, LoggedEvent) and isinstance(
+            logged.event, WorkflowCompleted | WorkflowFailed | WorkflowCancelled
+        ):
+            self._latest_end = logged.block
+            self._has_new_end.set()
 
     def pending_items(self) -> Iterable[OpenBill]:
         """Return the open bills."""
@@ -80,8 +100,9 @@ class RefundWork(Work[OpenBill]):
             return
         item.missing_since = None
         if bill.is_closed:
-            del self.bills[item.execution]
+            await self._forget_once_final(item, bill)
             return
+        item.closed_by = None
         ended_at = (await item.meter.deposit(item.execution, bill)).ended_at
         window_s = bill.rate.window_s
         left_s = ended_at + window_s - (await self.chain.head()).timestamp if ended_at else window_s / 2
@@ -98,6 +119,14 @@ class RefundWork(Work[OpenBill]):
         """Return the fields that identify the bill in logs."""
         return {"execution": item.execution.hex()}
 
+    async def _forget_once_final(self, item: OpenBill, bill: Bill) -> None:
+        """Keep checking a closed bill for as long as a reorg can reopen it."""
+        item.closed_by = item.closed_by or (await self.chain.head()).number
+        if await self.chain.finalized_block_number() >= item.closed_by:
+            del self.bills[item.execution]
+        else:
+            item.progress.next_try = self.now + min(bill.rate.window_s / 2, MAX_POLL_INTERVAL_S)
+
     def _wait_for_missing(self, item: OpenBill) -> None:
         if item.missing_since is None:
             item.missing_since = self.now
@@ -105,36 +134,48 @@ class RefundWork(Work[OpenBill]):
         if self.now - item.missing_since >= FORGET_MISSING_S:
             del self.bills[item.execution]
 
-    async def _find_in_known_meters(self, execution: ExecutionId) -> tuple[StreamMeter, Bill] | None:
-        for meter in tuple(self._meters.values()):
+    async def _find_in_known_meters(self, execution: ExecutionId) -> tuple[Meter, Bill] | None:
+        for meter in tuple(self._known_meters.values()):
             if (bill := await meter.bill(execution)) is not None and not bill.is_closed:
                 self._watch(execution, meter)
                 return meter, bill
         return None
 
-    async def _add_meter(self, vault: FeeVault | None) -> None:
-        if (meter := await StreamMeter.of_vault(vault)) is not None:
-            self._meters[meter.address] = meter
+    async def _add_current_meter(self) -> None:
+        if (meter := await self.meters.find_current()) is not None:
+            self._known_meters[meter.address] = meter
 
     async def _add_past_meters(self) -> None:
         async with self._searching:
             first, last = await self.chain.start_block(), (await self.chain.head()).number
             if self._searched_to is not None:
                 first = BlockNumber(max(first, min(self._searched_to, last) - REREAD_BLOCKS))
-            for vault in await FeeVault.find_installed(self.chain, first, last):
-                await self._add_meter(vault)
+            for meter in await self.meters.find_installed(first, last):
+                self._known_meters[meter.address] = meter
             self._searched_to = last
 
-    async def _add_all_meters(self) -> None:
-        await self._add_meter(await FeeVault.find(self.chain))
+    async def _search_bills_forever(self) -> None:
+        """Search at startup and after executions end, so that an idle network costs no requests."""
+        while True:
+            self._has_new_end.clear()
+            await retry_forever(self._search_bills, what="open stream bills")
+            await asyncio.sleep(SEARCH_INTERVAL_S)
+            await self._has_new_end.wait()
+
+    async def _search_bills(self) -> None:
+        latest_end, last = self._latest_end, (await self.chain.head()).number
+        if last < latest_end:
+            raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {latest_end}.")
+        await self._add_current_meter()
         await self._add_past_meters()
-
-    async def _recover_bills(self) -> None:
-        await retry_forever(self._add_all_meters, what="the stream meters")
-        for meter in tuple(self._meters.values()):
-            for execution in await retry_forever(meter.open_bills, what="open stream bills"):
+        first = await self.chain.start_block()
+        if self._bills_searched_to is not None:
+            first = BlockNumber(max(first, min(self._bills_searched_to, last) - REREAD_BLOCKS))
+        for meter in tuple(self._known_meters.values()):
+            for execution in await meter.open_bills(first, last, await self.chain.finalized_block_number()):
                 self._watch(execution, meter)
+        self._bills_searched_to = last
 
-    def _watch(self, execution: ExecutionId, meter: StreamMeter) -> None:
+    def _watch(self, execution: ExecutionId, meter: Meter) -> None:
         self.bills.setdefault(execution, OpenBill(execution, meter, RetryState(self.now, RETRY_POLICY)))
         self.wakeup.set()

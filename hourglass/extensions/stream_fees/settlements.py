@@ -19,7 +19,7 @@ from aggregator.work.base import Work
 from hourglass.certificate.certification import BadSignatures, read_signature
 from hourglass.certificate.digests import phase_message_hash
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.fees.streams import Period, Progress, StreamMeter, StreamRate
+from hourglass.chain.fees.streams import Meter, Period, Progress, StreamRate
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, PointError, RevertedError
 from hourglass.extensions.stream_fees.calls import CorrectPeriod, SettlePeriod
@@ -45,7 +45,7 @@ log = structlog.get_logger(__name__)
 class Metering:
     """A stream's meter, and how far this node has checked its periods."""
 
-    meter: StreamMeter
+    meter: Meter
     rate: StreamRate
     checked_tick: int
     checked_block: BlockNumber
@@ -69,6 +69,8 @@ class StreamAccount:
     """The time of the next chain read. Failures delay it, but not the recording of signatures."""
     due_since: float | None = None
     """The time at which this node first found the pending settlement."""
+    settled_by: BlockNumber | None = None
+    """The head block at the first of the consecutive reads that found the stream ended and fully settled."""
 
 
 @dataclass(eq=False, kw_only=True)
@@ -185,11 +187,24 @@ class SettlementWork(Work[StreamAccount]):
             await self._check_periods(stream, metering, settled)
         is_replaced = view is None or view.attempt != stream.id.attempt
         is_over = view is not None and is_quiet and stream.is_over(view, self._chain_time)
-        if is_replaced or not stream.has_unsettled_ticks(settled):
-            if (is_replaced or is_over) and settled.last_tick == metering.checked_tick:
-                del self.accounts[stream.terms.slot]
-        elif is_over or stream.has_full_period(settled.last_tick, metering.rate, self._chain_time):
+        can_settle = not is_replaced and stream.has_unsettled_ticks(settled)
+        if not can_settle and (is_replaced or is_over) and settled.last_tick == metering.checked_tick:
+            await self._forget_once_final(item, metering)
+            return
+        item.settled_by = None
+        if can_settle and (
+            is_over or stream.has_full_period(settled.last_tick, metering.rate, self._chain_time)
+        ):
             await self._settle_in_turn(item, metering, settled)
+
+    async def _forget_once_final(self, item: StreamAccount, metering: Metering) -> None:
+        """Keep a settled stream's last tick for as long as a reorg can remove its settlement."""
+        chain = metering.meter.chain
+        item.settled_by = item.settled_by or (await chain.head()).number
+        if await chain.finalized_block_number() >= item.settled_by:
+            del self.accounts[item.stream.terms.slot]
+        else:
+            item.read_at = self.now + min(BILL_POLL_INTERVAL_S, metering.rate.window_s / 8)
 
     async def _find_metering(self, stream: PaidStream) -> Metering | None:
         found = await self.refunds.find_bill(stream.id.execution)
@@ -230,7 +245,7 @@ class SettlementWork(Work[StreamAccount]):
             # Keep the latest period, which a reorg could reopen.
             stream.attendance.forget_before(latest.first_tick)
 
-    async def _correct(self, stream: PaidStream, meter: StreamMeter, period: Period) -> None:
+    async def _correct(self, stream: PaidStream, meter: Meter, period: Period) -> None:
         missed = stream.attendance.correction(period)
         if missed is None or self.turns.me not in self.turns.allowlist:
             return

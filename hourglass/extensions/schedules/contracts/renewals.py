@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from functools import cached_property
+from typing import Protocol
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
@@ -11,6 +12,7 @@ from hourglass.chain.create2 import compute_create2_address
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.tables.operator_sets import latest_table_info
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartOccurrence, StartRejection
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, ReferenceTimestamp
@@ -40,6 +42,40 @@ class RenewalAccount:
         if not self.is_trusted:
             return "is not a trusted starter"
         return "" if self.balance_wei else "has no deposit"
+
+
+class RenewalAccounts(Protocol):
+    """The reads and simulations that the renewal job needs. Every method may raise ChainError."""
+
+    async def is_account(self, creator: Address, address: Address) -> bool:
+        """Return True if `address` is the creator's account."""
+        ...
+
+    async def account_of(self, creator: Address) -> RenewalAccount | None:
+        """Return the creator's account, or None if the creator has none."""
+        ...
+
+    async def latest_table(self, operator_set: OperatorSetId) -> TableId:
+        """Return the table that a new execution would use."""
+        ...
+
+    async def prepare_renewal(
+        self, account: RenewalAccount, original: ExecutionId, sender: Address
+    ) -> StartOccurrence | StartRejection:
+        """Simulate a renewal. Return the call to send, or the reason why it would fail or be of no use."""
+        ...
+
+
+async def simulate_renewal(
+    schedules: LogBasedSchedules, account: RenewalAccount, original: ExecutionId, sender: Address
+) -> StartOccurrence | StartRejection:
+    """Implement `RenewalAccounts.prepare_renewal`. A renewal is simulated like a schedule's start."""
+    if account.obstacle:
+        detail = f"The renewal account {account.address} {account.obstacle}."
+        return StartRejection(Reason.STREAM_TABLE_REJECTED, detail)
+    data = load_contract("RenewalAccount").encode_call("renew", original)
+    ready = await schedules.simulate(sender, account.address, data)
+    return ready if isinstance(ready, StartRejection) else RenewStream(account.address, data)
 
 
 @dataclass(frozen=True)
@@ -98,12 +134,7 @@ class Renewals:
         self, account: RenewalAccount, original: ExecutionId, sender: Address
     ) -> StartOccurrence | StartRejection:
         """Simulate a renewal. Return the call to send, or the reason why it would fail or be of no use."""
-        if account.obstacle:
-            detail = f"The renewal account {account.address} {account.obstacle}."
-            return StartRejection(Reason.STREAM_TABLE_REJECTED, detail)
-        data = load_contract("RenewalAccount").encode_call("renew", original)
-        ready = await self.schedules.simulate(sender, account.address, data)
-        return ready if isinstance(ready, StartRejection) else RenewStream(account.address, data)
+        return await simulate_renewal(self.schedules, account, original, sender)
 
     def build_create_call(self, limits: SpendingLimits, deposit_wei: int) -> CallContract:
         """Build the call that creates the sender's account."""

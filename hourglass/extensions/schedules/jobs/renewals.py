@@ -22,7 +22,7 @@ from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.port import StartOccurrence, StartRejection
-from hourglass.extensions.schedules.contracts.renewals import Renewals
+from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
 
@@ -74,7 +74,7 @@ class RenewalWork(Work[DueRenewal]):
     max_concurrency = 16
 
     name: str = "renewals"
-    renewals: Renewals
+    renewals: RenewalAccounts
     phases: PhaseWork
     source: PhaseSource
     tables: StreamTables

@@ -34,14 +34,17 @@ def refunds_sent(is_missing: Callable[[float], bool]) -> int:
             return SimpleNamespace(ended_at=ENDS_AT if loop_time() - began > ENDS_AT else 0)
 
         async def head() -> Any:
-            return SimpleNamespace(timestamp=loop_time() - began)
+            return SimpleNamespace(number=1, timestamp=loop_time() - began)
+
+        async def finalized_block_number() -> int:
+            return 1
 
         async def send(call: object) -> Any:
             sent.append(call)
 
         meter = SimpleNamespace(bill=bill, deposit=deposit, build_close_call=lambda _: CallContract(ME, b""))
-        chain = cast(Any, SimpleNamespace(head=head))
-        work = RefundWork(turns=LeaderRotation(ME, allowlist=(ME,)), chain=chain, send=send)
+        chain = cast(Any, SimpleNamespace(head=head, finalized_block_number=finalized_block_number))
+        work = RefundWork(turns=LeaderRotation(ME, allowlist=(ME,)), chain=chain, meters=chain, send=send)
         work._watch(SLOT.execution_id, cast(Any, meter))
         while work.bills:
             assert loop_time() - began < 2 * ENDS_AT, "the bill is never forgotten"

@@ -82,6 +82,9 @@ class Scene:
     async def head(self) -> Any:
         return stub(number=1)
 
+    async def finalized_block_number(self) -> int:
+        return 1
+
     async def phase(self, *_: object) -> Any:
         return stub(
             attempt=STREAM.attempt, execution_status=self.status, status=PhaseStatus.ACTIVE, deadline=DEADLINE
