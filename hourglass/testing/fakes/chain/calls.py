@@ -42,6 +42,15 @@ from hourglass.testing.fakes.chain.consumers import MemoryContract
 from hourglass.testing.fakes.chain.cover_rules import CoverCall
 from hourglass.testing.fakes.chain.cover_state import COVER
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES, perform_delivery_call
+from hourglass.testing.fakes.chain.fee_rules import (
+    charge_execution,
+    charge_registration,
+    perform_fee_call,
+    require_vault_for_value,
+)
+from hourglass.testing.fakes.chain.fee_state import METER, VAULT
+from hourglass.testing.fakes.chain.meter_rules import MeterCall
+from hourglass.testing.fakes.chain.renewal_rules import RenewalCall
 from hourglass.testing.fakes.chain.rules import (
     ExecutionPeriod,
     require_bn254_enabled,
@@ -53,7 +62,7 @@ from hourglass.testing.fakes.chain.rules import (
     verified_weights,
 )
 from hourglass.testing.fakes.chain.schedule_rules import ScheduleCall
-from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
+from hourglass.testing.fakes.chain.schedule_state import RENEWALS, SCHEDULES
 from hourglass.testing.fakes.chain.task_rules import apply_submit_result
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow import abi
@@ -145,12 +154,25 @@ class CallExecutor(CallState):
                 ScheduleCall(self, self._perform_as_sender, to).execute(call)
             case CallContract(to=to) if to == COVER or to in self.state.cover.buyers:
                 CoverCall(self, self._perform_as_sender).execute(call)
+            case CallContract(to=to) if to == RENEWALS or to in self.state.renewal_accounts:
+                RenewalCall(self, self._perform_as_sender, to).execute(call)
+            case CallContract(to=to, data=data) if to == METER:
+                MeterCall(self).execute(data)
+            case CallContract(to=to) if to in (VAULT, self.home.state_machine):
+                perform_fee_call(self, call)
             case CallContract():
                 pass  # The fake has no code at other addresses, so the call is a no-op.
 
     def _perform_as_sender(self, sender: Address, call: Call) -> None:
         """Execute an internal call to the state machine with the given sender."""
-        inner_call = CallExecutor(self.home, self.state, self.block, sender, contracts=self.contracts)
+        inner_call = CallExecutor(
+            self.home,
+            self.state,
+            self.block,
+            sender,
+            gas_price_wei=self.gas_price_wei,
+            contracts=self.contracts,
+        )
         inner_call.perform(call)
         self.state = inner_call.state
         self.events += inner_call.events
@@ -168,7 +190,7 @@ class CallExecutor(CallState):
         self._require_unpaused()
         if self.sender not in self.state.creators:
             raise revert_error("AccessControlUnauthorizedAccount", self.sender, "WORKFLOW_CREATOR_ROLE")
-        _require_no_value(call.value_wei)
+        require_vault_for_value(self, call.value_wei)
         definition = call.definition
         try:
             validate(definition)
@@ -199,6 +221,7 @@ class CallExecutor(CallState):
                 workflow.workflow_id, self.sender, definition.name, version, workflow.definition_hash
             )
         )
+        charge_registration(self, call.value_wei)
 
     def _store_hashes_only(self, call: StoreHashesOnly) -> None:
         workflow = self._require_workflow(call.workflow_id)
@@ -214,7 +237,7 @@ class CallExecutor(CallState):
 
     def _execute(self, call: ExecuteWorkflow) -> None:
         self._require_unpaused()
-        _require_no_value(call.value_wei)
+        require_vault_for_value(self, call.value_wei)
         workflow = self._require_workflow(call.workflow_id)
         if len(call.payload) > MAX_PAYLOAD_BYTES:
             raise revert_error("PayloadTooLarge", MAX_PAYLOAD_BYTES, len(call.payload))
@@ -233,6 +256,7 @@ class CallExecutor(CallState):
         self.emit(WorkflowExecutionStarted(started, call.workflow_id, self.sender, call.payload))
         for index in startable_phases(self.state.executions[started], workflow.definition):
             self.start_attempt(started, index)
+        charge_execution(self, started, workflow.definition, call.value_wei)
 
     def _cancel(self, execution_id: ExecutionId) -> None:
         execution = self.execution(execution_id)
@@ -448,8 +472,3 @@ def _recover_signer(digest: bytes, signature: bytes) -> Address | None:
 def _require_running(execution: ExecutionState) -> None:
     if execution.status is not ExecutionStatus.RUNNING:
         raise revert_error("ExecutionNotRunning", execution.status)
-
-
-def _require_no_value(value_wei: int) -> None:
-    if value_wei:
-        raise revert_error("UnexpectedValue", value_wei)

@@ -2,8 +2,7 @@
 real client.
 
 Several endpoints can share one ledger. Each endpoint can lag or fail independently, to simulate a node with a bad
-connection. The fake has no fee vault, so the state machine accepts no ether. Third-party contracts have only the events
-that a test adds to the ledger.
+connection. Third-party contracts have only the events that a test adds to the ledger.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
@@ -25,7 +24,7 @@ from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger, MinedBlock
 from hourglass.testing.fakes.chain.logs import raw_delivery_log, raw_log
 from hourglass.testing.fakes.chain.report_rules import REPORTS, call_report_of
-from hourglass.testing.fakes.chain.rules import AttemptStart
+from hourglass.testing.fakes.chain.rules import AttemptStart, ContractState
 from hourglass.testing.fakes.chain.schedule_state import EventScheduleState
 from hourglass.workflow.abi_signatures import topics_match
 from hourglass.workflow.chain_reads import ContractError
@@ -96,6 +95,11 @@ class MemoryChain:
         mined = self.ledger.get_block((await self.head()).number)
         assert mined is not None
         return mined
+
+    @property
+    def visible_state(self) -> ContractState:
+        """The contract state that this endpoint sees. Reading it is not a request, so it cannot fail or stall."""
+        return self._visible_head.state
 
     async def check_chain_id(self) -> None:
         """Do nothing, since the fake's chain ID cannot mismatch."""
@@ -334,10 +338,11 @@ class MemoryChain:
     # ── Sending ───────────────────────────────────────────────────────────────────────────────────────
 
     async def balance(self, account: Address) -> int:
-        """Return a schedule's deposit, or the ledger's default balance for any other account."""
+        """Return the deposit of a schedule or renewal account, or the ledger's default balance for other accounts."""
         await self.before("balance")
-        schedule = self._visible_head.state.schedules.get(account)
-        return self.ledger.balance_wei if schedule is None else schedule.balance_wei
+        state = self._visible_head.state
+        stored = state.schedules.get(account) or state.renewal_accounts.get(account)
+        return self.ledger.balance_wei if stored is None else stored.balance_wei
 
     async def next_nonce(self, address: Address) -> int:
         """Return the account's next nonce, counting transactions in the mempool."""

@@ -1,6 +1,6 @@
 """In-memory fake of the `Deliveries` client. It shares the state machine's ledger, so reorgs affect both contracts.
 
-The fake does not reimburse gas and does not support `setStarter`.
+The fake does not reimburse gas.
 """
 
 from dataclasses import dataclass
@@ -84,11 +84,10 @@ class MemoryDeliveries:
         return execution_number(state, execution_id)
 
     async def is_sponsored_initiator(self, workflow_id: WorkflowId, initiator: Address) -> bool:
-        """Return True if the workflow's creator sponsors the executions that this account starts. In the fake, the
-        account must be the creator.
-        """
-        workflow = (await self.chain.visible_head_with_state()).state.workflows.get(workflow_id)
-        return workflow is not None and workflow.creator == initiator
+        """Return True if the workflow's creator sponsors the executions that this account starts."""
+        state = (await self.chain.visible_head_with_state()).state
+        workflow = state.workflows.get(workflow_id)
+        return workflow is not None and state.starts_for(workflow.creator, initiator)
 
     # ── Delivering ────────────────────────────────────────────────────────────────────────────────────
 

@@ -11,6 +11,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered, DeliveryArguments
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ReportedResult
+from hourglass.testing.fakes.chain.rules import ContractState
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.execution import PhaseStatus, status_at
@@ -18,7 +19,6 @@ from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     ZERO_ADDRESS,
     Address,
-    ChainTime,
     PhaseIndex,
     WorkflowId,
 )
@@ -26,6 +26,7 @@ from hourglass.workflow.identifiers import (
 DELIVERIES = Address(b"\xde" * ADDRESS_BYTES)
 """The address of the fake `Deliveries` contract."""
 SET_CONSUMER = keccak(b"setConsumer(bytes32,uint32,address,uint32)")[:SELECTOR_BYTES]
+SET_STARTER = keccak(b"setStarter(address,bool)")[:SELECTOR_BYTES]
 MAX_GAS_LIMIT = 10_000_000
 MAX_REASON_BYTES = 256
 GAS_RESERVE = 8_000
@@ -52,6 +53,10 @@ def perform_delivery_call(progress: CallState, data: bytes) -> None:
     if data.startswith(SET_CONSUMER):
         workflow, phase, account, gas_limit = contract.decode_arguments("setConsumer", data)
         _set_consumer(progress, workflow, phase, Consumer(account, gas_limit))
+    elif data.startswith(SET_STARTER):
+        starter, is_trusted = contract.decode_arguments("setStarter", data)
+        starters, pair = progress.state.starters, {(progress.sender, starter)}
+        progress.state = replace(progress.state, starters=starters | pair if is_trusted else starters - pair)
     else:
         _deliver(progress, DeliveryArguments(*contract.decode_arguments("deliver", data)))
 
@@ -93,9 +98,7 @@ def _deliver(progress: CallState, arguments: DeliveryArguments) -> None:
         raise DeliveriesReverted("Deliveries", "NotAConsumer", str(consumer.account))
     before = state.processed_results.get(consumer.account, ())
     if code.is_receiver:
-        _check_cre_receiver_rules(
-            certified, before, state.consumer_set_at[certified.workflow_id, arguments.phase_index]
-        )
+        _check_cre_receiver_rules(state, certified, before)
     if progress.gas < DELIVER_OVERHEAD_GAS + gas_needed(consumer):
         raise DeliveriesReverted("Deliveries", "TooLittleGas", gas_needed(consumer))
     try:
@@ -111,13 +114,14 @@ def _deliver(progress: CallState, arguments: DeliveryArguments) -> None:
 
 
 def _check_cre_receiver_rules(
-    certified: ReportedResult, before: Sequence[ReportedResult], named_at: ChainTime
+    state: ContractState, certified: ReportedResult, before: Sequence[ReportedResult]
 ) -> None:
     """Apply the extra checks for a Chainlink CRE receiver: who started the execution, when, and whether the result is
     in order. Raises DeliveriesReverted.
     """
     creator, number = certified.creator, certified.execution_number
-    if certified.initiator != creator:
+    named_at = state.consumer_set_at[certified.workflow_id, certified.phase_index]
+    if not state.starts_for(creator, certified.initiator):
         raise DeliveriesReverted("Deliveries", "StartedByStranger", str(creator), str(certified.initiator))
     if certified.started_at < named_at:
         raise DeliveriesReverted("Deliveries", "StartedTooEarly", named_at, certified.started_at)

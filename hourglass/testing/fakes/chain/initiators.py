@@ -1,4 +1,4 @@
-"""In-memory fake of `EvmInitiators`. The fake chain has neither `setStarter` nor a fee vault."""
+"""In-memory fake of `EvmInitiators`."""
 
 from dataclasses import dataclass
 
@@ -20,8 +20,8 @@ class MemoryInitiators:
         return account if schedule is None else schedule.owner
 
     async def is_trusted(self, creator: Address, account: Address) -> bool:
-        """Return False, because the fake chain does not let creators authorize other accounts to start executions."""
-        return False
+        """Return True if the creator has authorized the account to start executions on the creator's behalf."""
+        return (creator, account) in self.chain.visible_state.starters
 
     async def event_starter(self, schedule: Address, event: StartingEvent) -> Address | None:
         """Return the account that most recently started an execution for this event.
@@ -36,8 +36,9 @@ class MemoryInitiators:
         return ZERO_ADDRESS if start is None else start.starter
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:
-        """Return False, because the fake chain charges no execution fees."""
-        return False
+        """Return True if the execution paid a fee into the state machine's current fee vault."""
+        fees = self.chain.visible_state.fees
+        return fees.is_installed and execution_id in fees.deposits
 
     async def pays_for_deliveries(self, creator: Address) -> bool:
         """Return False, because the fake chain does not reimburse delivery gas."""

@@ -19,7 +19,8 @@ from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, Task
 from hourglass.errors import PointError, RefusedError, RevertedError
 from hourglass.testing.fakes.chain.consumers import ReportedResult
 from hourglass.testing.fakes.chain.cover_state import CoverState
-from hourglass.testing.fakes.chain.schedule_state import StoredSchedule
+from hourglass.testing.fakes.chain.fee_state import FeeState
+from hourglass.testing.fakes.chain.schedule_state import StoredRenewalAccount, StoredSchedule
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.execution import ExecutionState
 from hourglass.workflow.identifiers import (
@@ -121,6 +122,14 @@ class ContractState:
     schedules: Mapping[Address, StoredSchedule] = field(default_factory=dict)
     """The schedules by address, in order of creation."""
     cover: CoverState = field(default_factory=CoverState)
+    starters: frozenset[tuple[Address, Address]] = frozenset()
+    """Pairs of a creator and an account that the creator trusts to start executions."""
+    fees: FeeState = field(default_factory=FeeState)
+    renewal_accounts: Mapping[Address, StoredRenewalAccount] = field(default_factory=dict)
+
+    def starts_for(self, creator: Address, account: Address) -> bool:
+        """Return True if the account is the creator, or a starter that the creator trusts."""
+        return account == creator or (creator, account) in self.starters
 
     def table(self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> AnyTable | None:
         """Return an operator set's table at a reference timestamp, or None."""

@@ -1,6 +1,6 @@
 """Rules of the fake `Schedules` contract and its schedules, with the same check order as the real contracts. No I/O.
 
-The fake has no fee vault, so it handles neither fees nor tokens.
+The fake schedules pay no fees, so they cannot start a stream that the fee vault charges for.
 """
 
 from collections.abc import Callable, Mapping
@@ -10,7 +10,6 @@ from typing import Any
 from hourglass.certificate.digests import workflow_id
 from hourglass.chain.calls import CallContract, CancelExecution, CheckPhaseTimeout, ExecuteWorkflow
 from hourglass.chain.codec import load_contract
-from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.calls import decode_terms
@@ -103,7 +102,9 @@ class ScheduleCall:
         if new_address in self._schedules:
             new_address = _derive_schedule_address(owner, terms, len(self._schedules))
         self.address = new_address
-        self._log("Schedules", SCHEDULES, "ScheduleCreated", schedule=str(new_address), owner=str(owner))
+        self.progress.log(
+            "Schedules", SCHEDULES, "ScheduleCreated", schedule=str(new_address), owner=str(owner)
+        )
         record = StoredSchedule(owner, creator, workflow, kind, SpendingLimits(*limits), call.value_wei)
         self.progress.state = replace(self.progress.state, schedules={**self._schedules, new_address: record})
         self._reset_to_next_occurrence()
@@ -155,7 +156,7 @@ class ScheduleCall:
             raise revert_error("NotDue", found.later or 0)
         first, terms = record.kind.next_at, record.kind.schedule
         if first is not None and found.at > first:
-            self._log("TimedSchedule", self.address, "Missed", first=first, before=found.at)
+            self.progress.log("TimedSchedule", self.address, "Missed", first=first, before=found.at)
         self._update_schedule(kind=replace(record.kind, next_at=next_occurrence_after(terms, found.at)))
         before = record.last_execution
         if (
@@ -165,7 +166,9 @@ class ScheduleCall:
         ):
             if terms.overlap is Overlap.WAIT:
                 raise revert_error("StillRunning", before)
-            self._log("TimedSchedule", self.address, "Skipped", occurrence=found.at, executionId=before)
+            self.progress.log(
+                "TimedSchedule", self.address, "Skipped", occurrence=found.at, executionId=before
+            )
             self._reimburse_gas()
             return
         if record.limits.runs != UNLIMITED_RUNS:
@@ -334,11 +337,7 @@ class ScheduleCall:
             "starter": starter,
             "spent": spent,
         }
-        self._log("TimedSchedule", self.address, "Started", **event_fields)
-
-    def _log(self, contract: str, emitter: Address, name: str, **fields: Any) -> None:
-        topics, data = load_contract(contract).encode_log(name, fields)
-        self.progress.events.append(ChainLog(self.progress.block.number, emitter, topics, data))
+        self.progress.log("TimedSchedule", self.address, "Started", **event_fields)
 
 
 def overdue_phases(execution: ExecutionState, now: int) -> tuple[PhaseIndex, ...]:

@@ -1,15 +1,25 @@
-"""State of the schedules on the fake chain."""
+"""State of the schedules and renewal accounts on the fake chain."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
-from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, ExecutionId
+from hourglass.workflow.identifiers import (
+    ADDRESS_BYTES,
+    WORD_BYTES,
+    Address,
+    BlockNumber,
+    ExecutionId,
+    OperatorSetId,
+)
 from hourglass.workflow.occurrences import NextOccurrence, find_due_occurrence
 from hourglass.workflow.schedules import Schedule
 
 SCHEDULES = Address(b"\x5c" * ADDRESS_BYTES)
 """The address of the fake `Schedules` contract."""
+RENEWALS = Address(b"\x4e" * ADDRESS_BYTES)
+"""The address of the fake `Renewals` contract."""
 NO_EXECUTION = ExecutionId(bytes(WORD_BYTES))
 
 
@@ -69,3 +79,23 @@ class StoredSchedule:
     """The amount spent on the day `spent_on`, in wei."""
     last_execution: ExecutionId | None = None
     """The latest execution, tracked only if executions must not overlap."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoredRenewalAccount:
+    """The stored state of one creator's renewal account."""
+
+    owner: Address
+    limits: SpendingLimits
+    balance_wei: int
+    is_paused: bool = False
+    spent_on: int = 0
+    """The day on which the amount in `spent_wei` was spent, counted from the Unix epoch."""
+    spent_wei: int = 0
+    renewed_under: Mapping[tuple[str, bytes, OperatorSetId], int] = field(default_factory=dict)
+    """The reference timestamp of each stream's latest renewal, by workflow name, payload and operator set."""
+
+
+def renewal_account_address(creator: Address) -> Address:
+    """Return the address that the creator's renewal account has or will have."""
+    return Address(keccak(RENEWALS + creator)[-ADDRESS_BYTES:])

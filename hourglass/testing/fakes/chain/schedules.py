@@ -75,13 +75,14 @@ class MemorySchedules(LogBasedSchedules):
     ) -> StartOccurrence | StartRejection:
         """Simulate a start, and return either the call to send or the reason why the start would fail."""
         call, ledger = StartOccurrence(schedule, data), self.chain.ledger
-        price, schedules = (
+        price, state = (
             ledger.base_fee_wei + PRIORITY_FEE_WEI,
-            (await self.chain.visible_head_with_state()).state.schedules,
+            (await self.chain.visible_head_with_state()).state,
         )
-        if schedule not in schedules:
+        stored = state.schedules.get(schedule) or state.renewal_accounts.get(schedule)
+        if stored is None:
             raise ChainError(Reason.CONTRACT_MISSING, f"The endpoint has no schedule {schedule}.")
-        price_rejection = check_gas_price(price, schedules[schedule].limits)
+        price_rejection = check_gas_price(price, stored.limits)
         if price_rejection is not None:
             return price_rejection
         try:

@@ -8,11 +8,13 @@ from dataclasses import dataclass, field, replace
 
 from hourglass.certificate.digests import inputs_hash
 from hourglass.chain.calls import RevertedCall
+from hourglass.chain.codec import load_contract
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.port import Block, ChainLog
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer, MemoryContract
+from hourglass.testing.fakes.chain.fee_state import PHASE_FEE_WEI, VAULT, FeeState
 from hourglass.testing.fakes.chain.rules import (
     AttemptStart,
     ContractState,
@@ -24,6 +26,7 @@ from hourglass.testing.fakes.chain.rules import (
 from hourglass.workflow.definition import FailurePolicy, RegisteredWorkflow, TriggerMode
 from hourglass.workflow.events import (
     ExecutionEvent,
+    PhaseCompleted,
     PhaseFailed,
     PhaseFellBack,
     PhaseGivenUp,
@@ -40,7 +43,7 @@ from hourglass.workflow.execution import (
     apply_event,
     startable_phases,
 )
-from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, Attempt, ChainTime, ExecutionId, PhaseIndex
 from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.trigger_rules import evaluate_from_results
 
@@ -59,7 +62,7 @@ class CallState:
     code: Mapping[Address, MemoryConsumer] = field(default_factory=dict)
     """The consumer contracts by address."""
     gas_price_wei: int = 0
-    """The gas price at which the transaction is reimbursed. Only the fake schedule contracts use it."""
+    """The gas price at which the transaction is reimbursed."""
     events: list[WorkflowEvent | ConsumerSet | Delivered | ChainLog] = field(default_factory=list)
     reverted: list[RevertedCall] = field(default_factory=list)
     """The reverted calls of a batch."""
@@ -96,6 +99,49 @@ class CallState:
         after = apply_event(before, event)
         self.state = replace(self.state, executions={**self.state.executions, after.execution_id: after})
         self.events.append(event)
+        if event.execution_id in self.state.fees.deposits:
+            self._notify_vault(event, after)
+
+    def log(self, contract: str, emitter: Address, name: str, **fields: object) -> None:
+        """Log an event of any contract, encoded with that contract's ABI."""
+        topics, data = load_contract(contract).encode_log(name, fields)
+        self.events.append(ChainLog(self.block.number, emitter, topics, data))
+
+    # ── The fee vault ─────────────────────────────────────────────────────────────────────────────────
+
+    @property
+    def fees(self) -> FeeState:
+        """The state of the fee vault and its meter."""
+        return self.state.fees
+
+    @fees.setter
+    def fees(self, fees: FeeState) -> None:
+        self.state = replace(self.state, fees=fees)
+
+    def credit(self, account: Address, amount: int) -> None:
+        """Credit an account with ether that the vault holds."""
+        if amount:
+            credits = self.fees.credits
+            self.fees = replace(self.fees, credits={**credits, account: credits.get(account, 0) + amount})
+            self.log("StreamFeeVault", VAULT, "Credited", token=ZERO_ADDRESS, account=account, amount=amount)
+
+    def _notify_vault(self, event: ExecutionEvent, execution: ExecutionState) -> None:
+        """Pay for a completed phase from the escrow, or return the escrow of an execution that has ended."""
+        fees, execution_id = self.fees, execution.execution_id
+        deposit = fees.deposits[execution_id]
+        if isinstance(event, PhaseCompleted):
+            to_protocol = fees.protocol_share(PHASE_FEE_WEI)
+            to_submitter = 0
+            if event.submitter in self.state.aggregators:
+                earned = fees.schedule.submitter_bounty + fees.gas_cost(self.gas_price_wei)
+                to_submitter = min(PHASE_FEE_WEI - to_protocol, earned)
+            fees = replace(fees, pooled_wei=fees.pooled_wei + PHASE_FEE_WEI - to_protocol - to_submitter)
+            self.fees = fees.with_deposit(execution_id, escrow_wei=deposit.escrow_wei - PHASE_FEE_WEI)
+            self.credit(fees.protocol_recipient, to_protocol)
+            self.credit(event.submitter, to_submitter)
+        elif execution.status is not ExecutionStatus.RUNNING:
+            self.fees = fees.with_deposit(execution_id, escrow_wei=0, ended_at=self.now)
+            self.credit(execution.initiator, deposit.escrow_wei)
 
     # ── Starting phases ───────────────────────────────────────────────────────────────────────────────
 

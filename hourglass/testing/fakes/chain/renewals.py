@@ -1,0 +1,43 @@
+"""In-memory fake of the `Renewals` client. It shares the state machine's ledger, so reorgs affect both contracts."""
+
+from dataclasses import dataclass
+
+from hourglass.chain.tables.acceptance import TableId
+from hourglass.extensions.schedules.contracts.port import StartOccurrence, StartRejection
+from hourglass.extensions.schedules.contracts.renewals import RenewalAccount, simulate_renewal
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.schedule_state import renewal_account_address
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
+from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, ReferenceTimestamp
+
+
+@dataclass(frozen=True, slots=True)
+class MemoryRenewals:
+    """Fake `Renewals` client that reads through one `MemoryChain` endpoint."""
+
+    chain: MemoryChain
+
+    async def is_account(self, creator: Address, address: Address) -> bool:
+        """Return True if `address` is the creator's account."""
+        await self.chain.before("is_renewal_account")
+        return address == renewal_account_address(creator)
+
+    async def account_of(self, creator: Address) -> RenewalAccount | None:
+        """Return the creator's account, or None if the creator has none."""
+        state, address = (await self.chain.visible_head_with_state()).state, renewal_account_address(creator)
+        stored = state.renewal_accounts.get(address)
+        if stored is None:
+            return None
+        is_trusted = state.starts_for(creator, address)
+        return RenewalAccount(address, stored.limits, stored.balance_wei, stored.is_paused, is_trusted)
+
+    async def latest_table(self, operator_set: OperatorSetId) -> TableId:
+        """Return the table that a new execution would use. Its timestamp is 0 if the set has no table."""
+        tables = (await self.chain.visible_head_with_state()).state.tables.get(operator_set)
+        return TableId(operator_set, tables[-1].reference_timestamp if tables else ReferenceTimestamp(0))
+
+    async def prepare_renewal(
+        self, account: RenewalAccount, original: ExecutionId, sender: Address
+    ) -> StartOccurrence | StartRejection:
+        """Simulate a renewal. Return the call to send, or the reason why it would fail or be of no use."""
+        return await simulate_renewal(MemorySchedules(self.chain), account, original, sender)
