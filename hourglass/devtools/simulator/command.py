@@ -190,6 +190,9 @@ def _count_fields(counts: EventCounts) -> dict[str, int]:
         "signed ahead in vain": counts.speculation_discarded,
         "executions started by schedules": counts.scheduled[TIMED_STARTS_LABEL]
         + counts.scheduled[EVENT_STARTS_LABEL],
+        "stream settlements": counts.settlements,
+        "stream refunds": counts.refunds,
+        "stream renewals": counts.renewals,
         "submissions mined": counts.transactions,
         "signatures judged": counts.checked_signatures.total(),
         "moves of the adversary": counts.mutations.total(),

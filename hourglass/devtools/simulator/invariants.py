@@ -17,6 +17,7 @@ from hourglass.devtools.simulator.consumers import CRE_RECEIVER, REVERTING_CONSU
 from hourglass.devtools.simulator.crashes import Disk
 from hourglass.devtools.simulator.oracle.causes import check_cause, is_authorized
 from hourglass.devtools.simulator.oracle.history import ChainHistory
+from hourglass.devtools.simulator.oracle.money import MoneyOracle
 from hourglass.devtools.simulator.oracle.signatures import Oracle, format_slot
 from hourglass.devtools.simulator.schedule_invariants import ScheduleChecker
 from hourglass.extensions.delivery.contracts.port import Delivered
@@ -51,6 +52,14 @@ class EventCounts:
     """Number of results delivered to consumer contracts."""
     delivered_cross_chain: int = 0
     """Number of results delivered on the destination chain."""
+    settlements: int = 0
+    """Number of periods of paid streams that are settled on the final chain."""
+    corrections: int = 0
+    """Number of times that an aggregator lowered the missed ticks of a settled period."""
+    refunds: int = 0
+    """Number of stream deposits that were refunded."""
+    renewals: int = 0
+    """Number of executions that a renewal account started."""
     scheduled: Counter[str] = field(default_factory=Counter)
     """Counts how the schedules' occurrences and events were handled, by outcome."""
     checked_signatures: Counter[str] = field(default_factory=Counter)
@@ -123,6 +132,7 @@ class InvariantChecker:
     counts: EventCounts = field(default_factory=EventCounts)
     schedules: ScheduleChecker = field(init=False)
     money: EconomicInvariantChecker = field(init=False)
+    stream_fees: MoneyOracle = field(init=False)
     oracle: Oracle = field(init=False)
     _digests: dict[tuple[Address, Slot], bytes] = field(default_factory=dict)
     """Digests signed by honest operators, recorded here because their journals may be lost."""
@@ -134,6 +144,7 @@ class InvariantChecker:
     def __post_init__(self) -> None:
         self.schedules = ScheduleChecker(self.ledger, self.report_violation, self.counts.scheduled)
         self.money = EconomicInvariantChecker(self.report_violation)
+        self.stream_fees = MoneyOracle(self.ledger, self.report_violation)
         self.oracle = Oracle(
             ChainHistory(self.ledger),
             self.byzantine_operators,
@@ -164,6 +175,7 @@ class InvariantChecker:
             self._check_attestation(message)
 
     def _check_attestation(self, message: Attestation) -> None:
+        self.stream_fees.record_attestation(message)
         if message.slot.round >= FIRST_SPECULATIVE_ROUND:
             self.signed_speculatively.add(message.slot.observation_slot)
         entry = self.honest[message.operator].journal.attestation(message.slot)
@@ -200,6 +212,7 @@ class InvariantChecker:
 
     def _check_mined_block(self, mined: MinedBlock) -> None:
         self.money.check_block(mined)
+        self.stream_fees.check_block(mined)
         for transaction, receipt in zip(mined.transactions, mined.receipts, strict=True):
             if transaction.sender in self.byzantine_aggregators:
                 continue
@@ -340,6 +353,12 @@ class InvariantChecker:
                     f" twice its timeouts: {_format_phase_statuses(kept)}."
                 )
 
+    def check_paid_streams(self, calm_since: float) -> None:
+        """Check that the paid streams were settled, refunded and renewed, and count these transactions."""
+        books, counts = self.stream_fees.check_final_state(calm_since), self.counts
+        counts.settlements, counts.corrections = sum(map(len, books.periods.values())), books.corrections
+        counts.refunds, counts.renewals = books.closes.total(), len(books.renewals)
+
     def check_liveness(self, calm_since: float) -> None:
         """Check that the network works normally after the period of heavy faults.
 
@@ -353,6 +372,8 @@ class InvariantChecker:
                 state, execution
             ):
                 continue
+            if execution.status is ExecutionStatus.CANCELLED and execution_id in state.fees.bills:
+                continue  # The creator cancels some paid streams.
             retried = any(phase.started and phase.started.attempt > 1 for phase in execution.phases.values())
             is_lost = retried or execution.status is not ExecutionStatus.COMPLETED
             if is_lost and check_cause(history, head, execution_id) is None:

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from hashlib import sha256, sha384
 from types import SimpleNamespace
@@ -52,6 +52,8 @@ from hourglass.devtools.simulator.destination_chain import (
 from hourglass.devtools.simulator.economic_attackers import EconomicAttackers
 from hourglass.devtools.simulator.invariants import InvariantChecker
 from hourglass.devtools.simulator.node import CrashableChain, EndpointFaults, NodeRunner, SimulatedNode, Trace
+from hourglass.devtools.simulator.oracle.money import AggregatorRun
+from hourglass.devtools.simulator.paid_streams import PAID_STREAM_PROBABILITY, PaidStreams, Script
 from hourglass.devtools.simulator.plan import (
     ECONOMIC_ATTACKS,
     FaultKind,
@@ -80,6 +82,8 @@ from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
+from hourglass.testing.fakes.chain.meters import MemoryMeters
+from hourglass.testing.fakes.chain.renewals import MemoryRenewals
 from hourglass.testing.fakes.chain.report_rules import REPORTS
 from hourglass.testing.fakes.chain.reports import MemoryReports
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
@@ -147,6 +151,8 @@ class SimulatedNetwork:
     attacker: ByzantineAggregator | None = None
     """The Byzantine aggregator, or None if all aggregators are honest."""
     workloads: Workloads | None = None
+    paid_streams: PaidStreams | None = None
+    """The paid streams, or None if this seed has no fee vault."""
     agents: list[SimulatedNode] = field(default_factory=list)
     aggregators: list[SimulatedNode] = field(default_factory=list)
     consumers: Consumers = field(init=False)
@@ -222,6 +228,10 @@ class SimulatedNetwork:
                 ledger, seeded_random(seed, "workloads"), ADMIN, third_party, operator_sets()
             )
             world.workloads.set_up()
+            if has_paid_streams(seed):
+                script = Script.draw(seeded_random(seed, "paid streams"))
+                world.paid_streams = PaidStreams(ledger, script, ADMIN, third_party, checker.stream_fees)
+                world.paid_streams.set_up()
             ledger.mine()
         world.final_block, world.started_at = ledger.head.number, ledger.head.timestamp
         checker.oracle.epoch = world.started_at
@@ -410,6 +420,14 @@ class SimulatedNetwork:
             chain = self._build_chain_client(
                 node, life, None if adversary is None else adversary.tamper_with_call
             )
+            certified = AggregatorRun()
+            if adversary is None:
+                self.checker.stream_fees.runs.append(certified)
+
+            def ready(up: aggregator_node.AggregatorNode) -> None:
+                node.inner = up
+                up.streams.decided.connect(certified.add_decision)
+
             async with asyncio.TaskGroup() as group:
                 if adversary is not None:
                     group.create_task(adversary.attack_forever())
@@ -424,18 +442,22 @@ class SimulatedNetwork:
                     reports=MemoryReports(chain) if other_chains else None,
                     other_chains=other_chains,
                     schedules=MemorySchedules(chain) if self.services or self.workloads else None,
+                    renewals=MemoryRenewals(chain) if self.paid_streams else None,
+                    meters=MemoryMeters(chain) if self.paid_streams else None,
                 )
-                await aggregator_node.run(
-                    _aggregator_config(tuple(AGGREGATOR_TIMING.items())),
-                    chain,
-                    bus,
-                    submitter,
-                    lambda up: setattr(node, "inner", up),
-                    aggregator_node.Contracts(
-                        mailbox=MemoryMailbox(chain), get_execution_number=deliveries.get_execution_number
-                    ),
-                    extensions=extensions,
+                contracts = aggregator_node.Contracts(
+                    mailbox=MemoryMailbox(chain), get_execution_number=deliveries.get_execution_number
                 )
+                if self.paid_streams is not None:
+                    checks = self.paid_streams.table_checks(chain)
+                    contracts = replace(contracts, initiators=MemoryInitiators(chain), table_checks=checks)
+                config = _aggregator_config(tuple(AGGREGATOR_TIMING.items()))
+                try:
+                    await aggregator_node.run(
+                        config, chain, bus, submitter, ready, contracts, extensions=extensions
+                    )
+                finally:
+                    certified.ended_at = self.now
 
         return self._build_node(name, live, Disk())
 
@@ -482,6 +504,11 @@ class SimulatedNetwork:
 
 
 # ── Network setup ──
+
+
+def has_paid_streams(seed: int) -> bool:
+    """Return True if this seed's extra workloads include a fee vault and paid streams."""
+    return seeded_random(seed, "fee vault").random() < PAID_STREAM_PROBABILITY
 
 
 def operator_sets() -> tuple[OperatorSetId, ...]:

@@ -13,7 +13,7 @@ import structlog
 from hourglass.devtools.simulator.destination_chain import SimulatedDestinationChain
 from hourglass.devtools.simulator.faults import clear_faults, inject_fault
 from hourglass.devtools.simulator.invariants import EventCounts
-from hourglass.devtools.simulator.network import SimulatedNetwork
+from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.plan import InjectedFault, Plan, generate_brief_faults, schedule_faults
 from hourglass.devtools.simulator.schedules import SimulatedSchedules
 from hourglass.devtools.simulator.workflows import TIMEOUT_S, main_workflows
@@ -42,6 +42,8 @@ the preceding outage lasted.
 
 SCHEDULE_TIMEOUT_S = 900.0
 """Time limit for schedules to start all due executions. Failed starts are retried with exponential backoff."""
+REFUND_TIMEOUT_S = 600.0
+"""Time limit for the deposits of all ended streams to be refunded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,6 +160,10 @@ async def _run(
         background_tasks.append(
             asyncio.create_task(world.workloads.run(lambda: world.on_chain_changed("task")))
         )
+    if world.paid_streams is not None:
+        background_tasks.append(
+            asyncio.create_task(world.paid_streams.run(lambda: world.on_chain_changed("table")))
+        )
     async with asyncio.TaskGroup() as storm:
         for fault in faults:
             storm.create_task(_inject_when_due(world, fault))
@@ -188,6 +194,11 @@ async def _run(
     await wait_until_delivered(world)
     if world.destination_chain is not None:
         await wait_for_cross_chain_deliveries(world, world.destination_chain)
+    if world.paid_streams is not None:
+        await _wait_while(world.checker.stream_fees.open_bills, REFUND_TIMEOUT_S)
+        world.paid_streams.claim_shares()
+        await asyncio.sleep(2 * BLOCK_S)
+        world.checker.check_paid_streams(calm_since)
     world.checker.check_final_state(must_complete)
     world.checker.check_liveness(calm_since)
 
@@ -260,6 +271,8 @@ FORBIDDEN_LOG_EVENTS = (
     "a session failed",
     "a delivery failed",
     "deliveries failed and start again",
+    "work failed",
+    "a kind of work failed and starts again",
 )
 """Log events that indicate an internal error in a node. Logging any of them counts as a violation."""
 

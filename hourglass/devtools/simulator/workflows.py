@@ -24,6 +24,7 @@ TIMEOUT_S = 60
 INTERVAL_S = 8
 TICKS = 3
 STREAM_S, STREAM_INTERVAL_S = 24, 6
+PAID_STREAM_S, PAID_INTERVAL_S = 80, 12
 OBSERVATION_SPREAD = 50
 """Upper bound on the difference between honest observations of the same value."""
 BASE = 1_000
@@ -94,6 +95,24 @@ def stream_workflow() -> CompiledWorkflow:
         threshold="66.67%",
         timeout=STREAM_S,
         interval=STREAM_INTERVAL_S,
+        keep="latest",
+    )
+    async def stream(ctx: Context) -> int:
+        return noisy_observation(ctx.operator, ctx.payload)
+
+    return _compile(workflow)
+
+
+@cache
+def paid_workflow(operator_set: int) -> CompiledWorkflow:
+    """Return a workflow whose stream is long enough for several settlements and a renewal."""
+    workflow = Workflow(f"paid ticker {operator_set}")
+
+    @workflow.continuous(
+        operator_set=operator_set,
+        threshold="66.67%",
+        timeout=PAID_STREAM_S,
+        interval=PAID_INTERVAL_S,
         keep="latest",
     )
     async def stream(ctx: Context) -> int:
@@ -176,6 +195,8 @@ def all_workflows() -> tuple[CompiledWorkflow, ...]:
         insurable_workflow(),
         stream_workflow(),
         keyed_workflow(),
+        paid_workflow(BN254_SET),
+        paid_workflow(ECDSA_SET),
         event_triggered_workflow(),
         upstream_workflow(),
         downstream_workflow(),

@@ -14,6 +14,7 @@ from random import Random
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.chain.calls import Account, Batch, Call, CallContract, SubmitPhaseResult, SubmitTaskResult
+from hourglass.chain.codec import load_contract
 from hourglass.devtools.simulator.adversary.chain_requests import Target, find_targets
 from hourglass.devtools.simulator.adversary.coalition import (
     Coalition,
@@ -26,6 +27,7 @@ from hourglass.devtools.simulator.adversary.keyed import falsify_keyed_observati
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliverResult
 from hourglass.extensions.schedules.contracts.port import StartOccurrence
+from hourglass.extensions.stream_fees.calls import MeterCall, SettlePeriod
 from hourglass.testing.fakes.bus import MemoryHub
 from hourglass.workflow.aggregator_order import round_at, round_leader
 from hourglass.workflow.identifiers import Round
@@ -91,7 +93,7 @@ class ByzantineAggregator:
         with falsified data.
         """
         if not isinstance(
-            call, Batch | SubmitPhaseResult | SubmitTaskResult | DeliverResult | StartOccurrence
+            call, Batch | SubmitPhaseResult | SubmitTaskResult | DeliverResult | StartOccurrence | MeterCall
         ):
             return call
         tactic = "WITHHOLD" if self.withholds else self.random.choice(("HONEST", "WITHHOLD", "FALSIFY"))
@@ -103,10 +105,22 @@ class ByzantineAggregator:
                 return replace(call, result=corrupt_result(call.result))
             case "FALSIFY", Batch((first, *others)):
                 return replace(call, calls=(replace(first, result=corrupt_result(first.result)), *others))
-            case "FALSIFY", DeliverResult() | StartOccurrence():
+            case "FALSIFY", SettlePeriod():
+                return self._falsify_settlement(call)
+            case "FALSIFY", DeliverResult() | StartOccurrence() | MeterCall():
                 return replace(call, data=corrupt_result(call.data))
             case _:
                 return call
+
+    def _falsify_settlement(self, call: SettlePeriod) -> SettlePeriod:
+        """Charge the stream from its first tick again, or report that the first operator missed every tick."""
+        meter = load_contract("StreamMeter")
+        stream, first_tick, signed, absences = meter.decode_arguments("settle", call.data)
+        if first_tick > 1 and self.random.random() < 0.5:
+            first_tick = 1
+        else:
+            absences = sorted((dict(absences) | {0: signed[0]}).items())
+        return replace(call, data=meter.encode_call("settle", stream, first_tick, signed, absences))
 
     # ── The attacker ──────────────────────────────────────────────────────────────────────────────────
 

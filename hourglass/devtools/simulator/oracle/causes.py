@@ -80,13 +80,13 @@ def decode_claimed_event(payload: bytes) -> TriggerEvent | None:
 
 
 def is_authorized(state: ContractState, execution: ExecutionState) -> bool:
-    """Return True if the workflow's creator started the execution, directly or through a schedule.
+    """Return True if the workflow's creator started the execution, directly or through a schedule or trusted starter.
 
     If another execution's result caused this execution, the other execution must be authorized too.
     """
     creator = state.workflows[execution.workflow_id].creator
     schedule = state.schedules.get(execution.initiator)
-    if (execution.initiator if schedule is None else schedule.owner) != creator:
+    if not state.starts_for(creator, execution.initiator if schedule is None else schedule.owner):
         return False
     event = decode_claimed_event(execution.payload)
     if event is None or event.upstream_execution_id is None:

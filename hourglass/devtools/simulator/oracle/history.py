@@ -62,6 +62,11 @@ class ChainHistory:
                 return
             yield block
 
+    def is_reorged(self, block: RecordedBlock) -> bool:
+        """Return True if the block is no longer on the chain."""
+        current = self.ledger.get_block(block.number)
+        return current is None or current.header.hash != block.mined.header.hash
+
     def block_of_transaction(self, tx_hash: bytes, head: RecordedBlock) -> RecordedBlock | None:
         """Return the block that holds the transaction's logs on the fork of `head`."""
         blocks = self._by_transaction.get(tx_hash, ())

@@ -44,6 +44,7 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.series import decode_continuous_metadata
 from messages.types import Attestation, Observation
 
 Signed = Observation | Attestation
@@ -52,6 +53,10 @@ HANDLER_ROUNDS = (0, *range(SPECULATIVE_ROUND, SPECULATIVE_ROUND + 4))
 MAX_READ_TO_SIGN_S = 2.5
 """The longest time that may pass between an operator's read of the chain and its signature, if no fault affects the
 operator.
+"""
+STREAM_REREAD_S, MAX_STREAM_STATE_AGE_S = 16.0, 60.0
+"""An operator reads a stream's state again after the first tick at which the state is 16 s old, and never uses it for
+more than 60 s. Meanwhile it may sign ticks of a stream that was cancelled or reorged (docs/developers/streams.md).
 """
 RECOVERY_S = 60.0
 """The grace period after an injected fault, in seconds. During this period, the affected operator's signatures get more
@@ -150,8 +155,9 @@ class Oracle:
         """Check a signature that is made now against the recorded history, without recording it."""
         now = self.clock()
         is_slow = now - self.epoch - self.fault_exposure[signed.operator].slow_at < RECOVERY_S
-        heads = list(self.history.heads_since(-inf if is_slow else now - MAX_READ_TO_SIGN_S))
         slot, machine_settings = signed.slot, self.history.ledger.home
+        heads = list(self.history.heads_since(-inf if is_slow else now - MAX_READ_TO_SIGN_S))
+        heads += self._outdated_stream_heads(signed, now)
         contract = {ContractKind.TASK: MAILBOX, ContractKind.REPORT: REPORTS}.get(
             slot.kind, machine_settings.state_machine
         )
@@ -169,6 +175,17 @@ class Oracle:
             return f"a {slot.kind} has neither observations nor rounds"
         check = self._check_task if slot.kind is ContractKind.TASK else self._check_report
         return _violation_unless_any_passes(check(signed, head) for head in heads)
+
+    def _outdated_stream_heads(self, signed: Signed, now: float) -> Iterator[RecordedBlock]:
+        """Yield the older heads on which a stream's tick may be signed, though a cancellation or reorg came later."""
+        slot = signed.slot
+        latest = self.history.ledger.latest_block.state.executions.get(slot.execution_id)
+        is_cancelled = latest is not None and latest.status is ExecutionStatus.CANCELLED
+        for head in self.history.heads_since(now - MAX_STREAM_STATE_AGE_S) if slot.tick else ():
+            interval_s = _stream_interval_s(head.mined.state, slot)
+            is_recent = interval_s and head.head_until >= now - STREAM_REREAD_S - interval_s
+            if is_recent and (is_cancelled or self.history.is_reorged(head)):
+                yield head
 
     # ── Conflicts ─────────────────────────────────────────────────────────────────────────────────────
 
@@ -432,6 +449,9 @@ class Oracle:
             return None
         due = min(ticks.timestamp(signed.slot.tick or ticks.total) for ticks in timetables)
         # A block whose timestamp is ahead of the true time moves the chain's clock, which operators follow.
+        if any(_stream_interval_s(head.mined.state, signed.slot) for head in heads):
+            # Between two reads, a stream's ticks follow the clock of the last block that the operator has seen.
+            heads = [*heads, *self.history.heads_since(now - MAX_STREAM_STATE_AGE_S)]
         lead_s = max(0.0, *(head.mined.header.timestamp - head.head_since for head in heads))
         early_s = due - now - lead_s
         if early_s > (SERIES_SKEW_S if is_series else 0.0) + CLOCK_PRECISION_S:
@@ -545,6 +565,15 @@ def _is_member(
 
 def _execution_number(state: ContractState, execution: ExecutionState) -> int:
     return list(state.executions).index(execution.execution_id) + 1
+
+
+def _stream_interval_s(state: ContractState, slot: Slot | ObservationSlot) -> int:
+    """Return the seconds between the ticks of the slot's phase, or 0 unless the chain knows the phase as a stream."""
+    execution = state.executions.get(slot.execution_id)
+    phases = () if execution is None else state.workflows[execution.workflow_id].definition.phases
+    if slot.phase_index >= len(phases) or not phases[slot.phase_index].is_stream:
+        return 0
+    return decode_continuous_metadata(phases[slot.phase_index].metadata).interval_s
 
 
 def _tick_timetable(state: ContractState, slot: ObservationSlot | Slot) -> TickTimetable | None:

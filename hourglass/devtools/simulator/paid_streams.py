@@ -1,0 +1,201 @@
+"""Paid streams in a simulated network: a fee vault, a renewal account, and the accounts that use them.
+
+The aggregators settle, refund and renew the streams. `oracle/money.py` checks the payments.
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import astuple, dataclass, field
+from functools import partial
+from random import Random
+from typing import NamedTuple
+
+from hourglass.chain.calls import (
+    Account,
+    Call,
+    CallContract,
+    CancelExecution,
+    ExecuteWorkflow,
+    RegisterWorkflow,
+)
+from hourglass.chain.codec import load_contract
+from hourglass.chain.fees.streams import StreamRate
+from hourglass.chain.fees.vault import FeeSchedule
+from hourglass.chain.tables.acceptance import TableCheck, TableId
+from hourglass.devtools.simulator.oracle.money import MoneyOracle
+from hourglass.devtools.simulator.schedules import ETHER, GWEI
+from hourglass.devtools.simulator.workflows import BN254_SET, ECDSA_SET, PAID_INTERVAL_S, paid_workflow
+from hourglass.devtools.simulator.workloads import LATEST_START_S
+from hourglass.errors import ChainError
+from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
+from hourglass.testing.fakes.chain.fee_rules import quote_execution
+from hourglass.testing.fakes.chain.fee_state import METER, VAULT
+from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.testing.fakes.chain.meters import MemoryMeter
+from hourglass.testing.fakes.chain.schedule_state import RENEWALS, renewal_account_address
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import (
+    ADDRESS_BYTES,
+    ZERO_ADDRESS,
+    Address,
+    ChainId,
+    ExecutionId,
+    OperatorSetId,
+)
+
+PAID_STREAM_PROBABILITY = 0.25
+"""The probability that a simulation with extra workloads has a fee vault."""
+SCHEDULE = FeeSchedule(None, 0, None, 0, Address(b"\x7e" * ADDRESS_BYTES), 1_250, 100 * GWEI, 0, ETHER)
+RATE = StreamRate(per_second=10**15 + 7, gas_allowance=10**15, period_s=2 * PAID_INTERVAL_S, window_s=60)
+"""The price does not divide evenly among the operators. The allowance covers a call, except during a fee spike."""
+READING_CHAIN_ID = ChainId(10)
+"""A chain on which contracts read the streams. It is simulated only as far as it accepts or rejects operator tables."""
+MINING_WAIT_S = 4.0
+THIRD_PARTY_PROBABILITY, CANCEL_PROBABILITY, TIGHT_LIMIT_PROBABILITY = 0.3, 0.25, 0.3
+REJECTION_COUNTS = (0, 1, 1, 2)
+"""The possible numbers of times that the reading chain rejects the stream's operator table."""
+
+
+class Script(NamedTuple):
+    """What happens to one seed's paid streams. Times are in seconds."""
+
+    operator_set: int
+    per_day_wei: int
+    """The daily limit of the creator's renewal account."""
+    start_s: float
+    has_third_party: bool
+    """True if a third party also pays for a stream. Operators do not serve it, so its whole deposit must return."""
+    rejection_delays_s: tuple[float, ...]
+    claim_delay_s: float
+    cancel_delay_s: float | None
+
+    @classmethod
+    def draw(cls, random: Random) -> "Script":
+        """Draw a script. Doing so in advance makes it independent of the order in which tasks run."""
+        deposit_wei = RATE.deposit_for(paid_workflow(BN254_SET).definition)
+        return cls(
+            random.choice((BN254_SET, ECDSA_SET)),
+            int(random.uniform(0.5, 2.0) * deposit_wei)
+            if random.random() < TIGHT_LIMIT_PROBABILITY
+            else ETHER,
+            random.uniform(0.0, LATEST_START_S),
+            random.random() < THIRD_PARTY_PROBABILITY,
+            tuple(random.uniform(2.0, 12.0) for _ in range(random.choice(REJECTION_COUNTS))),
+            random.uniform(15.0, 60.0),
+            random.uniform(10.0, 45.0) if random.random() < CANCEL_PROBABILITY else None,
+        )
+
+
+@dataclass(slots=True)
+class PaidStreams:
+    """One seed's paid streams. The creator is also the admin."""
+
+    ledger: Ledger
+    script: Script
+    creator: Account
+    third_party: Account
+    oracle: MoneyOracle
+    operator_set: OperatorSetId = field(init=False)
+    _rejected_before: int = 0
+    """The reading chain rejects the tables of `operator_set` that are older than this timestamp."""
+
+    def __post_init__(self) -> None:
+        self.operator_set = OperatorSetId(self.ledger.home.avs, self.script.operator_set)
+
+    def set_up(self) -> None:
+        """Install the vault, register the workflow and fund the creator's renewal account, in the next block."""
+        limits = SpendingLimits(self.script.per_day_wei, 100 * GWEI)
+        account = renewal_account_address(self.creator.address)
+        for call in (
+            RegisterWorkflow(self._definition),
+            _build_call("StreamFeeVault", VAULT, "setSchedule", SCHEDULE.as_struct()),
+            _build_call("StreamMeter", METER, "setRate", ZERO_ADDRESS, astuple(RATE)),
+            _build_call("WorkflowStateMachine", self.ledger.home.state_machine, "setFeeVault", VAULT),
+            _build_call("Renewals", RENEWALS, "create", limits.as_tuple(), value_wei=ETHER),
+            _build_call("Deliveries", DELIVERIES, "setStarter", account, True),
+        ):
+            self.ledger.send(call, self.creator)
+
+    def table_checks(self, chain: MemoryChain) -> Mapping[ChainId, TableCheck]:
+        """Return an aggregator's checks of the source chain and the reading chain."""
+        return {chain.chain_id: partial(_is_stored, chain), READING_CHAIN_ID: partial(self._accepts, chain)}
+
+    async def _accepts(self, chain: MemoryChain, table: TableId) -> bool:
+        await chain.before("accepts_table")
+        return table.operator_set != self.operator_set or table.timestamp >= self._rejected_before
+
+    async def run(self, mined: Callable[[], None]) -> None:
+        """Start the streams, and interfere with them. `mined` is called after each extra block."""
+        await asyncio.sleep(self.script.start_s)
+        if self.script.has_third_party:
+            await self.execute(self.third_party)
+        execution = await self.execute(self.creator)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._reject_tables(execution, mined))
+            group.create_task(self._claim_early(execution))
+            if self.script.cancel_delay_s is not None:
+                await asyncio.sleep(self.script.cancel_delay_s)
+                self._send(self.creator, CancelExecution(execution))
+
+    def claim_shares(self) -> None:
+        """Claim every operator's share of every settled stream. Anyone may send a claim."""
+        state, meter = self.ledger.latest_block.state, self._meter
+        for stream, stored in state.fees.streams.items():
+            workflow = state.workflows[state.executions[stream.execution].workflow_id]
+            table = state.table(workflow.operator_set(stream.phase), stored.progress.reference_timestamp)
+            assert table is not None
+            for index in range(len(table.operators)):
+                self._send(self.third_party, meter.build_claim_call(stream, table, index))
+
+    async def execute(self, payer: Account) -> ExecutionId:
+        """Start the stream. The simulation can drop the transaction, so it is sent again until it is mined."""
+        state, payload = self.ledger.latest_block.state, b"paid by " + payer.address
+        (workflow,) = (key for key, known in state.workflows.items() if known.definition == self._definition)
+        while True:
+            self._send(
+                payer, ExecuteWorkflow(workflow, payload, quote_execution(state.fees, self._definition))
+            )
+            await asyncio.sleep(MINING_WAIT_S)
+            for execution in self.ledger.latest_block.state.executions.values():
+                if execution.payload == payload:
+                    return execution.execution_id
+
+    async def _reject_tables(self, execution: ExecutionId, mined: Callable[[], None]) -> None:
+        for delay_s in self.script.rejection_delays_s:
+            await asyncio.sleep(delay_s)
+            latest = self.ledger.latest_block.state.tables[self.operator_set][-1]
+            timestamp = self.ledger.publish_table(self.operator_set, latest.operators, latest.max_staleness_s)
+            self._rejected_before = timestamp
+            self.oracle.record_rejection(execution, TableId(self.operator_set, timestamp))
+            mined()
+
+    async def _claim_early(self, execution: ExecutionId) -> None:
+        """Claim while the stream runs, and try to close its bill before the last period is settled."""
+        await asyncio.sleep(self.script.claim_delay_s)
+        self.claim_shares()
+        self._send(self.third_party, self._meter.build_close_call(execution))
+
+    @property
+    def _definition(self) -> WorkflowDefinition:
+        return paid_workflow(self.operator_set.number).definition
+
+    @property
+    def _meter(self) -> MemoryMeter:
+        return MemoryMeter(MemoryChain(self.ledger))
+
+    def _send(self, account: Account, call: Call) -> None:
+        with suppress(ChainError):
+            self.ledger.send(call, account)
+
+
+async def _is_stored(chain: MemoryChain, table: TableId) -> bool:
+    return (await chain.visible_head_with_state()).state.table(*table) is not None
+
+
+def _build_call(
+    contract: str, to: Address, function: str, *arguments: object, value_wei: int = 0
+) -> CallContract:
+    return CallContract(to, load_contract(contract).encode_call(function, *arguments), value_wei)
