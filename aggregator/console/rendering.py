@@ -15,6 +15,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 from markupsafe import Markup
 
 from aggregator.console.formats import format_percent, format_seconds, shorten_hex
+from hourglass.common.timestamps import MAX_TIMESTAMP
 from hourglass.secrets.redaction import redact
 from hourglass.workflow.drawing.diagram import format_duration
 from hourglass.workflow.speculation import format_round
@@ -28,8 +29,6 @@ ASSET_CONTENT_TYPES = {
 """The content type of every static asset, by file name."""
 FRAGMENTS_PER_CHUNK = 200
 """Number of pieces of template output that are rendered together as one chunk."""
-MAX_TIMESTAMP_S = 253_402_300_799
-"""The last Unix time that `datetime` can represent."""
 INVISIBLE = ("Cc", "Cf")
 """The Unicode categories of control and format characters."""
 
@@ -126,8 +125,8 @@ def _jinja_environment() -> Environment:
         "round_name": format_round,
         "duration": format_duration,
         "place": lambda part: f"{100 * part:.2f}%",
-        "clock": lambda time: f"{datetime.fromtimestamp(min(time, MAX_TIMESTAMP_S), UTC):%H:%M:%S}",
-        "day": lambda time: f"{datetime.fromtimestamp(min(time, MAX_TIMESTAMP_S), UTC):%Y-%m-%d}",
-        "iso": lambda time: datetime.fromtimestamp(min(time, MAX_TIMESTAMP_S), UTC).isoformat(),
+        "clock": lambda time: f"{datetime.fromtimestamp(min(time, MAX_TIMESTAMP), UTC):%H:%M:%S}",
+        "day": lambda time: f"{datetime.fromtimestamp(min(time, MAX_TIMESTAMP), UTC):%Y-%m-%d}",
+        "iso": lambda time: datetime.fromtimestamp(min(time, MAX_TIMESTAMP), UTC).isoformat(),
     }
     return environment

@@ -6,9 +6,10 @@ from typing import Any
 
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.screen import print_note
+from hourglass.common.timestamps import MAX_TIMESTAMP
 from hourglass.extensions.schedules.contracts.client import ScheduleView
 from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
-from hourglass.extensions.schedules.contracts.status import MAX_TIMESTAMP, is_active, is_deposit_low
+from hourglass.extensions.schedules.contracts.status import is_active, is_deposit_low
 from hourglass.extensions.schedules.contracts.status_reader import ScheduleReport
 from hourglass.workflow.schedules import UNLIMITED_RUNS
 

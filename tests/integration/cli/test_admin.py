@@ -129,6 +129,17 @@ async def test_an_operation_that_another_tool_scheduled_is_executed(owned: Owned
     assert NEWCOMER in await owned.holders("pauser")
 
 
+async def test_an_operation_with_an_endless_delay_does_not_hide_the_others(owned: Owned) -> None:
+    user, chain, timelock = owned.user, evm(owned.world), load_contract("TimelockController")
+    data = chain.machine.encode_call("grantRole", ROLES["pauser"], NEWCOMER)
+    for salt, delay_s in ((b"\1" * 32, 2**200), (b"\2" * 32, DELAY_S)):
+        arguments = str(chain.state_machine), 0, data, bytes(32), salt, delay_s
+        await user.safe.execute([(owned.timelock, 0, timelock.encode_call("schedule", *arguments))])
+    decoy, real = await user.ask("admin", "operations")
+    assert (decoy["state"], decoy["ready at"]) == ("waiting", "9999-12-31T23:59:59Z")
+    assert f"grantRole(role=pauser, account={NEWCOMER})" in real["calls"]
+
+
 async def test_the_safe_pauses_at_once_and_each_creator_has_its_own_starters(owned: Owned) -> None:
     user = owned.user
     await user.do("admin", "pause")

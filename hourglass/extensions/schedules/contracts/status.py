@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from hourglass.chain.contract_errors import reason_for_contract_error
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import format_gwei
+from hourglass.common.timestamps import MAX_TIMESTAMP
 from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
 from hourglass.reasons import Reason
 
@@ -16,8 +17,6 @@ UNSERVED_GRACE_S = 120
 LOW_DEPOSIT_WARNING_S = 3 * 86_400
 """Warn if the deposit is estimated to run out within this many seconds."""
 SIGNIFICANT_DIGITS = 4
-MAX_TIMESTAMP = 253_402_300_799
-"""The largest Unix timestamp that Python's `datetime` can represent."""
 RECREATE_ADVICE = (
     "Create the schedule again: current schedules reimburse each start immediately, and are served in order of "
     "their deposit. Then remove the old schedule with `hourglass schedule delete`."
