@@ -2,8 +2,8 @@
 eventually double-sign.
 
 File locks do not work across hosts, but the bus reports how many subscribers use the same bus key. An agent that finds
-another subscriber at startup waits until it is the only one. It then treats its journal as outdated, and signs nothing
-new for attempts that have already started.
+another subscriber at startup waits until it is the only one. If the subscriber outlasts `STALE_SUBSCRIBER_S`, the agent
+then treats its journal as outdated, and signs nothing new for attempts that have already started.
 """
 
 import asyncio
@@ -17,6 +17,11 @@ from hourglass.reasons import Reason
 
 RETRY_S = 0.5
 RETRY_CEILING_S = 10.0
+STALE_SUBSCRIBER_S = 32.0
+"""Seconds for which a subscriber may be this agent's own previous process. A NATS cluster can count the pull request
+of a closed connection until the request expires, after 30 s. The journal's age is checked after the wait, so
+`journal_trusted_s` still limits how outdated a trusted journal can be.
+"""
 REQUIRED_SIGHTINGS = 2
 """Number of consecutive polls that must find a second subscriber before a duplicate agent is reported. Polls are a
 minute apart. After a reconnect, the bus may count this agent twice for half a minute, so one poll is not enough.
@@ -38,19 +43,31 @@ class DuplicateAgentDetector:
     async def wait_until_sole_subscriber(self, count: CountSubscribers) -> bool:
         """Wait until no other process is subscribed, and return True if one was found. Call this before subscribing."""
         found_duplicate, backoff_s = False, RETRY_S
+        clock = asyncio.get_running_loop().time
+        first_seen_at: float | None = None
+        was_seen = False
         while True:
             try:
-                if not await count():
-                    self._set_duplicate_detected(False)
-                    return found_duplicate
-                found_duplicate = True
-                self._set_duplicate_detected(True)
+                is_seen = await count() > 0
             except BusError as error:
                 if error.reason is Reason.BUS_DENIED:
                     return found_duplicate  # the subscription attempt will report the missing permission
                 log.info("waiting for the bus", reason=error.reason.code, detail=error.detail)
-            await asyncio.sleep(backoff_s)
-            backoff_s = min(2 * backoff_s, RETRY_CEILING_S)
+                await asyncio.sleep(backoff_s)
+                backoff_s = min(2 * backoff_s, RETRY_CEILING_S)
+                continue
+            # A running agent is not counted between two of its pull requests, so its absence must be seen twice.
+            if not is_seen and not was_seen:
+                self._set_duplicate_detected(False)
+                return found_duplicate
+            if first_seen_at is None:
+                first_seen_at = clock()
+                log.info("waiting for an earlier subscription with this bus key to end")
+            if is_seen and clock() - first_seen_at >= STALE_SUBSCRIBER_S:
+                found_duplicate = True
+                self._set_duplicate_detected(True)
+            was_seen = is_seen
+            await asyncio.sleep(RETRY_CEILING_S if found_duplicate and is_seen else RETRY_S)
 
     async def poll(self, count: CountSubscribers) -> None:
         """Count the subscribers while this agent is subscribed. Raises BusError."""

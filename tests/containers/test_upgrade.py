@@ -13,7 +13,7 @@ from network_driver import NetworkDriver
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.series import decode_series
 
-pytestmark = [pytest.mark.containers, pytest.mark.timeout(500)]
+pytestmark = [pytest.mark.containers, pytest.mark.timeout(700)]
 
 WATCH = "tests/containers/workflows/watch.py:watch"
 

@@ -11,7 +11,7 @@ OVER = Path("/var/lib/hourglass/over")
 watch = Workflow("watch")
 
 
-@watch.continuous(operator_set=1, threshold="66.67%", timeout=300, interval=6, updates=40)
+@watch.continuous(operator_set=1, threshold="66.67%", timeout=900, interval=6, updates=120)
 async def look(ctx: Context) -> int:
     """Each operator sees something else."""
     seen = 100 * ctx.tick + ctx.operator[0] % 10

@@ -7,12 +7,19 @@ from structlog.testing import capture_logs
 
 from agent.self_check import other_agents
 from agent.self_check.other_agents import DuplicateAgentDetector
+from hourglass.bus.nats_consumer import PULL_S
 from hourglass.errors import BusError, HourglassError
 from hourglass.reasons import Reason
 
 
-async def test_a_second_agent_waits_until_the_first_has_gone(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.fixture(autouse=True)
+def _retry_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(other_agents, "RETRY_S", 0.001)
+    monkeypatch.setattr(other_agents, "RETRY_CEILING_S", 0.001)
+
+
+async def test_a_second_agent_waits_until_the_first_has_gone(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(other_agents, "STALE_SUBSCRIBER_S", 0)
     second, others = DuplicateAgentDetector(), [1]
 
     async def count() -> int:
@@ -27,9 +34,20 @@ async def test_a_second_agent_waits_until_the_first_has_gone(monkeypatch: pytest
         others[0] = 0
         assert await waiting, "and trusts its journal no more"
     assert caught.value.reason is Reason.BUS_KEY_SHARED
-    assert [one["reason"] for one in logs] == ["bus_key_shared"]
+    assert [entry["reason"] for entry in logs if entry["log_level"] == "error"] == ["bus_key_shared"]
     await second.check_ready()
     assert not await second.wait_until_sole_subscriber(count)
+
+
+async def test_pull_request_of_the_previous_process_is_awaited_but_is_no_second_agent() -> None:
+    assert other_agents.STALE_SUBSCRIBER_S > PULL_S
+    counts = [1, 0, 1, 0, 0]
+
+    async def count() -> int:
+        return counts.pop(0)
+
+    assert not await DuplicateAgentDetector().wait_until_sole_subscriber(count)
+    assert counts == [], "a single count of zero may be the gap between two pull requests"
 
 
 async def test_a_server_that_counts_a_lost_connection_for_a_moment_alarms_nobody() -> None:
