@@ -426,7 +426,11 @@ class SimulatedNetwork:
 
             def ready(up: aggregator_node.AggregatorNode) -> None:
                 node.inner = up
-                up.streams.decided.connect(certified.add_decision)
+                up.streams.decided.connect(
+                    lambda terms, decision: certified.record_tick(
+                        decision.slot, terms.started_at, terms.started.reference_timestamp, decision.result
+                    )
+                )
 
             async with asyncio.TaskGroup() as group:
                 if adversary is not None:

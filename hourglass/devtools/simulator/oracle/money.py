@@ -7,16 +7,14 @@ from itertools import pairwise
 from math import inf
 from typing import NamedTuple
 
-from aggregator.attempt.events import Decision
-from aggregator.attempt.terms import AttemptContext
+from hourglass.certificate.slots import Slot
 from hourglass.chain.fees.streams import Period, StreamId
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.devtools.simulator.oracle.books import Books
+from hourglass.devtools.simulator.oracle.values import stream_value_count, tick_interval_s
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.rules import ContractState
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow.series import decode_continuous_metadata
-from hourglass.workflow.streams import StreamValue
 from messages.types import Attestation
 
 DAY_S, BASIS_POINTS = 86_400, 10_000
@@ -41,13 +39,10 @@ class AggregatorRun:
     ticks: list[CertifiedTick] = field(default_factory=list)
     ended_at: float = inf
 
-    def add_decision(self, terms: AttemptContext, decision: Decision) -> None:
-        """Record a certified tick."""
-        slot, count = decision.slot, StreamValue.decode(decision.result).count
+    def record_tick(self, slot: Slot, started_at: int, table: int, value: bytes) -> None:
+        """Record a certified tick of an attempt that began at `started_at` under the table with this timestamp."""
         stream = StreamId(slot.execution_id, slot.phase_index, slot.attempt)
-        self.ticks.append(
-            CertifiedTick(stream, terms.started_at, terms.started.reference_timestamp, slot.tick, count)
-        )
+        self.ticks.append(CertifiedTick(stream, started_at, table, slot.tick, stream_value_count(value)))
 
 
 @dataclass(slots=True)
@@ -243,10 +238,7 @@ def _operator_shares(state: ContractState, stream: StreamId, periods: list[Perio
 
 def _tick_price(state: ContractState, stream: StreamId) -> int:
     phase = state.workflows[state.executions[stream.execution].workflow_id].definition.phases[stream.phase]
-    return (
-        decode_continuous_metadata(phase.metadata).interval_s
-        * state.fees.bills[stream.execution].rate.per_second
-    )
+    return tick_interval_s(phase) * state.fees.bills[stream.execution].rate.per_second
 
 
 def _is_on_chain(state: ContractState, certified: CertifiedTick) -> bool:

@@ -27,6 +27,7 @@ from hourglass.devtools.simulator.oracle.values import (
     decode_trailing_int,
     is_keyed,
     tick_header,
+    tick_interval_s,
 )
 from hourglass.devtools.simulator.workflows import is_plausible_observation
 from hourglass.testing.fakes.chain.report_rules import REPORT_ABI, REPORTS
@@ -44,7 +45,6 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import decode_continuous_metadata
 from messages.types import Attestation, Observation
 
 Signed = Observation | Attestation
@@ -573,7 +573,7 @@ def _stream_interval_s(state: ContractState, slot: Slot | ObservationSlot) -> in
     phases = () if execution is None else state.workflows[execution.workflow_id].definition.phases
     if slot.phase_index >= len(phases) or not phases[slot.phase_index].is_stream:
         return 0
-    return decode_continuous_metadata(phases[slot.phase_index].metadata).interval_s
+    return tick_interval_s(phases[slot.phase_index])
 
 
 def _tick_timetable(state: ContractState, slot: ObservationSlot | Slot) -> TickTimetable | None:

@@ -57,6 +57,16 @@ def computed_result(name: str, payload: bytes, dependencies: Mapping[str, bytes 
     return abi.encode(["int256"], [number])
 
 
+def tick_interval_s(phase: PhaseDefinition) -> int:
+    """Return the seconds between the ticks of a CONTINUOUS phase."""
+    return int.from_bytes(phase.metadata[:32], "big")
+
+
+def stream_value_count(value: bytes) -> int:
+    """Return the count of certified values in a stream's signed value, where it follows the tag and the timestamp."""
+    return int.from_bytes(value[9:13], "big")
+
+
 def is_keyed(phase: PhaseDefinition) -> bool:
     """Return True if the phase is a keyed stream."""
     return b"values=keyed " in phase.metadata
