@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from functools import partial
 
 from hourglass.avs.control import Control, Strength, find_control
 from hourglass.avs.deployment import MANAGER, PERMISSIONS, TABLE_REGISTRY, TIMELOCK, AvsDeployment, Site
@@ -62,10 +63,14 @@ async def check_eigenlayer_roles(deployment: AvsDeployment) -> AsyncIterator[Che
         owner, _ = await site.read(
             TABLE_REGISTRY, site.eigenlayer("cross_chain_registry"), "getOperatorSetConfig", key
         )
-        accounts = {"table owner": owner}
         # Before EigenLayer 1.9 there are no slashers, and the admins and appointees slash.
-        for function, role in (("getSlasher", "slasher"), ("getPendingSlasher", "next slasher")):
-            accounts[role] = await site.chain.view_or_none(load_contract(MANAGER), manager, function, key)
+        read = partial(site.chain.view_or_none, load_contract(MANAGER), manager)
+        next_slasher, _ = await read("getPendingSlasher", key) or (None, 0)
+        accounts = {
+            "table owner": owner,
+            "slasher": await read("getSlasher", key),
+            "next slasher": next_slasher,
+        }
         holders += [
             Holder(site, f"{role} of set {entry.id}", a) for role, a in accounts.items() if a and any(a)
         ]
