@@ -15,7 +15,7 @@ from hourglass.extensions.delivery.contracts.remote_consumers import (
     set_remote_consumers,
 )
 from hourglass.extensions.delivery.contracts.reports import EvmReports
-from hourglass.operations.fees import prepare_fee_payment
+from hourglass.operations.fees import check_fee_limit, prepare_fee_payment
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.admission import admit
 from hourglass.project.contract_addresses import check_addresses_match_chain
@@ -90,6 +90,8 @@ async def register(
     # All checks precede the proposal, which starts the retirement of the current definition.
     latest = await _replaceable_version(payer, definition, drop_release)
     if policy_timeout_s is not None:
+        if latest is None or again or not is_already_registered(latest, definition, trigger_sources):
+            await check_registration_fee(payer, max_fee)
         await admit(payer, definition, policy_timeout_s)
         latest = await _replaceable_version(payer, definition, drop_release)
     with payer.progress.step(f"Registering {definition.name}"):
@@ -135,12 +137,22 @@ async def _past_destinations(payer: Payer, reports: EvmReports, workflow_id: Wor
         return set()
 
 
+async def check_registration_fee(payer: Payer, max_fee: str | None) -> None:
+    """Raise ConfigError if `max_fee` is malformed, or too low for a new version (FEE_NOT_MET)."""
+    if max_fee is not None and (vault := await FeeVault.find(payer.chain)) is not None:
+        await check_fee_limit(payer.chain, await _read_price(vault), max_fee)
+
+
+async def _read_price(vault: FeeVault) -> Price:
+    schedule = await vault.fee_schedule()
+    return Price(schedule.token, schedule.workflow_fee)
+
+
 async def _prepare_fee(payer: Payer, max_fee: str | None) -> tuple[int, str]:
     """Return the wei to send with a registration, and the fee as text."""
     if (vault := await FeeVault.find(payer.chain)) is None:
         return 0, ""
-    schedule = await vault.fee_schedule()
-    price = Price(schedule.token, schedule.workflow_fee)
+    price = await _read_price(vault)
     return await prepare_fee_payment(payer.chain, payer.sender, vault, price, max_fee, payer.progress.fee)
 
 

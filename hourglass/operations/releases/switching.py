@@ -14,7 +14,12 @@ from hourglass.bus.port import StreamReader
 from hourglass.errors import BusError
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.admission import Proposal, open_admission, resume_advice
-from hourglass.operations.registration import Registration, is_already_registered, register
+from hourglass.operations.registration import (
+    Registration,
+    check_registration_fee,
+    is_already_registered,
+    register,
+)
 from hourglass.operations.releases.handover import Handover, StreamMover
 from hourglass.operations.releases.readiness import Readiness, operators_of, read_agent_notes, read_quorums
 from hourglass.operations.schedules.creating import CreatedSchedule
@@ -136,6 +141,9 @@ async def switch_to(
         latest is not None and is_already_registered(latest, definition, latest.authorized_triggers)
         for latest, definition in zip(before, definitions, strict=True)
     )
+    if not is_current:
+        # A proposal starts the retirement of the current definitions, so their successors must be affordable.
+        await check_registration_fee(payer, options.max_fee)
     needs_quorum = not is_current and not options.force
     timeout_s = options.timeout_s if options.wait else 0.0
     async with open_admission(

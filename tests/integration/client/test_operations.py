@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from fee_vaults import open_vault
 from real_safe import RealSafe
 from safe_commands import SafeUser
 from shared_chain import SharedChain
@@ -150,6 +151,32 @@ async def test_register_proposes_to_a_trust_policy_only_when_asked(
         await setting.anvil.increase_time(3_601)
         third = await client.register(shop(62), propose=True)
         assert (third.version, third.definition_hash) == (3, proposed)
+
+
+@pytest.mark.parametrize("is_release", [False, True])
+async def test_a_fee_above_the_limit_stops_the_proposal_that_would_retire_the_current_version(
+    setting: Setting, monkeypatch: pytest.MonkeyPatch, is_release: bool
+) -> None:
+    async with setting.client() as client:
+        await client.register(shop(60))
+        deployed = await client.deploy_policy(shop(60), owner=CONSUMER, delay="1h", threshold="60%")
+        monkeypatch.setattr(
+            "hourglass.operations.policies.finding.project_policies", lambda *_: {"Policy": deployed.address}
+        )
+        await open_vault(setting.chain, setting.deployed.admin)  # 0.003 ether to register
+        assert not (await client.register(shop(60), max_fee="0.002", propose=True)).is_new
+
+        upgrading = (
+            client.publish(setting.project(61), max_fee="0.002", **WITHOUT_NODES)
+            if is_release
+            else client.register(shop(61), max_fee="0.002", propose=True)
+        )
+        with pytest.raises(ConfigError) as caught:
+            await upgrading
+    policy = await policy_at(setting.chain, deployed.address)
+    assert policy is not None
+    assert (await policy.state()).pending is None
+    assert caught.value.reason is Reason.FEE_NOT_MET
 
 
 async def test_publish_registers_the_files_on_disk_and_not_the_modules_imported_earlier(
