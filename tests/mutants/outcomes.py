@@ -10,16 +10,16 @@ import pytest
 
 PASSED, FAILED = "passed", "failed"
 """The outcomes that count as evidence. Any other outcome is a phrase that says what went wrong."""
-INCONCLUSIVE = (TimeoutError, ImportError, NameError, AttributeError, TypeError, SyntaxError)
-"""The exceptions of a slow machine, or of a mutant that no longer fits the code around it."""
+BROKEN_CODE = (ImportError, NameError, AttributeError, TypeError, SyntaxError)
+"""The exceptions of a mutant that no longer fits the code around it."""
 PYTEST_TIMEOUT = "Timeout"
 """The start of the message with which pytest-timeout fails a test."""
 
 
-def classify(error: BaseException, stage: str) -> str:
+def classify(error: BaseException, stage: str, logs: str = "") -> str:
     """Return the outcome of a test that raised this exception in its setup, call or teardown."""
     if isinstance(error, BaseExceptionGroup):
-        outcomes = [classify(inner, stage) for inner in error.exceptions]
+        outcomes = [classify(inner, stage, logs) for inner in error.exceptions]
         return next((outcome for outcome in outcomes if outcome != FAILED), FAILED)
     if isinstance(error, pytest.skip.Exception):
         return f"was skipped: {error}"
@@ -28,9 +28,10 @@ def classify(error: BaseException, stage: str) -> str:
         str(error).startswith(PYTEST_TIMEOUT) or isinstance(error.__context__, TimeoutError)
     ):
         return "timed out"
-    if stage != "call" or isinstance(error, INCONCLUSIVE):
+    if stage != "call" or isinstance(error, (TimeoutError, *BROKEN_CODE)):
         return f"raised {type(error).__name__} in its {stage}"
-    return FAILED
+    # Nodes log an unexpected exception and continue, so the test fails later and in another way.
+    return next((f"logged {kind.__name__}" for kind in BROKEN_CODE if kind.__name__ in logs), FAILED)
 
 
 class Outcomes:
@@ -52,10 +53,14 @@ class Outcomes:
         self, item: pytest.Item, call: pytest.CallInfo[None]
     ) -> Generator[None, Any, Any]:
         """Record the outcome of one stage of a test."""
+        report = yield
+        logs = "".join(text for _, text in report.sections)
         test = item.nodeid.partition("[")[0]
         if self.by_test.get(test, PASSED) == PASSED:
-            self.by_test[test] = PASSED if call.excinfo is None else classify(call.excinfo.value, call.when)
-        return (yield)
+            self.by_test[test] = (
+                PASSED if call.excinfo is None else classify(call.excinfo.value, call.when, logs)
+            )
+        return report
 
 
 if __name__ == "__main__":

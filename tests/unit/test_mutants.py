@@ -67,6 +67,10 @@ def test_timeout_skip_or_broken_code_is_no_catch(error: BaseException, stage: st
     assert (classify(error, stage) == FAILED) is is_catch
 
 
+def test_failure_after_a_logged_attribute_error_is_no_catch() -> None:
+    assert classify(AssertionError(), "call", "work failed\nAttributeError: claim") != FAILED
+
+
 async def test_mutant_is_caught_only_if_its_test_passes_without_it_and_fails_with_it() -> None:
     def toy(new: str, test: str = "test_limit") -> Mutant:
         return Mutant(new, "", "limits.py", "1, 1", new, test=f"toy/test_limits.py::{test}")
