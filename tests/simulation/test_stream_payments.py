@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
+from hourglass.chain.calls import CancelExecution
 from hourglass.chain.fees.streams import StreamId
 from hourglass.cli.app import app
 from hourglass.devtools.simulator import paid_streams
@@ -27,7 +28,6 @@ from hourglass.testing.fakes.chain.renewal_rules import RenewalCall
 PLAN = Plan(4, 2, 1, frozenset({FaultKind.WORKLOADS}))
 SEED = 178
 """A seed in which the creator's stream is renewed once, and no other workload runs."""
-TICKS = 5
 
 Plant = Callable[[pytest.MonkeyPatch], None]
 
@@ -98,11 +98,19 @@ def test_a_refund_that_a_reorg_removes_is_sent_again() -> None:
     assert fees.credits[ADMIN.address] > 0
 
 
-def test_a_last_settlement_that_a_reorg_removes_is_sent_again() -> None:
-    fees = play(
-        lambda world, stream: reorg_once(world, lambda fees: fees.stream(stream).progress.ticks == TICKS, 20)
-    )
-    assert [stream.progress.ticks for stream in fees.streams.values()] == [TICKS]
+def test_another_aggregator_repeats_a_last_settlement_that_a_reorg_removes() -> None:
+    async def script(world: SimulatedNetwork, stream: StreamId) -> None:
+        # After a cancellation, no agent resends a tick, so only the aggregators' own records can restore the period.
+        await asyncio.sleep(4)
+        world.ledger.send(CancelExecution(stream.execution), ADMIN)
+        await wait_for(world, lambda fees: bool(fees.streams))
+        (period,) = world.ledger.latest_block.state.fees.stream(stream).periods.values()
+        await reorg_once(world, lambda fees: bool(fees.streams), 15)
+        # A sender that keeps running resends its own transaction.
+        world.aggregators[world.ledger.aggregators.index(period.settler)].kill(100)
+
+    fees = play(script)
+    assert [stream.progress.ticks for stream in fees.streams.values()] == [1]
 
 
 # ── Planted bugs ──────────────────────────────────────────────────────────────────────────────────────
