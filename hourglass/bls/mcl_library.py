@@ -5,6 +5,7 @@ contracts cannot verify. Importing this module re-initialises the library for al
 """
 
 import ctypes
+import sys
 from ctypes import c_size_t, c_void_p
 from typing import Any
 
@@ -28,6 +29,9 @@ def _load_library() -> Any:
         )
     # Free the wheel's in-memory copy of the shared library, which takes 10 MB per process.
     mclbn256.mcl_bs = mclbn256.mclbn256_bs = b""
+    # glibc would keep the freed memory in the process.
+    if sys.platform == "linux" and (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)) is not None:
+        trim(ctypes.c_size_t(0))
     return library
 
 

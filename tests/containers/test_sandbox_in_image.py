@@ -30,3 +30,13 @@ def test_agent_in_the_image_compiles_no_module_when_it_starts() -> None:
     loaded = [line for line in done.stderr.splitlines() if line.startswith("# code object from")]
     assert loaded
     assert [line for line in loaded if ".pyc" not in line] == []
+
+
+@pytest.mark.usefixtures("images")
+def test_bls_library_leaves_no_copy_of_itself_in_memory() -> None:
+    """The wheel unpacks 10 MB, which an agent in 128 MB cannot spare."""
+    measure = "print(open('/proc/self/status').read().split('RssAnon:')[1].split()[0])"
+    script = f"import hourglass.cli.nodes.agent; {measure}; import hourglass.bls.mcl; {measure}"
+    command = ["docker", "run", "--rm", "--entrypoint", "python3", "hourglass-agent", "-c", script]
+    before_kib, after_kib = map(int, subprocess.check_output(command).split())
+    assert after_kib - before_kib < 5_000
