@@ -15,6 +15,7 @@ from hourglass.chain.fees.streams import Bill, Meter
 from hourglass.chain.port import Chain
 from hourglass.errors import ChainError
 from hourglass.extensions.stream_fees.calls import CloseBill
+from hourglass.extensions.stream_fees.finality import last_final_block
 from hourglass.extensions.stream_fees.meters import Meters
 from hourglass.reasons import Reason
 from hourglass.workflow.events import LoggedEvent, WorkflowCancelled, WorkflowCompleted, WorkflowFailed
@@ -122,7 +123,7 @@ class RefundWork(Work[OpenBill]):
     async def _forget_once_final(self, item: OpenBill, bill: Bill) -> None:
         """Keep checking a closed bill for as long as a reorg can reopen it."""
         item.closed_by = item.closed_by or (await self.chain.head()).number
-        if await self.chain.finalized_block_number() >= item.closed_by:
+        if await last_final_block(self.chain) >= item.closed_by:
             del self.bills[item.execution]
         else:
             item.progress.next_try = self.now + min(bill.rate.window_s / 2, MAX_POLL_INTERVAL_S)
@@ -172,7 +173,7 @@ class RefundWork(Work[OpenBill]):
         if self._bills_searched_to is not None:
             first = BlockNumber(max(first, min(self._bills_searched_to, last) - REREAD_BLOCKS))
         for meter in tuple(self._known_meters.values()):
-            for execution in await meter.open_bills(first, last, await self.chain.finalized_block_number()):
+            for execution in await meter.open_bills(first, last, await last_final_block(self.chain)):
                 self._watch(execution, meter)
         self._bills_searched_to = last
 

@@ -23,6 +23,7 @@ from hourglass.chain.fees.streams import Meter, Period, Progress, StreamRate
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, PointError, RevertedError
 from hourglass.extensions.stream_fees.calls import CorrectPeriod, SettlePeriod
+from hourglass.extensions.stream_fees.finality import last_final_block
 from hourglass.extensions.stream_fees.paid_stream import PaidStream
 from hourglass.extensions.stream_fees.refunds import REREAD_BLOCKS, RETRY_POLICY, RefundWork
 from hourglass.reasons import Reason
@@ -201,7 +202,7 @@ class SettlementWork(Work[StreamAccount]):
         """Keep a settled stream's last tick for as long as a reorg can remove its settlement."""
         chain = metering.meter.chain
         item.settled_by = item.settled_by or (await chain.head()).number
-        if await chain.finalized_block_number() >= item.settled_by:
+        if await last_final_block(chain) >= item.settled_by:
             del self.accounts[item.stream.terms.slot]
         else:
             item.read_at = self.now + min(BILL_POLL_INTERVAL_S, metering.rate.window_s / 8)

@@ -1,4 +1,4 @@
-"""The refund job with an endpoint that lags."""
+"""The refund job with an endpoint that lags, or that lacks the `finalized` block tag."""
 
 import asyncio
 from collections.abc import Callable
@@ -9,9 +9,12 @@ import pytest
 from samples import SLOT
 
 from aggregator.leader_rotation import LeaderRotation
+from hourglass.chain.block_time import MAX_REWIND_SPAN
 from hourglass.chain.calls import CallContract
 from hourglass.chain.loop_time import loop_time
+from hourglass.errors import ChainError
 from hourglass.extensions.stream_fees.refunds import FORGET_MISSING_S, RefundWork
+from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import Address
 
@@ -67,3 +70,50 @@ def test_a_bill_that_a_lagging_endpoint_lacks_is_still_refunded(is_missing: Call
 
 def test_a_bill_that_a_reorg_removed_is_forgotten() -> None:
     assert refunds_sent(lambda _: True) == 0
+
+
+@pytest.mark.parametrize("block_s", [1, 12])
+def test_a_bill_is_found_refunded_and_forgotten_without_the_finalized_tag(block_s: int) -> None:
+    sent_at: list[float] = []
+
+    def returning(value: Callable[..., object]) -> Any:
+        async def read(*arguments: object) -> object:
+            return value(*arguments)
+
+        return read
+
+    def block(number: int) -> Any:
+        return SimpleNamespace(number=number, timestamp=number * block_s)
+
+    async def refuse() -> int:
+        raise ChainError(Reason.ENDPOINT_REFUSED, "finalized block not found")
+
+    rate = SimpleNamespace(window_s=60)
+    meter = SimpleNamespace(
+        address=ME,
+        open_bills=returning(lambda *_: {SLOT.execution_id}),
+        bill=returning(lambda _: SimpleNamespace(is_closed=bool(sent_at), rate=rate)),
+        deposit=returning(lambda *_: SimpleNamespace(ended_at=1)),
+        build_close_call=lambda _: CallContract(ME, b""),
+    )
+    chain: Any = SimpleNamespace(
+        head=returning(lambda: block(10_000 + int(loop_time()) // block_s)),
+        block=returning(block),
+        start_block=returning(lambda: 0),
+        finalized_block_number=refuse,
+        find_current=returning(lambda: meter),
+        find_installed=returning(lambda *_: ()),
+    )
+
+    async def run() -> None:
+        send = returning(lambda _: sent_at.append(loop_time()))
+        work = RefundWork(turns=LeaderRotation(ME, allowlist=(ME,)), chain=chain, meters=chain, send=send)
+        async with asyncio.TaskGroup() as group:
+            job = group.create_task(work.run(group))
+            await asyncio.sleep(MAX_REWIND_SPAN.to_blocks(block_s) * block_s - block_s)
+            while_reversible = len(sent_at), len(work.bills)
+            await asyncio.sleep(120)
+            job.cancel()
+        assert (while_reversible, work.bills) == ((1, 1), {})
+
+    run_simulated(run, 0)

@@ -57,6 +57,7 @@ class Scene:
     """The numbers of the searches that find no bill."""
     drops_bill: bool = False
     """True if the refund job forgets the bill after the first search, as it does after a stale read of its own."""
+    has_finalized_tag: bool = True
     searches: int = 0
     status: ExecutionStatus = ExecutionStatus.RUNNING
     bills: set[ExecutionId] = field(default_factory=set)
@@ -80,10 +81,15 @@ class Scene:
         return self, stub(rate=StreamRate(1, 1, period_s=300))
 
     async def head(self) -> Any:
-        return stub(number=1)
+        return stub(number=1 + int(loop_time()))
+
+    async def block(self, _: int) -> None:
+        """Leave the block time unknown."""
 
     async def finalized_block_number(self) -> int:
-        return 1
+        if not self.has_finalized_tag:
+            raise ChainError(Reason.ENDPOINT_REFUSED, "finalized block not found")
+        return int(loop_time())
 
     async def phase(self, *_: object) -> Any:
         return stub(
@@ -153,6 +159,10 @@ def test_a_stale_read_does_not_make_a_stream_free(fault: dict[str, Any], ticks: 
     periods = Scene(**fault).play(ticks)
     assert sum(period.ticks for period in periods) == ticks
     assert not any(period.absences for period in periods)
+
+
+def test_a_settled_stream_is_forgotten_without_the_finalized_tag() -> None:
+    assert [period.ticks for period in Scene(has_finalized_tag=False).play(20)] == [20]
 
 
 def test_a_free_stream_costs_one_search_a_minute_until_it_is_forgotten() -> None:
