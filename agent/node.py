@@ -35,7 +35,7 @@ from agent.self_check.membership import SetMembership
 from agent.self_check.missed_ticks import AgentStream
 from agent.self_check.other_agents import DuplicateAgentDetector
 from hourglass.bus.connect_retries import wait_for_streams
-from hourglass.bus.port import Delivery, MetadataProvider
+from hourglass.bus.port import Delivery, Listeners, MetadataProvider
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.endpoints.agreement import MAX_HEAD_AGE_S
@@ -225,7 +225,7 @@ class AgentNode:
             for task in tasks:
                 task.cancel()
 
-    async def count_subscribers(self, config: AgentConfig) -> int:
+    async def count_subscribers(self, config: AgentConfig) -> Listeners:
         """Return the number of processes subscribed to this operator's requests. Raises BusError."""
         return await self.connections.bus.count_listeners(*self._consumer_settings(config))
 

@@ -2,8 +2,9 @@
 eventually double-sign.
 
 File locks do not work across hosts, but the bus reports how many subscribers use the same bus key. An agent that finds
-another subscriber at startup waits until it is the only one. If the subscriber outlasts `STALE_SUBSCRIBER_S`, the agent
-then treats its journal as outdated, and signs nothing new for attempts that have already started.
+another subscriber at startup waits until it is the only one. The subscriber may be the agent's own previous process,
+which the bus still counts. If the subscriber acknowledges a request or outlasts `STALE_SUBSCRIBER_S`, it is a second
+agent. This agent then treats its journal as outdated, and signs nothing new for attempts that have already started.
 """
 
 import asyncio
@@ -12,6 +13,7 @@ from dataclasses import dataclass
 
 import structlog
 
+from hourglass.bus.port import Listeners
 from hourglass.errors import BusError, HourglassError
 from hourglass.reasons import Reason
 
@@ -19,15 +21,14 @@ RETRY_S = 0.5
 RETRY_CEILING_S = 10.0
 STALE_SUBSCRIBER_S = 32.0
 """Seconds for which a subscriber may be this agent's own previous process. A NATS cluster can count the pull request
-of a closed connection until the request expires, after 30 s. The journal's age is checked after the wait, so
-`journal_trusted_s` still limits how outdated a trusted journal can be.
+of a closed connection until the request expires, after 30 s.
 """
 REQUIRED_SIGHTINGS = 2
 """Number of consecutive polls that must find a second subscriber before a duplicate agent is reported. Polls are a
 minute apart. After a reconnect, the bus may count this agent twice for half a minute, so one poll is not enough.
 """
 
-CountSubscribers = Callable[[], Awaitable[int]]
+CountSubscribers = Callable[[], Awaitable[Listeners]]
 """Returns the number of subscribers, including this agent if it is subscribed."""
 
 log = structlog.get_logger(__name__)
@@ -44,11 +45,12 @@ class DuplicateAgentDetector:
         """Wait until no other process is subscribed, and return True if one was found. Call this before subscribing."""
         found_duplicate, backoff_s = False, RETRY_S
         clock = asyncio.get_running_loop().time
-        first_seen_at: float | None = None
+        first: Listeners | None = None
+        first_seen_at = 0.0
         was_seen = False
         while True:
             try:
-                is_seen = await count() > 0
+                listeners = await count()
             except BusError as error:
                 if error.reason is Reason.BUS_DENIED:
                     return found_duplicate  # the subscription attempt will report the missing permission
@@ -56,22 +58,24 @@ class DuplicateAgentDetector:
                 await asyncio.sleep(backoff_s)
                 backoff_s = min(2 * backoff_s, RETRY_CEILING_S)
                 continue
+            is_seen = listeners.count > 0
+            if is_seen and first is None:
+                first, first_seen_at = listeners, clock()
+                log.info("waiting for an earlier subscription with this bus key to end")
+            has_acknowledged = first is not None and listeners.acknowledged != first.acknowledged
+            if has_acknowledged or (is_seen and clock() - first_seen_at >= STALE_SUBSCRIBER_S):
+                found_duplicate = True
+                self._set_duplicate_detected(True)
             # A running agent is not counted between two of its pull requests, so its absence must be seen twice.
             if not is_seen and not was_seen:
                 self._set_duplicate_detected(False)
                 return found_duplicate
-            if first_seen_at is None:
-                first_seen_at = clock()
-                log.info("waiting for an earlier subscription with this bus key to end")
-            if is_seen and clock() - first_seen_at >= STALE_SUBSCRIBER_S:
-                found_duplicate = True
-                self._set_duplicate_detected(True)
             was_seen = is_seen
             await asyncio.sleep(RETRY_CEILING_S if found_duplicate and is_seen else RETRY_S)
 
     async def poll(self, count: CountSubscribers) -> None:
         """Count the subscribers while this agent is subscribed. Raises BusError."""
-        self._sightings = self._sightings + 1 if await count() > 1 else 0
+        self._sightings = self._sightings + 1 if (await count()).count > 1 else 0
         self._set_duplicate_detected(self._sightings >= REQUIRED_SIGHTINGS)
 
     def _set_duplicate_detected(self, detected: bool) -> None:

@@ -59,7 +59,14 @@ from hourglass.bus.permissions import (
     reader_create_subject,
     reader_delete_subject,
 )
-from hourglass.bus.port import ConsumerState, MetadataProvider, StoredMessage, StreamSpec, SubjectFilter
+from hourglass.bus.port import (
+    ConsumerState,
+    Listeners,
+    MetadataProvider,
+    StoredMessage,
+    StreamSpec,
+    SubjectFilter,
+)
 from hourglass.bus.server_errors import RejectionTracker
 from hourglass.bus.stream_repair import run_stream_repair
 from hourglass.bus.subject_listing import count_by_subject
@@ -231,14 +238,14 @@ class NatsBus(NatsConnection):
 
     async def count_listeners(
         self, stream: str, durable: str, subjects: tuple[str, ...], notes: MetadataProvider = dict
-    ) -> int:
+    ) -> Listeners:
         """Return the number of connections that have an open pull request on this consumer."""
         # Creating an existing consumer returns its state. Nodes lack the permission for a plain state request.
         name = consumer_name(durable, inbox_prefix(self.config))
         found = await self.retry(
             DurableConsumer(self, stream, durable, subjects, name, notes).create_consumer
         )
-        return found.num_waiting or 0
+        return Listeners(found.num_waiting or 0, found.ack_floor.consumer_seq if found.ack_floor else 0)
 
     async def count_by_subject(self, stream: str, pattern: str) -> Mapping[str, int]:
         """Return the number of stored messages on each subject that matches the pattern."""

@@ -35,6 +35,15 @@ class StreamSpec:
     """Store messages in memory only. Publishing never waits for the disk, but a server restart loses the messages."""
 
 
+@dataclass(frozen=True, slots=True)
+class Listeners:
+    """The connections that wait on a durable consumer."""
+
+    count: int
+    acknowledged: int
+    """A position that advances when a listener acknowledges a message. A lost connection cannot advance it."""
+
+
 class Delivery(Protocol):
     """A message delivered to a subscriber."""
 
@@ -169,7 +178,7 @@ class Bus(Protocol):
 
     async def count_listeners(
         self, stream: str, durable: str, subjects: tuple[str, ...], notes: MetadataProvider = dict
-    ) -> int:
+    ) -> Listeners:
         """Return the number of connections waiting on this consumer, including this one. Each message goes to only one.
 
         The arguments match `subscribe`, and the consumer is created if it does not exist. A connection that is busy

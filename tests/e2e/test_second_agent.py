@@ -50,8 +50,12 @@ async def test_a_second_agent_signs_nothing_until_the_first_has_gone(workflows: 
                 async def waits() -> bool:
                     return "bus_key_shared" in reasons(second)
 
-                await play.until("the second agent to see the first", waits)
+                async def has_seen_the_first() -> bool:
+                    return second.log.exists() and "earlier subscription" in second.log.read_text()
+
+                await play.until("the second agent to see the first", has_seen_the_first)
                 assert await play.until_ended(await play.execute(spec)) is ExecutionStatus.COMPLETED
+                await play.until("the second agent to see the first work", waits)
                 assert not starting.done()
                 told = await asyncio.to_thread(check_node, f"http://127.0.0.1:{port}")
                 assert "bus key: Another process is consuming this agent's requests" in str(told)

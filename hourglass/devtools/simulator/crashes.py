@@ -13,7 +13,7 @@ from enum import Enum
 
 from agent.journal.port import JournalEntry
 from hourglass.bus.permissions import Access
-from hourglass.bus.port import MetadataProvider, StreamSpec, SubjectFilter
+from hourglass.bus.port import Listeners, MetadataProvider, StreamSpec, SubjectFilter
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
@@ -177,7 +177,7 @@ class CrashableBus:
 
     async def count_listeners(
         self, stream: str, durable: str, subjects: tuple[str, ...], notes: MetadataProvider = dict
-    ) -> int:
+    ) -> Listeners:
         """Return the wrapped bus's listener count, after passing a crash point."""
         await self.process.pass_crash_point(CrashPoint.READ)
         return await self.inner.count_listeners(stream, durable, subjects, notes)

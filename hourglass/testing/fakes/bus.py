@@ -16,6 +16,7 @@ from hourglass.bus.permissions import Access
 from hourglass.bus.port import (
     MAX_LISTED_SUBJECTS,
     ConsumerState,
+    Listeners,
     MetadataProvider,
     StoredMessage,
     StreamSpec,
@@ -87,6 +88,7 @@ class _DurableConsumer:
     listeners: set[object] = field(default_factory=set)
     """The connections that are waiting for messages. Each is represented by a unique object."""
     next: int = 0
+    acknowledgements: int = 0
     unacknowledged: dict[int, float] = field(default_factory=dict)
     """Maps the stream position of each unacknowledged message to the time at which it will be delivered again."""
 
@@ -196,6 +198,7 @@ class MemoryDelivery:
         """Acknowledge the message. The hub redelivers it if the link loses the acknowledgement."""
         if self._link.can_send:
             self._durable.unacknowledged.pop(self._position, None)
+            self._durable.acknowledgements += 1
 
 
 @dataclass(slots=True)
@@ -299,11 +302,11 @@ class MemoryBus:
 
     async def count_listeners(
         self, stream: str, durable: str, subjects: tuple[str, ...], notes: MetadataProvider = dict
-    ) -> int:
+    ) -> Listeners:
         """Return the number of connections that are currently subscribed to a durable consumer."""
         await self._wait_until(self._is_connected)
         found = self.hub.find_durable_consumer(stream, durable)
-        return 0 if found is None else len(found.listeners)
+        return Listeners(0, 0) if found is None else Listeners(len(found.listeners), found.acknowledgements)
 
     async def count_by_subject(self, stream: str, pattern: str) -> Counter[str]:
         """Return the number of stored messages on each subject that matches the pattern."""

@@ -392,6 +392,22 @@ def test_patterns_match_as_the_server_s_do(pattern: str, subject: str, expected:
     assert subject_matches(pattern, subject) is expected
 
 
+async def test_another_connection_sees_a_listeners_acknowledgement_but_not_a_mere_delivery(
+    server: Server,
+) -> None:
+    first, second = await server.connect(), await server.connect()
+    await first.ensure_streams((STREAM,))
+    which = STREAM.name, "one", ("work.>",)
+    before = (await second.count_listeners(*which)).acknowledged
+    await first.publish("work.a", b"request")
+    async with asyncio.timeout(PATIENCE_S), first.subscribe(*which) as deliveries:
+        delivery = await anext(deliveries)
+        assert (await second.count_listeners(*which)).acknowledged == before
+        await delivery.ack()
+        while (await second.count_listeners(*which)).acknowledged == before:
+            await asyncio.sleep(0.05)
+
+
 async def test_a_second_connection_to_one_consumer_is_counted_until_it_is_gone(server: Server) -> None:
     first, second = await server.connect(), await server.connect()
     await first.ensure_streams((STREAM,))
@@ -399,7 +415,7 @@ async def test_a_second_connection_to_one_consumer_is_counted_until_it_is_gone(s
 
     async def until(count: int) -> None:
         async with asyncio.timeout(PATIENCE_S):
-            while await second.count_listeners(*which) != count:
+            while (await second.count_listeners(*which)).count != count:
                 await asyncio.sleep(0.05)
 
     async def listen(bus: Connection) -> None:

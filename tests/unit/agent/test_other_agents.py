@@ -8,6 +8,7 @@ from structlog.testing import capture_logs
 from agent.self_check import other_agents
 from agent.self_check.other_agents import DuplicateAgentDetector
 from hourglass.bus.nats_consumer import PULL_S
+from hourglass.bus.port import Listeners
 from hourglass.errors import BusError, HourglassError
 from hourglass.reasons import Reason
 
@@ -22,8 +23,8 @@ async def test_a_second_agent_waits_until_the_first_has_gone(monkeypatch: pytest
     monkeypatch.setattr(other_agents, "STALE_SUBSCRIBER_S", 0)
     second, others = DuplicateAgentDetector(), [1]
 
-    async def count() -> int:
-        return others[0]
+    async def count() -> Listeners:
+        return Listeners(others[0], 0)
 
     with capture_logs() as logs:
         waiting = asyncio.ensure_future(second.wait_until_sole_subscriber(count))
@@ -43,18 +44,31 @@ async def test_pull_request_of_the_previous_process_is_awaited_but_is_no_second_
     assert other_agents.STALE_SUBSCRIBER_S > PULL_S
     counts = [1, 0, 1, 0, 0]
 
-    async def count() -> int:
-        return counts.pop(0)
+    async def count() -> Listeners:
+        return Listeners(counts.pop(0), 7)
 
     assert not await DuplicateAgentDetector().wait_until_sole_subscriber(count)
     assert counts == [], "a single count of zero may be the gap between two pull requests"
 
 
+@pytest.mark.parametrize("still_subscribed", [1, 0])
+async def test_subscriber_that_acknowledges_a_request_is_a_second_agent_however_soon_it_leaves(
+    still_subscribed: int,
+) -> None:
+    """In an overlapping deployment, the old agent signs while the new one waits with a copy of the journal."""
+    polls = [Listeners(1, 7), Listeners(still_subscribed, 8), Listeners(0, 8), Listeners(0, 8)]
+
+    async def count() -> Listeners:
+        return polls.pop(0)
+
+    assert await DuplicateAgentDetector().wait_until_sole_subscriber(count)
+
+
 async def test_a_server_that_counts_a_lost_connection_for_a_moment_alarms_nobody() -> None:
     first, counts = DuplicateAgentDetector(), iter([1, 2, 1, 2, 2])
 
-    async def count() -> int:
-        return next(counts)
+    async def count() -> Listeners:
+        return Listeners(next(counts), 0)
 
     for _ in range(4):
         await first.poll(count)
@@ -65,7 +79,7 @@ async def test_a_server_that_counts_a_lost_connection_for_a_moment_alarms_nobody
 
 
 async def test_an_agent_that_the_bus_shuts_out_does_not_wait_here() -> None:
-    async def count() -> int:
+    async def count() -> Listeners:
         raise BusError(Reason.BUS_DENIED)
 
     assert not await DuplicateAgentDetector().wait_until_sole_subscriber(count)
