@@ -48,7 +48,7 @@ from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from hourglass.workflow.streams import StreamValue
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 Fork = Callable[[str], None]
 THRESHOLD = 6_667
@@ -74,6 +74,7 @@ async def table_of(opened: Any) -> Any:
 
 
 @pytest.mark.parametrize(("fork", "operators", "absent"), SIZES)
+@pytest.mark.soak
 async def test_aggregator_updates_a_stream_feed(
     on_fork: Fork, network: Any, fork: str, operators: int, absent: int
 ) -> None:
@@ -127,6 +128,7 @@ async def test_aggregator_updates_a_stream_feed(
 
 
 @pytest.mark.parametrize(("fork", "operators", "absent"), SIZES)
+@pytest.mark.soak
 async def test_report_reaches_a_price_feed(
     on_fork: Fork, network: Any, fork: str, operators: int, absent: int
 ) -> None:
@@ -193,6 +195,7 @@ async def test_results_share_one_transaction(
 
 
 @pytest.mark.parametrize(("operators", "absent"), [(61, 20), (100, 33)])
+@pytest.mark.soak
 async def test_results_that_exceed_one_batch_are_all_mined(
     on_fork: Fork, network: Any, operators: int, absent: int
 ) -> None:
@@ -220,11 +223,13 @@ async def test_ready_made_consumers_fit_the_limits_that_deploy_suggests(
 
 
 @pytest.mark.parametrize("template", ["security-monitor", "governance", "yield", "fraud-desk"])
+@pytest.mark.soak
 def test_template_consumer_acts_within_its_limit(on_fork: Fork, template: str, tmp_path: Path) -> None:
     on_fork("amsterdam")
     test_templates.test_a_new_project_does_on_the_chain_what_it_is_for(template, (), tmp_path)
 
 
+@pytest.mark.soak
 async def test_change_account_moves_ether_to_an_account_that_does_not_exist_yet(
     on_fork: Fork, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

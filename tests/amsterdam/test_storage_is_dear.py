@@ -24,7 +24,7 @@ from hourglass.testing.deployment import deploy_local
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Severity
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 WIDE = WorkflowDefinition(
     "wide",
@@ -50,6 +50,7 @@ async def test_contracts_deploy_on_both_forks(
 
 
 @pytest.mark.parametrize("fork", ["osaka", "amsterdam"])
+@pytest.mark.soak
 async def test_figures_for_gas_follow_the_fork(on_fork: Callable[[str], None], fork: str) -> None:
     on_fork(fork)
     rows = {row["transaction"]: row for row in await bench_gas.measure(None)}
@@ -70,6 +71,7 @@ async def test_figures_for_gas_follow_the_fork(on_fork: Callable[[str], None], f
     assert 90 < int(paid.removesuffix(" %")) <= 100, "whoever delivers is paid what it spent, on either fork"
 
 
+@pytest.mark.soak
 def test_the_demo_runs_to_its_end(on_fork: Callable[[str], None], tmp_path: Path) -> None:
     on_fork("amsterdam")
     finished = commands.run("demo", cwd=tmp_path)
@@ -77,6 +79,7 @@ def test_the_demo_runs_to_its_end(on_fork: Callable[[str], None], tmp_path: Path
     assert "Contracts now read from the feed" in finished.stdout
 
 
+@pytest.mark.soak
 async def test_a_devkit_project_is_deployed_and_run(on_fork: Callable[[str], None], tmp_path: Path) -> None:
     on_fork("amsterdam")
     async with Anvil.start(block_time=1) as anvil:
@@ -93,6 +96,7 @@ async def test_certificate_is_mined_with_many_non_signers(
     assert receipt.succeeded
 
 
+@pytest.mark.soak
 async def test_a_long_payload_and_a_large_workflow_are_mined(
     on_fork: Callable[[str], None], network: Open
 ) -> None:
@@ -105,6 +109,7 @@ async def test_a_long_payload_and_a_large_workflow_are_mined(
         assert (await opened.send(RegisterWorkflow(WIDE))).succeeded
 
 
+@pytest.mark.soak
 async def test_before_the_fork_a_valid_certificate_that_takes_too_much_gas_is_called_that(
     on_fork: Callable[[str], None], network: Open
 ) -> None:

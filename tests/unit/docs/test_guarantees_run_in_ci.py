@@ -1,0 +1,71 @@
+"""Every guarantee cites a test that CI runs, so a change that breaks a guarantee cannot land."""
+
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[3]
+CITED = re.compile(r"`((?:test|testFuzz|invariant)_\w+|Test\w+)`")
+SOLIDITY_TEST = re.compile(r"\bfunction\s+((?:test|testFuzz|invariant)_\w+)\s*\(")
+SUITES = ("test", "test-slow", "test-containers")
+"""The make targets that together run every test without the `soak` mark."""
+
+
+def collect(*arguments: str) -> list[str]:
+    """Return the IDs of the tests that pytest selects."""
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-p", "no:cacheprovider", *arguments]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED), done.stdout
+    return [line for line in done.stdout.splitlines() if line.startswith("tests/") and "::" in line]
+
+
+def guarantees(page: str) -> Iterator[str]:
+    """Yield the rows of each table that has a `Tests` column, and each paragraph that cites a test."""
+    for block in page.split("\n\n"):
+        header, *rows = block.strip().splitlines()
+        if not header.startswith("|"):
+            if CITED.search(block):
+                yield block
+        elif header.endswith("| Tests |"):
+            yield from rows[1:]
+
+
+def untested(page: str, run_in_ci: set[str]) -> list[str]:
+    return [text for text in guarantees(page) if run_in_ci.isdisjoint(CITED.findall(text))]
+
+
+@pytest.mark.slow
+def test_every_guarantee_cites_a_test_that_ci_runs() -> None:
+    python = {name for test in collect("-m", "not soak") for name in test.partition("[")[0].split("::")[1:]}
+    solidity = {
+        name
+        for source in (ROOT / "contracts" / "test").rglob("*.t.sol")
+        for name in SOLIDITY_TEST.findall(source.read_text("utf-8"))
+    }
+    page = (ROOT / "docs" / "guarantees.md").read_text("utf-8")
+    assert len(list(guarantees(page))) > 200
+    assert untested(page, python | solidity) == []
+
+
+def test_a_guarantee_without_a_test_in_ci_is_reported() -> None:
+    rows = ["| Safe. | `test_a`, `test_soaked` |", "| Live. | `test_soaked` |", "| Cheap. | |"]
+    page = "\n".join(
+        ["| Guarantee | Tests |", "|---|---|", *rows, "", "Fast (`test_soaked`).", "", "A remark."]
+    )
+    assert untested(page, {"test_a"}) == [*rows[1:], "Fast (`test_soaked`)."]
+
+
+def test_ci_runs_every_suite_without_a_filter() -> None:
+    script = (ROOT / ".ci" / "run").read_text("utf-8")
+    assert {f"make {suite}" for suite in SUITES} <= set(script.splitlines())
+    assert not re.search(r"(-m|-k|--deselect|--ignore) ", "".join(re.findall(r"PYTEST\w*=.*", script)))
+
+
+def test_no_end_to_end_or_container_test_is_left_to_the_soak_suite() -> None:
+    """The exception repeats the installation of test_systemd.py on each Debian release."""
+    sources = [path for folder in ("e2e", "containers") for path in (ROOT / "tests" / folder).rglob("*.py")]
+    assert [path.name for path in sources if "mark.soak" in path.read_text("utf-8")] == ["test_debian.py"]
