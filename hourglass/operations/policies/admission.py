@@ -17,6 +17,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import PolicyState
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.finding import FoundPolicy, consumers_in, open_policies
 from hourglass.operations.policies.intervals import objection_to_intervals
+from hourglass.operations.review.network_checks import PlannedRegistration
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
@@ -106,14 +107,29 @@ class Admission:
     async def propose(self) -> None:
         """Send the missing proposals, and say until when they wait. Raises ConfigError or ChainError.
 
-        All policies are checked first, because a proposal also starts the retirement of the current definition.
+        All policies and registrations are checked first, because a proposal also starts the retirement of the current
+        definition.
         """
-        for proposal in [proposal for proposal in self.proposals if await proposal.check(self.creator)]:
+        missing = [proposal for proposal in self.proposals if await proposal.check(self.creator)]
+        for definition in {proposal.hash: proposal.definition for proposal in missing}.values():
+            await self._require_registrable(definition)
+        for proposal in missing:
             call = proposal.found.policy.build_propose_call(proposal.definition)
             await proposal.found.payer.send(call, "Proposing")
             self.creator.progress.mark_rerun_safe()
         for proposal in self.proposals:
             await self._explain(proposal, await proposal.refresh())
+
+    async def _require_registrable(self, definition: WorkflowDefinition) -> None:
+        chain, creator = self.creator.chain, self.creator.address
+        latest = await chain.latest_workflow(creator, definition.name)
+        if latest is not None and latest.definition_hash == definition_hash(definition):
+            return
+        # Trigger sources are no part of a proposal, so any address serves as one.
+        planned = PlannedRegistration(chain, definition, (creator,), creator)
+        if error := await planned.find_lasting_error(creator):
+            detail = f"{definition.name!r} cannot be registered, so it was not proposed. {error.text}"
+            raise ConfigError(Reason.CALL_REFUSED, detail)
 
     async def wait(self, timeout_s: float) -> list[Proposal]:
         """Wait until all definitions are admitted, and return an empty list. Raises ConfigError after a veto.

@@ -25,6 +25,8 @@ from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address, OperatorSetId, WorkflowId
 
 GAS_RULE = "gas_cap"
+PAUSE_RULE = "EnforcedPause"
+FUNDS_RULE = "fees"
 EMPTY_PAYLOAD = b""
 """The payload that is assumed when estimating prices and gas."""
 
@@ -112,6 +114,19 @@ class PlannedRegistration:
             gas.append(submission_gas(prices, starts, settles, ecdsa_signers))
         return RegistrationReview(tuple(findings), sets, tuple(gas), DELIVER.gas_at_prices(prices), costs)
 
+    async def find_lasting_error(self, creator: Address) -> Finding | None:
+        """Return why the registration would revert, or None. Raises ChainError.
+
+        A pause and a lack of funds are ignored, because both can end while a trust policy's delay runs.
+        """
+        if (role := await self._check_creator_role(creator)).severity is Severity.ERROR:
+            return role
+        vault, prices = await FeeVault.find(self.chain), await read_storage_prices_or_default(self.chain.rpc)
+        errors, costs = await _Simulation(self, creator, vault, prices).run()
+        if costs.register_gas is not None:
+            return next((error for error in errors if error.rule == GAS_RULE), None)
+        return next((error for error in errors if error.rule not in (PAUSE_RULE, FUNDS_RULE)), None)
+
     async def _check_creator_role(self, creator: Address) -> Finding:
         machine, address = self.chain.machine, self.chain.state_machine
         (role,) = await self.chain.view(machine, address, "WORKFLOW_CREATOR_ROLE")
@@ -127,7 +142,7 @@ class PlannedRegistration:
     async def _check_paused(self) -> tuple[Finding, ...]:
         (paused,) = await self.chain.view(self.chain.machine, self.chain.state_machine, "paused")
         text = "The state machine is paused: workflows cannot be registered or started until it is unpaused."
-        return (Finding(Severity.ERROR, "EnforcedPause", text),) if paused else ()
+        return (Finding(Severity.ERROR, PAUSE_RULE, text),) if paused else ()
 
 
 async def operator_sets_of(chain: EvmChain, definition: WorkflowDefinition) -> tuple[OperatorSetId, ...]:
@@ -173,7 +188,7 @@ class _Simulation:
                     f"{self.creator} has {currency.format_amount(balance)}, but the fees are "
                     f"{currency.format_amount(total)}."
                 )
-                return (Finding(Severity.ERROR, "fees", text),), Costs(prices=prices)
+                return (Finding(Severity.ERROR, FUNDS_RULE, text),), Costs(prices=prices)
         register = RegisterWorkflow(self.registration.definition, self.registration.triggers, register_wei)
         execute = ExecuteWorkflow(workflow, EMPTY_PAYLOAD, execute_wei)
         hashes, consumers = await self._hash_only_calls(workflow), self._consumer_calls(workflow)

@@ -14,6 +14,7 @@ from safe_commands import SafeUser
 from shared_chain import SharedChain
 
 from hourglass import Consumer, Context, Workflow
+from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
@@ -177,6 +178,32 @@ async def test_a_fee_above_the_limit_stops_the_proposal_that_would_retire_the_cu
     assert policy is not None
     assert (await policy.state()).pending is None
     assert caught.value.reason is Reason.FEE_NOT_MET
+
+
+@pytest.mark.parametrize("obstacle", ["revoked role", "pause"])
+async def test_a_definition_is_proposed_only_if_it_can_be_registered_once_a_pause_ends(
+    setting: Setting, monkeypatch: pytest.MonkeyPatch, obstacle: str
+) -> None:
+    chain, admin = setting.chain, setting.deployed.admin
+    async with setting.client() as client:
+        await client.register(shop(60))
+        deployed = await client.deploy_policy(shop(60), owner=CONSUMER, delay="1h", threshold="60%")
+    monkeypatch.setattr(
+        "hourglass.operations.policies.finding.project_policies", lambda *_: {"Policy": deployed.address}
+    )
+    (role,) = await chain.view(chain.machine, chain.state_machine, "WORKFLOW_CREATOR_ROLE")
+    call = ("pause",) if obstacle == "pause" else ("revokeRole", role, str(admin.address))
+    await TransactionSender(chain, admin).send(
+        CallContract(chain.state_machine, chain.machine.encode_call(*call))
+    )
+    async with setting.client() as client:
+        with pytest.raises(ConfigError) as caught:
+            await client.register(shop(61), propose=True, timeout_s=0)
+    policy = await policy_at(chain, deployed.address)
+    assert policy is not None
+    is_proposed = (await policy.state()).pending is not None
+    expected = (True, Reason.VERSION_NOT_TRUSTED) if obstacle == "pause" else (False, Reason.CALL_REFUSED)
+    assert (is_proposed, caught.value.reason) == expected
 
 
 async def test_publish_registers_the_files_on_disk_and_not_the_modules_imported_earlier(
