@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 from effort import PATIENCE
+from forked_commands import can_fork, run_forked
 
 from hourglass.runtime.process_group import child_process_group
 
@@ -24,13 +25,16 @@ READY = "hourglass doctor --config"
 
 def run(*arguments: str, cwd: Path, **environment: str) -> subprocess.CompletedProcess[str]:
     """Run the command to its end."""
+    variables = {**os.environ, "COLUMNS": "240", **environment}
+    if can_fork(variables):
+        return run_forked(arguments, cwd, variables, PATIENCE_S)
     return subprocess.run(
         [sys.executable, "-m", "hourglass.cli", *arguments],
         cwd=cwd,
         capture_output=True,
         text=True,
         timeout=PATIENCE_S,
-        env={**os.environ, "COLUMNS": "240", **environment},
+        env=variables,
         check=False,
     )
 

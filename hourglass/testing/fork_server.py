@@ -18,6 +18,7 @@ import signal
 import socket
 import sys
 import traceback
+from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
 from typing import NoReturn
 
@@ -91,6 +92,8 @@ class ForkServer:
     request_socket: socket.socket
     wakeup_socket: socket.socket
     """A socket that becomes readable when a child process exits."""
+    run: Callable[[], NoReturn]
+    """Runs in each child, once the child has its own streams, folder, environment and arguments."""
     exit_code_fds: dict[int, int] = field(default_factory=dict)
     """Maps each node's process ID to the file descriptor to which its exit code is written."""
 
@@ -121,7 +124,8 @@ class ForkServer:
             for descriptor in (end, *self.exit_code_fds.values()):
                 os.close(descriptor)
             self.request_socket.close()
-            _run_node(NodeLaunch(**json.loads(line)), output, log)
+            _enter(NodeLaunch(**json.loads(line)), output, log)
+            self.run()
         os.close(output)
         os.close(log)
         self.exit_code_fds[pid] = end
@@ -136,11 +140,11 @@ class ForkServer:
                     end.write(b"%d" % os.waitstatus_to_exitcode(status))
 
 
-def main() -> None:
+def serve_forks(preload: Callable[[], None], run: Callable[[], NoReturn]) -> None:
     """Load the code, then serve standard input."""
     # Freeze the preloaded objects, so that garbage collection does not touch them and forks keep sharing their memory.
     gc.disable()
-    _preload()
+    preload()
     gc.freeze()
     gc.enable()
     wakeup_socket, wake = socket.socketpair()
@@ -148,7 +152,7 @@ def main() -> None:
     signal.set_wakeup_fd(wake.fileno())
     signal.signal(signal.SIGCHLD, lambda *_: None)
     with socket.socket(fileno=os.dup(sys.stdin.fileno())) as request_socket:
-        ForkServer(request_socket, wakeup_socket).serve()
+        ForkServer(request_socket, wakeup_socket, run).serve()
     # A normal exit would free everything that was loaded, which takes half a second.
     os._exit(0)
 
@@ -170,11 +174,8 @@ def _preload() -> None:
         load_contract(name)
 
 
-def _run_node(launch: NodeLaunch, output: int, log: int) -> NoReturn:
-    """Run the `hourglass` command in the forked child, then exit.
-
-    The node stays in the fork server's process group and is killed with that group.
-    """
+def _enter(launch: NodeLaunch, output: int, log: int) -> None:
+    """Give the forked child the streams, folder, environment and arguments of a new process."""
     devnull = os.open(os.devnull, os.O_RDONLY)
     for descriptor, standard in ((devnull, 0), (output, 1), (log, 2)):
         os.dup2(descriptor, standard)
@@ -185,6 +186,13 @@ def _run_node(launch: NodeLaunch, output: int, log: int) -> NoReturn:
     if FAULT_HANDLER in launch.environment:
         faulthandler.enable()
     sys.argv = ["hourglass", *launch.arguments]
+
+
+def _run_node() -> NoReturn:
+    """Run the `hourglass` command in the forked child, then exit.
+
+    The node stays in the fork server's process group and is killed with that group.
+    """
     code: str | int | None = None
     try:
         runpy.run_module("hourglass.cli", run_name="__main__")
@@ -200,4 +208,4 @@ def _run_node(launch: NodeLaunch, output: int, log: int) -> NoReturn:
 
 
 if __name__ == "__main__":
-    main()
+    serve_forks(_preload, _run_node)

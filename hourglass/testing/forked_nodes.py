@@ -19,17 +19,18 @@ _LOCK = threading.Lock()
 
 
 @dataclass(slots=True)
-class _ForkServerClient:
-    """Client for the fork server subprocess. Each process runs at most one fork server."""
+class ForkServerClient:
+    """Client for a fork server subprocess."""
 
     process: subprocess.Popen[bytes]
     request_socket: socket.socket
 
     @classmethod
-    def start(cls) -> "_ForkServerClient":
+    def start(cls, *program: str) -> "ForkServerClient":
+        """Start the server. `program` is the interpreter's arguments."""
         client_socket, server_socket = socket.socketpair()
         # `-P` keeps the working directory off the import path, so that local files cannot shadow modules.
-        command = [sys.executable, "-P", "-m", "hourglass.testing.fork_server"]
+        command = [sys.executable, "-P", *program]
         try:
             with server_socket:
                 group = child_process_group()
@@ -59,7 +60,7 @@ class _ForkServerClient:
         return int(response)
 
 
-_FORK_SERVERS: list[_ForkServerClient] = []
+_FORK_SERVERS: list[ForkServerClient] = []
 """The running fork server, if any."""
 
 
@@ -69,9 +70,9 @@ def preload() -> None:
         _ensure_fork_server()
 
 
-def _ensure_fork_server() -> _ForkServerClient:
+def _ensure_fork_server() -> ForkServerClient:
     if not _FORK_SERVERS or _FORK_SERVERS[-1].process.poll() is not None:
-        _FORK_SERVERS[:] = [_ForkServerClient.start()]
+        _FORK_SERVERS[:] = [ForkServerClient.start("-m", "hourglass.testing.fork_server")]
     return _FORK_SERVERS[-1]
 
 
