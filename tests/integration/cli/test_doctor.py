@@ -345,7 +345,7 @@ async def test_a_secret_that_everybody_may_read_is_a_warning(network: LocalNetwo
 
 async def test_another_project_s_agent_package_is_told_before_it_is_imported(tmp_path: Path) -> None:
     (tmp_path / "agent.py").write_text("raise SystemExit('imported')", "utf-8")
-    finished = await asyncio.to_thread(run, "doctor", "--json", cwd=tmp_path)
+    finished = await asyncio.to_thread(run, "doctor", "--json", cwd=tmp_path, PYTHONPATH=str(tmp_path))
     assert finished.returncode == 1, finished.stdout + finished.stderr
     told = json.loads(finished.stdout)
     assert told["grade"] == "F"
