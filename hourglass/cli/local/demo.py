@@ -13,7 +13,6 @@ from rich.console import Group
 from rich.live import Live
 from rich.markup import escape
 
-from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.screen import out, parse_markup
 from hourglass.cli.common.signals import run_until_signal
@@ -175,6 +174,9 @@ class ExecutionDisplay:
         await asyncio.sleep(2 * REFRESH_S)
 
     async def _refresh(self, state: ExecutionState) -> None:
+        # Imported late, so that the fork server starts loading the nodes before this process loads pydantic.
+        from hourglass.cli.common.aggregator_reports import fetch_phase_reports
+
         execution = state.execution_id
         workflow = await self.log.workflow_of(state)
         rows = phase_rows(
