@@ -76,6 +76,8 @@ def commands() -> list[str]:
 def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
     folder = tmp_path_factory.mktemp("empty")
     for block in (*blocks(GUIDE, "python"), *blocks(GUIDE, "solidity")):
+        if f"compile-only\n{block}" in GUIDE.read_text("utf-8"):
+            continue  # A fragment. tests/integration/client/test_service.py runs its calls.
         named = NAMED.match(block)
         assert named is not None, f"a reader does not know where to save this:\n{block}"
         (folder / named[1]).write_text(block, "utf-8")
