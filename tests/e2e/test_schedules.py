@@ -86,7 +86,9 @@ async def test_each_occurrence_starts_once_despite_aggregator_crashes_and_reorgs
                 group.create_task(kill_and_reorg(network))
 
             async def is_up_to_date() -> bool:
-                return await due_occurrences(schedules) == ()
+                # Reorgs set the chain's clock back, so the faults may end before the first full minute.
+                has_run = [await schedules.occurrence_outcomes(address) for address in made]
+                return all(has_run) and await due_occurrences(schedules) == ()
 
             await play.until("all that was due", is_up_to_date)
             counts = []
