@@ -21,6 +21,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.cli.local.project import LocalProject
 from hourglass.operations.project.templates import write_project
+from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
@@ -157,7 +158,10 @@ async def test_page_and_event_source_outlast_aggregators(
     operators = tuple(OperatorPlan(f"operator-{number}", 100, (spec,)) for number in range(3))
     plan = NetworkPlan(operators, aggregators=2, streams_ports=ports)
     async with start_local(plan, prepare=LocalProject(project, print).prepare) as network:
-        await start_declared_schedules(load_network(network.network_file), load_workflow(spec), "1")
+        # Earlier tests in this process may have imported another project's `workflow` module.
+        with fresh_imports(project, network.anvil.chain_id):
+            workflow = load_workflow(spec)
+        await start_declared_schedules(load_network(network.network_file), workflow, "1")
         await asyncio.to_thread(build, project, network.anvil.rpc_url, network.anvil.chain_id, ports)
         url = f"http://127.0.0.1:{ports[0]}/streams/{network.deployment.admin.address}/perps-markets/events"
         async with opened(browser, project) as page:
