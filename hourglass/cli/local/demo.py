@@ -50,7 +50,7 @@ from hourglass.testing.faulty_handlers import make_faulty
 broken = make_faulty(next(one for one in vars(workflow).values() if isinstance(one, Workflow)))
 """
 AGGREGATOR_TIMING = {"gather_any_s": 0.25, "grace_s": 3.0}
-"""The aggregator waits for the faulty operator. On a busy machine, a phase would complete before that operator signs."""
+"""The aggregator waits for the faulty operator, whose dissent would otherwise come too late on a busy machine."""
 REFRESH_S = 0.2
 LINGER_S = 4.0
 """How long to wait for unfinished executions after the project's `story.py` script ends."""
