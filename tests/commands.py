@@ -16,6 +16,7 @@ import pytest
 from effort import PATIENCE
 from forked_commands import can_fork, run_forked
 
+from agent.performers.code_files import RELOADED
 from hourglass.runtime.process_group import child_process_group
 
 PATIENCE_S = 60.0 * PATIENCE
@@ -68,6 +69,11 @@ class Shell:
     def refused(self, *arguments: str) -> str:
         """Why a command would not do it."""
         return refusal(self.run(*arguments))
+
+    def reloads(self) -> list[int]:
+        """Count each agent's reloads. An execution that starts while only some agents have an edit finds no quorum."""
+        logs = sorted(self.network_file.resolve().parent.glob("operator-*/log.jsonl"))
+        return [log.read_text("utf-8").count(RELOADED) for log in logs]
 
     def file(self, name: str, text: str) -> str:
         """Write a file here; its name."""

@@ -33,7 +33,8 @@ def test_what_is_saved_runs_at_once_and_a_changed_definition_becomes_the_next_ve
         until("its registration", lambda: "greet" in drawn())
         assert greeted() == "good morning"
         file.write_text(SOURCE.replace("morning", "evening"), "utf-8")
-        until("the new greeting", lambda: greeted() == "good evening")
+        until("the reload", lambda: shell.reloads() == [1, 1])
+        assert greeted() == "good evening"
         file.write_text(SOURCE.replace("morning", "night").replace("def greet", "def see_off"), "utf-8")
         until("the next version", lambda: "see_off" in drawn())
         assert greeted() == "good night"
