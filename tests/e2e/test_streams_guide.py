@@ -30,7 +30,8 @@ def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
     serve, *lines = [line for block in blocks(GUIDE, "sh") for line in block.splitlines()]
     assert serve == "hourglass dev --workflow ticker.py"
     register, execute, look, deploy, register_again, execute_again, look_at_feed, by_hand = lines
-    program, (edited,) = blocks(GUIDE, "python")[0], blocks(GUIDE, "text")
+    program = blocks(GUIDE, "python")[0]
+    (edited,) = (block for block in blocks(GUIDE, "text") if "deliver_to=" in block)
     (tmp_path / "ticker.py").write_text(program, "utf-8")
     with local_network(tmp_path, "ticker.py", operators=3) as shell:
         done(shell, register)
