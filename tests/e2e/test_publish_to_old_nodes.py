@@ -56,7 +56,7 @@ async def joined(ctx: Context) -> int:
 def without_releases(file: Path) -> str:
     """Write a copy of a settings file that earlier releases accept, and return its path."""
     settings = yaml.safe_load(file.read_text())
-    del settings["chain"]["releases"]
+    del settings["chain"]["releases"], settings["chain"]["guard"]
     settings.pop("egress", None)
     if "api" in settings:
         del settings["judge"]
