@@ -1,4 +1,4 @@
-"""`python -m containers [PYTEST ARGUMENTS]`: an engine and the images once, then the tests, two files at a time."""
+"""`python -m containers [PYTEST ARGUMENTS]`: an engine and the images once, then the tests, three files at a time."""
 
 import os
 import subprocess
@@ -9,7 +9,7 @@ from containers.engine import BUILT, engine, is_running
 from system_tools import CONTAINER_TOOLS, UnavailableError, install, report
 
 HERE = Path(__file__).parent
-SIDE_BY_SIDE = ("-n", "2", "--dist", "loadfile")
+SIDE_BY_SIDE = ("-n", "3", "--dist", "loadfile")
 
 
 def main() -> int:
