@@ -15,8 +15,11 @@ def test_a_node_that_has_followed_twice_as_many_executions_takes_no_more_memory(
 
 
 @pytest.mark.slow
-def test_nodes_take_no_more_memory_after_twice_as_many_ticks() -> None:
-    before, after = stream_memory.measure([10_000, 20_000])
-    assert after.values > 19_900
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("ticks", [4_200, pytest.param(10_000, marks=pytest.mark.soak)])
+def test_nodes_take_no_more_memory_after_twice_as_many_ticks(ticks: int) -> None:
+    """The nodes' caches are full after about 4,000 ticks."""
+    before, after = stream_memory.measure([ticks, 2 * ticks])
+    assert after.values > 2 * ticks - 100
     assert after.agent_mib < before.agent_mib + 0.5
     assert after.aggregator_mib < before.aggregator_mib + 0.5
