@@ -1,9 +1,20 @@
 """Memory does not grow with the number of past executions, or of a stream's ticks."""
 
+from pathlib import Path
+
 import pytest
 
 from hourglass.devtools.bench import stream_memory
 from hourglass.devtools.bench.memory import measure
+
+MEMORY_FILE_SYSTEM = Path("/dev/shm")
+
+
+@pytest.fixture(autouse=True)
+def _journal_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a disk, the journal's thousands of syncs take most of the time."""
+    if MEMORY_FILE_SYSTEM.is_dir():
+        monkeypatch.setattr("tempfile.tempdir", str(MEMORY_FILE_SYSTEM))
 
 
 @pytest.mark.slow
