@@ -75,7 +75,7 @@ bench: .setup/run .setup/chain ## Measure certificates, phases, deliveries and g
 	$(BIN)/hourglass bench sandbox
 	$(BIN)/hourglass bench releases
 
-soak: ## Run the checks that take too long for CI (about an hour); SEEDS, SECONDS_TO_RUN and INPUTS extend it
+soak: ## Run the checks that take too long for CI (one to two hours); SEEDS, SECONDS_TO_RUN and INPUTS extend it
 	+@$(MAKE) --no-print-directory -j 4 ready
 	PYTHONPATH=tests $(BIN)/python -m soak
 
