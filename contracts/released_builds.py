@@ -17,7 +17,7 @@ from typing import Any
 CONTRACTS = Path(__file__).resolve().parent
 DECISIONS = CONTRACTS / "builds.toml"
 RELEASED = CONTRACTS.parent / "hourglass" / "chain" / "released"
-"""Has a folder for each release, with the builds that the release introduced. index.json lists them, oldest first."""
+"""The folder of released builds, with a subfolder per release. index.json lists the builds, oldest first."""
 BUNDLED = "hourglass/chain/abi"
 HASH_DIGITS = 16
 
@@ -44,7 +44,9 @@ def bytecode_to_deploy(name: str, abi: list[dict[str, Any]], compiled: str) -> s
     release, released = _latest_release_of(name)
     if released is None or released["bytecode"] == compiled:
         if decided:
-            raise UndecidedBuildError(f"{name} differs from no release. Remove it from contracts/builds.toml.")
+            raise UndecidedBuildError(
+                f"{name} differs from no release. Remove it from contracts/builds.toml."
+            )
         return compiled
     source = build_hash(compiled)
     if decided == {"replace": source}:

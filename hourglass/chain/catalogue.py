@@ -22,7 +22,7 @@ class CatalogueFunction:
 
     name: str
     notice: str
-    """What the function does, without a final period."""
+    """The function's effect, without a final period."""
     inputs: list[Parameter]
 
 

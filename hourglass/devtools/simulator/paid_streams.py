@@ -60,7 +60,7 @@ REJECTION_COUNTS = (0, 1, 1, 2)
 
 
 class Script(NamedTuple):
-    """What happens to one seed's paid streams. Times are in seconds."""
+    """The plan of one seed's paid streams. Times are in seconds."""
 
     operator_set: int
     per_day_wei: int
