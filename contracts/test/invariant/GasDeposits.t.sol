@@ -109,6 +109,13 @@ contract GasDepositsInvariants is Test {
         targets[0] = address(sponsors);
     }
 
+    /// @dev Once a call has set a gas price, forge credits the sender for unused gas that it never charged. A random
+    /// sender could be the contract under test, whose balance would then grow.
+    function targetSenders() external pure returns (address[] memory senders) {
+        senders = new address[](1);
+        senders[0] = named("sender");
+    }
+
     function invariant_theContractHoldsEachSponsorsBalance() external view {
         uint256 total = 0;
         for (uint256 i = 0; i < 2; ++i) {

@@ -23,6 +23,8 @@ contract SubmitPhaseResultTest is Machines {
     bytes32 private constant INPUTS_TYPEHASH =
         keccak256("PhaseInputs(bytes32 payloadHash,uint32[] dependencies,bytes32[] resultHashes)");
     uint32 private constant PINNED = uint32(START);
+    /// @dev The highest bit of a certificate's tenth word, which is the offset of `nonSignerWitnesses`.
+    uint256 private constant SIGN_OF_WITNESSES = 9 * 256 + 7;
 
     bytes32 private executionId;
 
@@ -321,13 +323,30 @@ contract SubmitPhaseResultTest is Machines {
 
     function testFuzz_noFlippedBitOfTheCertificateChangesTheResult(uint256 mask, uint256 bit) external {
         mask = bound(mask, 0, 3);
-        bytes memory certificate = _certificate(EVERYBODY ^ mask);
-        bit = bound(bit, 0, certificate.length * 8 - 1);
+        bit = bound(bit, 0, _certificate(EVERYBODY ^ mask).length * 8 - 1);
+        bool isSameCertificate = mask == 0 && bit == SIGN_OF_WITNESSES;
+        vm.assertTrue(_submitsFlipped(EVERYBODY ^ mask, bit) == isSameCertificate, "a changed certificate");
+        assertStatus(executionId, 0, isSameCertificate ? Types.PhaseStatus.COMPLETED : Types.PhaseStatus.ACTIVE);
+    }
+
+    /// @dev Solidity compares a calldata offset as a signed number, and reads zeros beyond the calldata. A negative
+    /// offset is therefore a second encoding of an empty list, which is true only if every operator signed.
+    function test_aNegativeOffsetEncodesNoWitnesses_andChangesNoEvent() external {
+        vm.assertTrue(!_submitsFlipped(EVERYBODY ^ 1, SIGN_OF_WITNESSES), "a hidden non-signer");
+        uint256 snapshot = vm.snapshotState();
+        vm.recordLogs();
+        machine.submitPhaseResult(executionId, 0, 0, RESULT, _certificate(EVERYBODY));
+        bytes memory events = abi.encode(vm.getRecordedLogs());
+        vm.revertToState(snapshot);
+        vm.assertTrue(_submitsFlipped(EVERYBODY, SIGN_OF_WITNESSES), "the same signers");
+        vm.assertEq(abi.encode(vm.getRecordedLogs()), events, "events");
+    }
+
+    function _submitsFlipped(uint256 signers, uint256 bit) private returns (bool success) {
+        bytes memory certificate = _certificate(signers);
         certificate[bit / 8] ^= bytes1(uint8(1 << (bit % 8)));
-        (bool success,) =
+        (success,) =
             address(machine).call(abi.encodeCall(machine.submitPhaseResult, (executionId, 0, 0, RESULT, certificate)));
-        vm.assertTrue(!success, "a changed certificate");
-        assertStatus(executionId, 0, Types.PhaseStatus.ACTIVE);
     }
 
     function testFuzz_refusesSignersWhoDidNotSign(uint256 mask, uint256 claimed) external {
