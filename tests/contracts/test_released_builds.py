@@ -1,18 +1,21 @@
 """Released builds never change, and no contract moves to another address without a recorded decision."""
 
 import json
+import re
 import subprocess
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
 import pytest
+from typer.testing import CliRunner
 
 from hourglass.chain import builds
 from hourglass.chain.builds import Build, builds_of, identify_code
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import compute_create2_address
-from hourglass.cli.doctor.released_contracts import REPLACED_BUILDS, is_assessed
+from hourglass.cli.app import app
+from hourglass.cli.doctor.released_contracts import REPLACED_BUILDS, known_flaws
 
 DERIVED_ADDRESSES = {
     "ERC1967Proxy": "0x8cCcE24E8e8bD364F6Ca50D1D19fD77645c4Ea36",
@@ -54,14 +57,21 @@ def test_projects_get_the_builds_that_the_package_deploys(export_abi: ModuleType
 
 
 def test_doctor_has_a_verdict_on_every_replaced_build() -> None:
-    """Some builds from before dbc3f360 have none, and `doctor` reports them as unknown."""
-    released = builds.released_builds()
-    assert REPLACED_BUILDS.keys() <= {build for build in released if not build.is_current}
-    for build in released:
-        successors = builds_of(build.name)[builds_of(build.name).index(build) + 1 :]
-        if successors and successors[0].release not in {"babd88a9", "f1ac5e8d", "dbc3f360"}:
-            assert build in REPLACED_BUILDS
-    assert not is_assessed(builds_of("ERC1967Proxy")[-1])
+    assert REPLACED_BUILDS.keys() == {build for build in builds.released_builds() if not build.is_current}
+    assert known_flaws(builds_of("ERC1967Proxy")[-1], is_destination=False) is None
+
+
+def test_every_remedy_names_a_command_that_exists_or_a_section_of_the_manual() -> None:
+    docs = Path(__file__).parents[2] / "docs"
+    for remedy in {flaw.remedy for flaws in REPLACED_BUILDS.values() for flaw in flaws}:
+        commands = re.findall(r"`hourglass ([^`]+)`", remedy)
+        sections = re.findall(r"docs/([\w/-]+\.md)#([\w-]+)", remedy)
+        assert commands or sections, remedy
+        for command in commands:
+            assert CliRunner().invoke(app, [*command.split()[:2], "--help"]).exit_code == 0, command
+        for page, anchor in sections:
+            headings = re.findall(r"^#+ (.+)", (docs / page).read_text("utf-8"), re.MULTILINE)
+            assert anchor in {heading.lower().replace(" ", "-") for heading in headings}, remedy
 
 
 def test_a_contract_is_not_mistaken_for_its_factory_or_for_changed_code() -> None:

@@ -15,13 +15,7 @@ from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search
 from hourglass.chain.tables.operator_sets import max_table_age
 from hourglass.chain.upgrades import VERSIONS
 from hourglass.cli.common.sending import TerminalProgress
-from hourglass.cli.doctor.released_contracts import (
-    NO_TABLE_AGE,
-    OLD_STATE_MACHINE,
-    REPLACED_BUILDS,
-    Flaw,
-    is_assessed,
-)
+from hourglass.cli.doctor.released_contracts import NO_TABLE_AGE, OLD_STATE_MACHINE, Flaw, known_flaws
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
 from hourglass.errors import HourglassError
@@ -135,18 +129,17 @@ async def _check_state_machine(source_chain: EvmChain, config: ChainConfig) -> C
         return unclear("This release does not know that version.", advice="Use a newer release.", about=about)
     age_s = await max_table_age(source_chain)
     if age_s is None:
-        return _outdated_warning(OLD_STATE_MACHINE, about)
+        return _outdated_warning([OLD_STATE_MACHINE], about)
     # A local operator table has no deallocation delay, so it needs no age limit.
     if age_s == 0 and (config.eigenlayer is not None or await source_chain.uses_eigenlayer()):
-        return _outdated_warning(NO_TABLE_AGE, about)
+        return _outdated_warning([NO_TABLE_AGE], about)
     return passes("It is up to date.", about=about)
 
 
-def _outdated_warning(flaw: Flaw, about: str) -> CheckResult:
-    """Return a warning about a contract's known flaw. It is not a failure, because the contract still works in normal
-    use.
-    """
-    return warns(flaw.description, advice=flaw.remedy, about=about)
+def _outdated_warning(flaws: Sequence[Flaw], about: str) -> CheckResult:
+    """Return one warning about a contract's flaws. It is not a failure, because the contract works in normal use."""
+    remedies = dict.fromkeys(flaw.remedy for flaw in flaws)
+    return warns(" ".join(flaw.description for flaw in flaws), advice=" ".join(remedies), about=about)
 
 
 @dataclass(slots=True)
@@ -189,14 +182,14 @@ class _ContractScanner:
             place = f"{address} on chain {chain.chain_id}" if is_destination else str(address)
             if not await chain.has_code(address):
                 results.append(unclear(f"There is no contract at {place}.", advice="Check the address."))
-            elif (build := await identify_deployment(chain, address)) is None or not is_assessed(build):
+                continue
+            build = await identify_deployment(chain, address)
+            if build is None or (flaws := known_flaws(build, is_destination=is_destination)) is None:
                 self.unknown.append(place)
-            elif (flaw := REPLACED_BUILDS.get(build)) is None or (
-                flaw.only_on_destination and not is_destination
-            ):
-                self.current.append(build.name)
+            elif flaws:
+                results.append(_outdated_warning(flaws, f"{build.name} at {place}"))
             else:
-                results.append(_outdated_warning(flaw, f"{build.name} at {place}"))
+                self.current.append(build.name)
         return results
 
 

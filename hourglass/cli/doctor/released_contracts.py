@@ -1,4 +1,4 @@
-"""The known flaws of the contracts' released builds. Does no I/O."""
+"""The known flaws of the contracts' released builds, which `doctor` and `avs check` report. Does no I/O."""
 
 from dataclasses import dataclass
 
@@ -11,13 +11,17 @@ class Flaw:
 
     description: str
     remedy: str
+    """The command that replaces the contract, or a link to the steps if no command does."""
     only_on_destination: bool = False
     """True if the flaw affects only deployments on a destination chain."""
 
 
 REDEPLOY_ADVICE = (
-    "Redeploy the contract, move its permissions and readers, and put the new address in `deliver_to`."
+    "Run the command that deployed it again, such as `hourglass deploy contracts`. Then move its permissions and "
+    "readers, and put the new address in `deliver_to`."
 )
+MOVE_SCHEDULES = "Run `hourglass deploy schedules`, and move the schedules: docs/contracts.md#move-schedules."
+MOVE_VAULT = "Move to a new fee vault: docs/contracts.md#to-a-new-vault."
 
 OLD_STATE_MACHINE = Flaw(
     "The contract accepts any number of speculative rounds, and sets no limit on the age of operator tables.",
@@ -44,11 +48,28 @@ ONE_ROUND_JUDGE = Flaw(
 )
 EARLY_STARTS = Flaw(
     "Anyone can delay or prevent an event's execution by starting it early. Timed schedules are not affected.",
-    "Move to a new Schedules: docs/contracts.md#move-schedules.",
+    MOVE_SCHEDULES,
+)
+LOST_EVENTS = Flaw(
+    "An event schedule cannot restart a failed execution, so it loses an event if an aggregator returns from an "
+    "outage before the agents.",
+    MOVE_SCHEDULES,
+)
+UNCAPPED_TIP = Flaw(
+    "The vault reimburses any priority fee up to `maxGasPrice`, which an aggregator that builds blocks can keep.",
+    MOVE_VAULT,
+)
+MOMENTARY_LOAD = Flaw(
+    "Anyone can raise all prices by starting executions and cancelling them at once.",
+    "Replace the fee vault, then run `hourglass deploy load-pricer`: docs/contracts.md#to-a-new-vault.",
+)
+CERTAIN_CLAIMS = Flaw(
+    "A buyer can insure an execution that must fail, and claim the payout.",
+    "Run `hourglass cover withdraw` and `hourglass deploy execution-cover`, and make your offers again.",
 )
 UNCHECKED_STARTERS = Flaw(
     "The contract lets any account's execution drive a consumer written for Chainlink CRE (`onReport`).",
-    "Move to a new Deliveries: docs/contracts.md#move-deliveries.",
+    "Run `hourglass deploy deliveries`, and move the consumers: docs/contracts.md#move-deliveries.",
 )
 CANCELLED_ALARM = Flaw(
     'Anyone can suppress a "yes" result by delivering a later "no" result first.', REDEPLOY_ADVICE
@@ -62,35 +83,56 @@ BLOCKED_BY_NUMBER = Flaw(
     only_on_destination=True,
 )
 
-REPLACED_BUILDS: dict[Build, Flaw | None] = {
-    Build("EquivocationJudge", "570094b"): ONE_ROUND_JUDGE,
-    Build("EquivocationJudge", "babd88a9"): ONE_ROUND_JUDGE,
-    Build("Deliveries", "babd88a9"): UNCHECKED_STARTERS,
-    Build("Schedules", "babd88a9"): EARLY_STARTS,
-    Build("FixedCall", "babd88a9"): CANCELLED_ALARM,
-    Build("PriceFeed", "babd88a9"): OLD_RESULTS,
-    Build("WorkflowStarter", "babd88a9"): OLD_RESULTS,
-    Build("Freezer", "babd88a9"): OLD_RESULTS,
-    Build("Governor", "babd88a9"): OLD_RESULTS,
-    Build("Treasury", "babd88a9"): OLD_RESULTS,
-    Build("Deliveries", "f1ac5e8d"): None,
-    Build("Schedules", "f1ac5e8d"): EARLY_STARTS,
-    Build("StreamFeed", "f1ac5e8d"): UNLIMITED_FEED,
-    Build("RemoteDeliveries", "f1ac5e8d"): UNLIMITED_REPORTS,
-    Build("FixedCall", "f1ac5e8d"): CANCELLED_ALARM,
-    Build("RemoteFixedCall", "f1ac5e8d"): CANCELLED_ALARM,
-    Build("PriceFeed", "f1ac5e8d"): BLOCKED_BY_NUMBER,
-    Build("RemotePriceFeed", "f1ac5e8d"): BLOCKED_BY_NUMBER,
-    Build("Treasury", "f1ac5e8d"): BLOCKED_BY_NUMBER,
-    Build("WorkflowStarter", "f1ac5e8d"): None,
-    Build("RemoteWorkflowStarter", "f1ac5e8d"): None,
-    Build("Freezer", "f1ac5e8d"): None,
-    Build("Governor", "f1ac5e8d"): None,
+REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
+    Build("Deliveries", "babd88a9"): (UNCHECKED_STARTERS,),
+    Build("Deliveries", "f1ac5e8d"): (),
+    Build("EquivocationJudge", "570094b"): (ONE_ROUND_JUDGE,),
+    Build("EquivocationJudge", "babd88a9"): (ONE_ROUND_JUDGE,),
+    Build("EventSchedule", "babd88a9"): (EARLY_STARTS, LOST_EVENTS),
+    Build("EventSchedule", "f1ac5e8d"): (EARLY_STARTS,),
+    Build("ExecutionCover", "babd88a9"): (CERTAIN_CLAIMS,),
+    Build("ExecutionCover", "f1ac5e8d"): (CERTAIN_CLAIMS,),
+    Build("FeeVault", "570094b"): (UNCAPPED_TIP,),
+    Build("FeeVault", "babd88a9"): (UNCAPPED_TIP,),
+    Build("FixedCall", "babd88a9"): (CANCELLED_ALARM,),
+    Build("FixedCall", "f1ac5e8d"): (CANCELLED_ALARM,),
+    Build("Freezer", "babd88a9"): (OLD_RESULTS,),
+    Build("Freezer", "f1ac5e8d"): (),
+    Build("Governor", "babd88a9"): (OLD_RESULTS,),
+    Build("Governor", "f1ac5e8d"): (),
+    Build("LoadPricer", "babd88a9"): (MOMENTARY_LOAD,),
+    Build("LocalCore", "570094b"): (),
+    Build("PriceFeed", "babd88a9"): (OLD_RESULTS,),
+    Build("PriceFeed", "f1ac5e8d"): (BLOCKED_BY_NUMBER,),
+    Build("RemoteDeliveries", "f1ac5e8d"): (UNLIMITED_REPORTS,),
+    Build("RemoteFixedCall", "f1ac5e8d"): (CANCELLED_ALARM,),
+    Build("RemotePriceFeed", "f1ac5e8d"): (BLOCKED_BY_NUMBER,),
+    Build("RemoteWorkflowStarter", "f1ac5e8d"): (),
+    Build("Schedules", "babd88a9"): (EARLY_STARTS, LOST_EVENTS),
+    Build("Schedules", "f1ac5e8d"): (EARLY_STARTS,),
+    Build("StreamFeed", "f1ac5e8d"): (UNLIMITED_FEED,),
+    Build("TimedSchedule", "babd88a9"): (),
+    Build("TransportedTables", "570094b"): (),
+    Build("Treasury", "babd88a9"): (OLD_RESULTS,),
+    Build("Treasury", "f1ac5e8d"): (BLOCKED_BY_NUMBER,),
+    Build("TriggerConditions", "570094b"): (),
+    Build("TriggerConditions", "babd88a9"): (),
+    Build("WorkflowRegistry", "570094b"): (OLD_STATE_MACHINE,),
+    Build("WorkflowRegistry", "babd88a9"): (OLD_STATE_MACHINE,),
+    Build("WorkflowRegistry", "f1ac5e8d"): (OLD_STATE_MACHINE,),
+    Build("WorkflowStarter", "babd88a9"): (OLD_RESULTS,),
+    Build("WorkflowStarter", "f1ac5e8d"): (),
+    Build("WorkflowStateMachine", "570094b"): (OLD_STATE_MACHINE,),
+    Build("WorkflowStateMachine", "babd88a9"): (OLD_STATE_MACHINE,),
+    Build("WorkflowStateMachine", "f1ac5e8d"): (OLD_STATE_MACHINE,),
 }
-"""The builds that the package no longer deploys, each with its flaw, or with None if it is still safe to use."""
+"""Every build that the package no longer deploys, by name and then by age. One without flaws is safe to use."""
 PROXY = "ERC1967Proxy"
 
 
-def is_assessed(build: Build) -> bool:
-    """Return True if the build's flaws are known. A proxy's code says nothing about its implementation."""
-    return build in REPLACED_BUILDS or (build.is_current and build.name != PROXY)
+def known_flaws(build: Build, *, is_destination: bool) -> tuple[Flaw, ...] | None:
+    """Return the flaws of a deployment, or None for a proxy, whose code says nothing about its implementation."""
+    if build.name == PROXY:
+        return None
+    flaws = () if build.is_current else REPLACED_BUILDS[build]
+    return tuple(flaw for flaw in flaws if is_destination or not flaw.only_on_destination)
