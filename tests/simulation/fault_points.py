@@ -89,7 +89,7 @@ async def _one_execution(world: SimulatedNetwork, armed: Callable[[], None] | No
         world.services.emit_event_burst(EVENTS)
     must_complete = [await world.execute()]
     if world.services is not None:
-        await wait_for_schedules(world, world.services)
+        await wait_for_schedules(world)
     await wait_until_ended(world)
     await wait_until_delivered(world)
     world.checker.check_final_state(must_complete)

@@ -1,5 +1,6 @@
 """The simulator itself: one seed is one story, and over many seeds every promise is kept under every fault."""
 
+import asyncio
 import json
 import os
 import subprocess
@@ -37,7 +38,8 @@ from hourglass.devtools.simulator.plan import (
     Plan,
     schedule_faults,
 )
-from hourglass.devtools.simulator.simulate import run_scenario, simulate, wait_until_ended
+from hourglass.devtools.simulator.schedule_invariants import EVENT_STARTS_LABEL
+from hourglass.devtools.simulator.simulate import run_scenario, simulate, wait_for_schedules, wait_until_ended
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Digest, Round
 
@@ -84,6 +86,22 @@ def test_without_faults_nothing_is_sent_twice_and_everything_completes() -> None
         assert outcome.ok
         assert outcome.counts.duplicates == 0
         assert outcome.counts.completed >= 12
+
+
+def test_a_simulation_waits_for_the_execution_that_an_unmined_event_triggers() -> None:
+    async def emit_last(world: SimulatedNetwork) -> None:
+        assert world.services is not None
+        await asyncio.sleep(world.services.ends_at - world.now + BLOCK_S)
+        for node in world.nodes:
+            node.start()
+        await wait_for_schedules(world)
+        world.services.emit_event_burst(1)
+        await wait_for_schedules(world)
+        world.checker.check_final_state([])
+
+    outcome = run_scenario(Plan(1, 1, 1, frozenset({FaultKind.SCHEDULES})), 0, emit_last)
+    assert outcome.ok, outcome.violations
+    assert outcome.counts.scheduled[EVENT_STARTS_LABEL] > 0
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -15,7 +15,6 @@ from hourglass.devtools.simulator.faults import clear_faults, inject_fault
 from hourglass.devtools.simulator.invariants import EventCounts
 from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.plan import InjectedFault, Plan, generate_brief_faults, schedule_faults
-from hourglass.devtools.simulator.schedules import SimulatedSchedules
 from hourglass.devtools.simulator.workflows import TIMEOUT_S, main_workflows
 from hourglass.testing.virtual_time import DeadlockError, run_simulated
 from hourglass.workflow.identifiers import ExecutionId
@@ -186,8 +185,7 @@ async def _run(
         # Cancelling the task may have left a brief fault active.
         clear_faults(world)
     await asyncio.gather(*background_tasks)
-    if world.services is not None:
-        await wait_for_schedules(world, world.services)
+    await wait_for_schedules(world)
     # The remaining executions must end without restarts, which could hide a node that is stuck.
     await wait_until_ended(world)
     await _wait_while(world.open_tasks, EXECUTION_TIMEOUT_S)
@@ -231,11 +229,13 @@ async def wait_until_ended(world: SimulatedNetwork, chosen: Collection[Execution
     )
 
 
-async def wait_for_schedules(world: SimulatedNetwork, services: SimulatedSchedules) -> None:
+async def wait_for_schedules(world: SimulatedNetwork) -> None:
     """Wait, up to a time limit, until the schedules have ended and all their due executions have run."""
+    # The checks read only mined blocks, and a transaction in the mempool can still trigger an execution.
+    await asyncio.sleep(BLOCK_S)
 
     def is_busy() -> object:
-        is_early = world.ledger.head.timestamp < services.ends_at
+        is_early = world.services is not None and world.ledger.head.timestamp < world.services.ends_at
         return is_early or world.running_executions() or world.checker.schedules.pending_starts()
 
     await _wait_while(is_busy, SCHEDULE_TIMEOUT_S)
