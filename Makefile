@@ -31,7 +31,7 @@ test: ## Run the quick suite (within 15 minutes on two cores)
 
 test-slow: ## Run the remaining tests that need no Docker engine, mostly end-to-end
 	+@$(MAKE) --no-print-directory -j 4 ready
-	$(BIN)/pytest -n $(SLOW_WORKERS) --dist loadfile -m "slow and not containers and not soak" $(PYTEST)
+	$(BIN)/pytest -n $(SLOW_WORKERS) --dist loadfile --no-loadscope-reorder -m "slow and not containers and not soak" $(PYTEST)
 
 ready: .setup/dev .setup/chain .setup/helm .setup/typescript compiled
 

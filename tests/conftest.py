@@ -1,7 +1,9 @@
 """For every test: the recursion limit stays what it is, whichever test loads py_ecc first; a slow machine has time."""
 
 import signal
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections import defaultdict
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
 
 import pytest
 import structlog
@@ -26,12 +28,18 @@ settings.register_profile("any machine", deadline=None, suppress_health_check=[H
 settings.load_profile("any machine")
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: Iterable[pytest.Item]) -> None:
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     usual = float(config.getini("timeout"))
+    longest = defaultdict[Path, float](float)
     for item in items:
         marked = item.get_closest_marker("timeout")
         limit = float(marked.args[0]) if marked else usual
         item.add_marker(pytest.mark.timeout(limit * PATIENCE), append=False)
+        longest[item.path] = max(longest[item.path], limit)
+    if not config.getoption("loadscopereorder"):
+        # A long file that starts last leaves the other workers idle. Timeouts estimate which files are long.
+        items.sort(key=lambda item: -longest[item.path])
 
 
 @pytest.fixture(scope="session")

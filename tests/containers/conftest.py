@@ -1,4 +1,4 @@
-"""An engine, the images, and one network of hosts for all tests here."""
+"""An engine, the images, and a network of hosts for each test file."""
 
 import os
 import subprocess
@@ -69,10 +69,16 @@ def previous(images: None) -> str:
     return "previous"
 
 
-@pytest.fixture(scope="session")
-def hosts(images: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Hosts]:
+@pytest.fixture(scope="module")
+def release(images: None) -> str:
+    """The tag of the images on which the network's nodes start."""
+    return "latest"
+
+
+@pytest.fixture(scope="module")
+def hosts(release: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Hosts]:
     """The network. Every test leaves it whole."""
-    with Hosts.start(tmp_path_factory.mktemp("network")) as network:
+    with Hosts.start(tmp_path_factory.mktemp("network"), release) as network:
         yield network
 
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -60,15 +61,15 @@ class Hosts:
 
     @classmethod
     @contextmanager
-    def start(cls, folder: Path) -> Iterator["Hosts"]:
-        """Everything, ready when entered, and removed on leaving."""
+    def start(cls, folder: Path, release: str) -> Iterator["Hosts"]:
+        """Start a network whose nodes run the images tagged `release`, and remove it on leaving."""
         with Network() as network:
             hosts = cls(folder, network)
             try:
                 hosts._start_world()
                 with ThreadPoolExecutor() as several:
                     list(several.map(hosts.start_server, (*SERVERS, SITE)))
-                    list(several.map(hosts.start_node, (*AGGREGATORS, *OPERATORS)))
+                    list(several.map(partial(hosts.start_node, release=release), (*AGGREGATORS, *OPERATORS)))
                     several.submit(hosts._start_console).result()
                 hosts.wait_until_ready()
                 yield hosts
@@ -189,7 +190,7 @@ class Hosts:
         """Wait until these nodes are at work, or all. Raises TimeoutError with the last words of one that is not."""
         names = names or (*AGGREGATORS, *OPERATORS)
         # A probe runs in the node's container, and would take CPU time from a node that is starting.
-        self.wait_until_up(*names)
+        self._wait_until_up(*names)
         until = time.monotonic() + READY_S
         for name in names:
             while (complaint := self.complaint(name)) is not None:
@@ -197,8 +198,8 @@ class Hosts:
                     raise TimeoutError(f"{name} is not ready: {complaint}\n{self.logs()[name]}")
                 time.sleep(0.5)
 
-    def wait_until_up(self, *names: str) -> None:
-        """Wait for what every release says. Raises TimeoutError with the last words of one that does not."""
+    def _wait_until_up(self, *names: str) -> None:
+        """Wait until each node has printed "ready". Raises TimeoutError with the log of one that has not."""
         until = time.monotonic() + READY_S
         for name in names:
             while not self.host(name).logs(stderr=False).startswith(b"ready"):

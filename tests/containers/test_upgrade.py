@@ -18,12 +18,18 @@ pytestmark = [pytest.mark.containers, pytest.mark.timeout(700)]
 WATCH = "tests/containers/workflows/watch.py:watch"
 
 
+@pytest.fixture(scope="module")
+def release(previous: str) -> str:
+    """Start on the previous release. After a restart, an agent of 0.6.0 often mistakes its earlier process for a second
+    agent and signs no ticks for a minute, and the quorum needs all other operators while the largest is replaced.
+    """
+    return previous
+
+
 async def test_rolling_upgrade_of_all_nodes_misses_no_tick(
-    hosts: Hosts, driver: NetworkDriver, previous: str, record_property: Callable[[str, object], None]
+    hosts: Hosts, driver: NetworkDriver, record_property: Callable[[str, object], None]
 ) -> None:
     nodes = (*AGGREGATORS, *OPERATORS)
-    await asyncio.gather(*(asyncio.to_thread(hosts.replace, name, previous) for name in nodes))
-    hosts.wait_until_up(*nodes)
     execution = await driver.execute(WATCH)
     await driver.until_active(execution, 0)
     began = time.monotonic()
@@ -39,4 +45,4 @@ async def test_rolling_upgrade_of_all_nodes_misses_no_tick(
     series = decode_series((await driver.phase(execution, 0)).result)
     assert series.stopped
     assert series.count > 1
-    assert series.missed == ()
+    assert series.missed == (), hosts.logs()
