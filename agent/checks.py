@@ -160,6 +160,8 @@ class ChainSnapshot:
     """The release (published code bundle) that must run the phase. None if the on-chain definition names no release."""
     cause_checked_at: tuple[BlockNumber, ChainTime] | None = None
     """The earlier block whose check of the execution's cause still applies. Set only for a stream."""
+    creator: Address | None = field(default=None, compare=False)
+    """The workflow's creator. None for a TaskMailbox task."""
 
     @property
     def cause_head(self) -> tuple[BlockNumber, ChainTime]:

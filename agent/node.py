@@ -3,8 +3,8 @@
     bus PHASES ──▶ decode ──▶ Duty.handle, ReportSigner ──▶ NodeIO ──▶ chain, handlers, signer, bus
 
 One task receives messages, one task runs per message being handled, and one task writes the journal's heartbeat. Each
-kind has its own task group. Duties are accessed only from the event loop. Old duties are evicted, which is safe because
-the journal records every signature.
+kind has its own task group. `agent/message_lanes.py` limits the messages. Duties are accessed only from the event loop.
+Old duties are evicted, which is safe because the journal records every signature.
 
 `run` ends when it is cancelled or asked to stop. On a graceful stop, the agent stops receiving, finishes in-flight
 messages, and stops the heartbeat last. The caller owns the connections.
@@ -26,6 +26,7 @@ from agent.config import AgentConfig
 from agent.duty import Duty
 from agent.expired_requests import is_expired
 from agent.journal.freshness import READ_EVERY_POLLS, check_journal_freshness, run_heartbeat
+from agent.message_lanes import Ticket, current_ticket
 from agent.metrics import COMMON
 from agent.node_io import Connections, NodeIO
 from agent.releases.port import Releases
@@ -51,7 +52,7 @@ from hourglass.workflow.identifiers import Address, OperatorSetId, Tick
 from hourglass.workflow.series import MAX_TICKS
 from messages.node_permissions import agent_access
 from messages.subjects import PHASES, STREAMS, agent_consumer_name, check_subject, requests_filter
-from messages.types import PhaseRequest, ReportRequest
+from messages.types import PhaseRequest, ReportRequest, TickCertificate
 from messages.wire import decode
 
 MAX_DUTIES = 4_096
@@ -64,8 +65,6 @@ threads on a small machine. One slow remote key could occupy them all and block 
 """
 KEYS_TIMEOUT_S = 1.0
 """Timeout for fetching the signer's public keys. A whole readiness check must finish within 2 s."""
-MAX_IN_FLIGHT = 1_024
-"""Maximum number of messages handled concurrently. At the limit, the agent stops receiving until a message finishes."""
 
 log = structlog.get_logger(__name__)
 
@@ -182,21 +181,22 @@ class AgentNode:
     """The public keys that the signer last reported."""
     journal_failure: SignerError | None = None
     """The error from the latest journal heartbeat, or None if it succeeded."""
-    in_flight: int = 0
-    """The number of messages being handled."""
     _unconfirmed: dict[ObservationSlot, Duty] = field(default_factory=dict)
     """Duties whose slot is not yet known to exist on-chain or in the journal. Each is kept only while one of its
     messages is being handled.
     """
     _task_counts: Counter[ObservationSlot] = field(default_factory=Counter)
-    _has_capacity: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set whenever an in-flight message finishes."""
     _timers: dict[ObservationSlot, asyncio.TimerHandle] = field(default_factory=dict)
     """Timers for the next condition poll or the next tick, by slot."""
 
     def __post_init__(self) -> None:
         self.io = NodeIO(self.identity, self.connections, self._schedule_duty_timer, self.tracer)
         self.reports = ReportSigner(self.identity, self.io)
+
+    @property
+    def in_flight(self) -> int:
+        """The number of messages that are being handled or wait for their lanes."""
+        return self.io.lanes.in_flight
 
     async def serve_requests(
         self, config: AgentConfig, ready: Callable[["AgentNode"], None] | None, port: int | None = None
@@ -224,6 +224,7 @@ class AgentNode:
             tasks, self.main_tasks = self.main_tasks, ()
             for task in tasks:
                 task.cancel()
+            self.io.lanes.drop_waiting()
 
     async def count_subscribers(self, config: AgentConfig) -> Listeners:
         """Return the number of processes subscribed to this operator's requests. Raises BusError."""
@@ -271,7 +272,7 @@ class AgentNode:
                 self.io.metrics.record_message(message)
                 self.io.spans.start_message_span(message, delivery.traceparent)
                 self.io.missed_phases.record_message(message.slot)
-                await self._dispatch(message)
+                await self._dispatch(message, len(delivery.data))
             elif isinstance(message, ReportRequest):
                 self.io.metrics.record_message(message)
                 self.reports.handle(message, self.group)
@@ -283,14 +284,12 @@ class AgentNode:
         # journal, not on redelivery by the bus.
         await delivery.ack()
 
-    async def _dispatch(self, message: AggregatorMessage) -> None:
-        """Handle the message in a new task, after waiting for capacity."""
-        while self.in_flight >= MAX_IN_FLIGHT:
-            self._has_capacity.clear()
-            await self._has_capacity.wait()
-        slot = message.slot
-        duty = self.get_or_create_duty(slot.observation_slot)
-        self._start_duty_task(duty, partial(duty.handle, message))
+    async def _dispatch(self, message: AggregatorMessage, size: int = 0) -> None:
+        """Handle a message of `size` bytes in a new task, once the intake has room."""
+        if self.io.lanes.is_intake_full:
+            await self.io.lanes.wait_for_intake()
+        duty = self.get_or_create_duty(message.slot.observation_slot)
+        self._start_duty_task(duty, partial(duty.handle, message), size, isinstance(message, TickCertificate))
 
     def get_or_create_duty(self, slot: ObservationSlot) -> Duty:
         """Return the slot's duty, creating it if needed.
@@ -323,16 +322,20 @@ class AgentNode:
         if (timer := self._timers.pop(slot, None)) is not None:
             timer.cancel()
 
-    def _start_duty_task(self, duty: Duty, work: Callable[[], Awaitable[None]]) -> None:
-        self.in_flight += 1
+    def _start_duty_task(
+        self, duty: Duty, work: Callable[[], Awaitable[None]], size: int = 0, follows_tick: bool = False
+    ) -> None:
+        ticket = self.io.lanes.issue(size, follows_tick or duty.slot.tick > 0)
         self._task_counts[duty.slot] += 1
-        self.group.create_task(self._run_duty_task(duty, work))
+        self.group.create_task(self._run_duty_task(duty, work, ticket))
 
-    async def _run_duty_task(self, duty: Duty, work: Callable[[], Awaitable[None]]) -> None:
+    async def _run_duty_task(self, duty: Duty, work: Callable[[], Awaitable[None]], ticket: Ticket) -> None:
+        current_ticket.set(ticket)
         try:
             await work()
-            if duty.slot.tick:
-                # The response is already published, so the tick does not wait for this read.
+            if duty.slot.tick and ticket.lane is not None:
+                # The response is already published, so the tick does not wait for this read. The read can wait for the
+                # creator's budget, so it must not hold a place in the intake.
                 await self.io.refresh_stream(duty.slot)
         except Exception:
             # Isolate the failure from other phases. The duty is recreated on the next request.
@@ -341,12 +344,11 @@ class AgentNode:
             )
             self._evict_duty(duty.slot)
         finally:
-            self.in_flight -= 1
+            self.io.lanes.retire(ticket)
             self._task_counts[duty.slot] -= 1
             if not self._task_counts[duty.slot]:
                 del self._task_counts[duty.slot]
                 self._unconfirmed.pop(duty.slot, None)
-            self._has_capacity.set()
 
     def _schedule_duty_timer(self, request: PhaseRequest, after_s: float) -> None:
         """Schedule a condition poll or a tick. Uses a timer, not a task, so that shutdown does not wait for it."""
@@ -369,7 +371,7 @@ class AgentNode:
         Skipping a tick here is harmless, because aggregators also send a request for each tick.
         """
         series = self.duties.get(request.slot.at_tick(Tick(0)))
-        if self.in_flight < MAX_IN_FLIGHT and not (series is not None and series.has_stopped):
+        if not self.io.lanes.is_intake_full and not (series is not None and series.has_stopped):
             duty = self.get_or_create_duty(request.slot)
             self._start_duty_task(duty, partial(duty.begin_tick, request))
 
@@ -415,7 +417,7 @@ class AgentNode:
             return Reason.STOPPING
         if not self.main_tasks:
             return Reason.STARTING
-        return Reason.BUSY if self.in_flight >= MAX_IN_FLIGHT else None
+        return Reason.BUSY if self.io.lanes.is_busy else None
 
     async def identity_with_keys(self) -> Identity:
         """Return the agent's identity with the signer's current public keys."""

@@ -12,6 +12,7 @@ from agent.condition import ConditionMet, evaluate_condition
 from agent.duty import Response
 from agent.event_search import SearchCache
 from agent.handlers import Handlers, Invocation
+from agent.message_lanes import MessageLanes, current_ticket
 from agent.metrics import AgentMetrics
 from agent.next_tick import next_tick
 from agent.read_point import read_point_of
@@ -93,6 +94,7 @@ class NodeIO:
     schedule: ScheduleRequest
     tracer: Tracer = NOOP_TRACER
     reader: SlotReader = field(init=False)
+    lanes: MessageLanes = field(init=False)
     metrics: AgentMetrics = field(default_factory=AgentMetrics)
     refusals: RefusalLog = field(default_factory=RefusalLog)
     missed_phases: MissedPhases = field(init=False)
@@ -125,6 +127,7 @@ class NodeIO:
             is_committed=self.identity.is_committed_to_judge,
             confirmations=self.identity.confirmations,
         )
+        self.lanes = MessageLanes(lambda creator: self.connections.handlers.releases.max_calls(creator))
         self.missed_phases = MissedPhases(self.connections.chain)
         self.missed_ticks = MissedTicks(lambda slot: self.reader.streams.get(slot) is not None, loop_time)
         self.spans = AgentSpans(self.identity.operator, self.tracer)
@@ -144,11 +147,32 @@ class NodeIO:
         except SignerError as error:
             return Rejection(error.reason, error.detail)
 
-    @timed_step("check")
     async def read_snapshot(
         self, slot: ObservationSlot, message: Message
     ) -> ChainSnapshot | ReportSnapshot | Rejection:
-        """Read the slot's state from the chain."""
+        """Read the slot's state from the chain, once the message has a place in its creator's lane.
+
+        Every check and every call of workflow code needs the state, so no work for a phase can bypass the lanes.
+        Reports run no code, and have a limit of their own.
+        """
+        if isinstance(message, ReportRequest):
+            return await self._read_snapshot(slot, message)
+        lanes, ticket = self.lanes, current_ticket.get()
+        turn = lanes.enter(ticket, lanes.owner_of(slot.execution_id))
+        while True:
+            if turn is not None and (dropped := await turn) is not None:
+                return dropped
+            snapshot = await self._read_snapshot(slot, message)
+            if not isinstance(snapshot, ChainSnapshot):
+                return snapshot
+            # After a wait, the state is outdated and must be read again.
+            if (turn := lanes.enter(ticket, lanes.record_owner(slot.execution_id, snapshot))) is None:
+                return snapshot
+
+    @timed_step("check")
+    async def _read_snapshot(
+        self, slot: ObservationSlot, message: Message
+    ) -> ChainSnapshot | ReportSnapshot | Rejection:
         try:
             with self._queue.expect_signing_call():
                 if isinstance(message, ReportRequest):

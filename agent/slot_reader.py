@@ -220,9 +220,8 @@ class SlotReader:
         if phase.options.trigger_mode is TriggerMode.SOURCE:
             view = replace(view, started_block=self._trigger_block(slot, view))
         digest = release_of(workflow.definition)
-        return ChainSnapshot(
-            view, table, phase, release=None if digest is None else ReleaseId(workflow.creator, digest)
-        )
+        release = None if digest is None else ReleaseId(workflow.creator, digest)
+        return ChainSnapshot(view, table, phase, release=release, creator=workflow.creator)
 
     def _trigger_block(self, slot: ObservationSlot, view: PhaseView) -> BlockNumber:
         """Return the earliest block at which this node saw that the phase was triggered.

@@ -7,7 +7,7 @@ the agent or another creator. The limits count RPC requests, so they cover every
 import asyncio
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from agent.releases.config import CreatorConfig
 from agent.sandbox.quota import CHAIN_READ_BURST_S, MIB
@@ -66,13 +66,19 @@ class ChainBudget:
             await asyncio.sleep(debt_s)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, eq=False)
 class BudgetedRpc:
-    """An RPC connection that delays requests to stay within a rate limit. A request waits at most `max_wait_s`."""
+    """An RPC connection that delays requests to stay within a rate limit. A request waits at most `max_wait_s`.
+
+    A request that has been sent runs to its end even if the caller is cancelled. The endpoint responds either way, so
+    an abandoned request keeps its slot and pays for its response like any other, on every transport.
+    """
 
     rpc: RpcConnection
     budget: ChainBudget
     max_wait_s: float
+    _sent: set[asyncio.Task[Any]] = field(default_factory=set)
+    _is_closed: bool = False
 
     @property
     def url(self) -> str:
@@ -87,42 +93,80 @@ class BudgetedRpc:
         except TimeoutError:
             detail = f"{method} waited {self.max_wait_s:g} s for the creator's budget of chain reads."
             raise RateLimitedError(detail) from None
-        try:
-            return await self.rpc.request(method, *parameters)
-        finally:
+        if self._is_closed:
+            # The wrapped connection would reconnect, and nothing would close it again.
             self.budget.release()
+            raise _closed_error()
+        sent = asyncio.create_task(self.rpc.request(method, *parameters))
+        self._sent.add(sent)
+        sent.add_done_callback(self._finish)
+        await asyncio.wait([sent])
+        if sent.cancelled():
+            raise _closed_error()
+        return sent.result()
+
+    def _finish(self, sent: asyncio.Task[Any]) -> None:
+        self._sent.discard(sent)
+        self.budget.release()
+        if not sent.cancelled():
+            sent.exception()  # Otherwise asyncio logs the failure of an abandoned request.
+
+    async def aclose(self) -> None:
+        """Fail the requests in flight and all later ones. The wrapped connection stays open."""
+        self._is_closed = True
+        for sent in self._sent:
+            sent.cancel()
+        await asyncio.gather(*self._sent, return_exceptions=True)
+
+
+def _closed_error() -> ChainError:
+    return ChainError(Reason.CHAIN_UNREACHABLE, "The agent has closed the creator's connection.")
+
+
+class _Connection(NamedTuple):
+    chain: EvmChain
+    budget: ChainBudget
+    stack: AsyncExitStack
 
 
 @dataclass(slots=True)
 class CreatorChains:
-    """Opens each creator's connections on first use, and keeps them until `aclose`."""
+    """Opens each creator's connections on first use, and keeps them until `disconnect` or `aclose`."""
 
     config: ConnectionConfig
     agent_chain: EvmChain
     """The agent's own chain client, used only to look up contract addresses."""
-    _opened: dict[Address, tuple[EvmChain, ChainBudget]] = field(default_factory=dict)
-    _stack: AsyncExitStack = field(default_factory=AsyncExitStack)
+    _opened: dict[Address, _Connection] = field(default_factory=dict)
 
     async def connect(self, creator: CreatorConfig) -> EvmChain:
         """Return the creator's client. Raises ChainError if an endpoint's headers can no longer be read."""
         address, rate = Address.parse(creator.address), creator.limits.chain_reads_per_second
         if address not in self._opened:
-            budget = ChainBudget(rate)
+            # Opening is lazy and never suspends, so no other task can open the same connection meanwhile.
+            self._opened[address] = await self._open(ChainBudget(rate))
+        connection = self._opened[address]
+        connection.budget.set_rate(rate)
+        return connection.chain
+
+    async def _open(self, budget: ChainBudget) -> _Connection:
+        async with AsyncExitStack() as stack:
             try:
-                rpc = await open_endpoints(
-                    self.config, self._stack, lazy=True, votes_on_head=True, budget=budget
-                )
+                rpc = await open_endpoints(self.config, stack, lazy=True, votes_on_head=True, budget=budget)
             except ConfigError as error:
                 detail = f"The agent cannot open the creator's connection: {error.reason.code}."
                 raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
             budgeted = BudgetedRpc(rpc, budget, self.config.request_timeout_s)
-            self._opened.setdefault(
-                address, (replace(self.agent_chain, rpc=budgeted, eigenlayer=None), budget)
+            stack.push_async_callback(budgeted.aclose)
+            return _Connection(
+                replace(self.agent_chain, rpc=budgeted, eigenlayer=None), budget, stack.pop_all()
             )
-        chain, budget = self._opened[address]
-        budget.set_rate(rate)
-        return chain
+
+    async def disconnect(self, creator: Address) -> None:
+        """Close the creator's connections. Clients that `connect` has returned fail from now on."""
+        if (connection := self._opened.pop(creator, None)) is not None:
+            await connection.stack.aclose()
 
     async def aclose(self) -> None:
         """Close all connections."""
-        await self._stack.aclose()
+        for creator in list(self._opened):
+            await self.disconnect(creator)

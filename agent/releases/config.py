@@ -43,7 +43,9 @@ class CreatorConfig(StrictModel):
     briefly to check that a new release loads.
     """
     max_calls: int = Field(default=128, ge=1, le=1_024)
-    """Maximum number of concurrent calls to the creator's code. The agent handles 1,024 messages at a time in total."""
+    """Maximum number of concurrent calls to the creator's code. The agent handles twice as many of the creator's
+    messages at a time, and that number again for its ticks. Further messages wait.
+    """
 
     @field_validator("private_mirrors")
     @classmethod

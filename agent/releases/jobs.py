@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from agent.performers.port import Performer
+from agent.releases.chains import CreatorChains
 from agent.releases.config import CreatorConfig
 from agent.releases.installer import Installation
-from hourglass.chain.port import Chain
 from hourglass.chain.releases import Announcement, Announcements
 from hourglass.runtime.work_budget import Work
 from hourglass.secrets.known import KnownSecrets
@@ -57,10 +57,8 @@ class Sources:
     head_time: Callable[[], Awaitable[int]]
     """Returns the head block's timestamp. Raises ChainError."""
     runtime: Callable[[CreatorConfig], Runtime]
-    chain: Callable[[CreatorConfig], Awaitable[Chain]] | None = None
-    """A function that returns a creator's separate chain connection. None if the chain is not reached through RPC
-    endpoints.
-    """
+    chains: CreatorChains | None = None
+    """The creators' separate chain connections. None if the chain is not reached through RPC endpoints."""
 
 
 @dataclass(slots=True, eq=False)

@@ -65,8 +65,13 @@ class ReleaseManager:
 
     async def chain(self, creator: Address) -> Chain | None:
         """Return the creator's own chain connection, or None if the creator is not accepted. Raises ChainError."""
-        releases, connect = self._creators.get(creator), self._sources.chain
-        return None if releases is None or connect is None else await connect(releases.config)
+        releases, chains = self._creators.get(creator), self._sources.chains
+        return None if releases is None or chains is None else await chains.connect(releases.config)
+
+    def max_calls(self, creator: Address) -> int | None:
+        """Return the creator's limit on concurrent calls, or None if the creator is not accepted."""
+        releases = self._creators.get(creator)
+        return None if releases is None else releases.config.max_calls
 
     def known_secrets(self, creator: Address) -> KnownSecrets:
         """Return the secrets that the creator's code may have seen."""
@@ -100,7 +105,7 @@ class ReleaseManager:
         return self._metadata
 
     async def configure(self, config: ReleasesConfig) -> None:
-        """Apply the setting, except for a changed `directory`. A removed creator's processes stop at once."""
+        """Apply the setting, except for a changed `directory`. A removed creator's processes and connections end."""
         accepted = {Address.parse(creator.address): creator for creator in config.creators}
         # Only this step can raise ConfigError, so invalid settings change nothing.
         runtimes = {
@@ -115,11 +120,11 @@ class ReleaseManager:
             # Running processes can already read the file. Their next start reports the reason.
             for releases in self._creators.values():
                 releases.stop_processes()
-        removed = []
+        removed = {}
         for address in self._creators.keys() - accepted.keys():
             del self._creators[address]
-            removed.append(self._followers.pop(address))
-            removed[-1].cancel()
+            removed[address] = self._followers.pop(address)
+            removed[address].cancel()
         for address, creator in accepted.items():
             if address in self._creators:
                 self._creators[address].configure(creator, self._config, runtimes.get(address))
@@ -129,7 +134,10 @@ class ReleaseManager:
                 )
                 self._followers[address] = self._tasks.create_task(self._creators[address].run())
         if removed:
-            await asyncio.wait(removed)
+            await asyncio.wait(removed.values())
+        if (chains := self._sources.chains) is not None:
+            for address in removed:
+                await chains.disconnect(address)
 
     async def _watch_settings(self, changed_settings: ChangedSettings) -> None:
         pending: ReleasesConfig | None = None

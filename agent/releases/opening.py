@@ -49,7 +49,7 @@ async def follow_releases(
     async with (
         aclosing(CreatorChains(config.chain, chain)) as chains,
         ReleaseManager.open(
-            config.releases, Sources(contract, head_time, runtime, chains.connect), changed_settings
+            config.releases, Sources(contract, head_time, runtime, chains), changed_settings
         ) as manager,
     ):
         yield manager

@@ -33,6 +33,10 @@ class Releases(Protocol):
         """Return the creator's separate chain connection, or None if there is none. Raises ChainError."""
         ...
 
+    def max_calls(self, creator: Address) -> int | None:
+        """Return the creator's limit on concurrent calls, or None if the creator is not accepted."""
+        ...
+
     def known_secrets(self, creator: Address) -> KnownSecrets:
         """Return the secrets that the creator's code may have seen.
 
@@ -67,6 +71,10 @@ class NoReleases:
 
     async def chain(self, creator: Address) -> Chain | None:
         """Return no connection."""
+        return None
+
+    def max_calls(self, creator: Address) -> int | None:
+        """Return None, because no creator is accepted."""
         return None
 
     def known_secrets(self, creator: Address) -> KnownSecrets:

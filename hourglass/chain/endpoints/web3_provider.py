@@ -37,7 +37,7 @@ with preserve_recursion_limit():
     from web3.manager import RequestManager
     from web3.middleware import ExtraDataToPOAMiddleware, async_combine_middleware
     from web3.providers.persistent import PersistentConnectionProvider
-    from web3.types import RPCEndpoint, RPCResponse
+    from web3.types import RPCEndpoint, RPCRequest, RPCResponse
     from websockets.exceptions import ConnectionClosed, InvalidStatus, WebSocketException
 
 __all__ = ["AsyncWeb3", "Web3Account", "Web3Requests", "as_json", "open_web3", "subscribe_new_heads"]
@@ -318,17 +318,46 @@ async def subscribe_new_heads(
 
 
 class _EventDrivenProvider(PersistentConnectionProvider):
-    """A provider that sleeps until data arrives. web3.py's own providers busy-wait, which occupies a full CPU core."""
+    """A provider that sleeps until data arrives, and keeps nothing of a request that was cancelled or timed out.
+
+    web3.py's own providers busy-wait, which occupies a full CPU core. They also keep the latest 500 abandoned requests
+    and their responses, whatever their size.
+    """
 
     logger = SILENT_LOGGER
 
-    def __init__(self, *args: Any, **settings: Any) -> None:
+    def __init__(self, *args: Any, budget: ResponseBudget | None, **settings: Any) -> None:
         super().__init__(*args, **settings)
+        self._budget = budget
         self._arrival = asyncio.Event()
+        self._awaited: set[str] = set()
+        """The cache keys of the requests whose callers are still waiting."""
+
+    async def send_request(self, method: RPCEndpoint, params: Any) -> RPCRequest:
+        """Send a request. It is recorded first, because its response may arrive before this method returns."""
+        request = self.form_request(method, params)
+        self._awaited.add(key := generate_cache_key(request["id"]))
+        try:
+            await self.socket_send(self.encode_rpc_dict(request))
+        except BaseException:
+            self._abandon(key)
+            raise
+        return request
+
+    def _abandon(self, key: str) -> None:
+        self._awaited.discard(key)
+        self._request_processor._request_information_cache.pop(key)
+        self._request_processor._request_response_cache.pop(key)
+
+    def _is_abandoned(self, response: object) -> bool:
+        request_id = response.get("id") if isinstance(response, dict) else None
+        return request_id is not None and generate_cache_key(request_id) not in self._awaited
 
     async def _provider_specific_socket_reader(self) -> RPCResponse:
         try:
-            return await super()._provider_specific_socket_reader()
+            while self._is_abandoned(response := await super()._provider_specific_socket_reader()):
+                await (asyncio.sleep(0) if self._budget is None else self._budget.charge(len(repr(response))))
+            return response
         finally:
             # web3.py stores the response or the error before any other task runs.
             self._arrival.set()
@@ -349,12 +378,17 @@ class _EventDrivenProvider(PersistentConnectionProvider):
         timeout: float | None = None,  # noqa: ASYNC109  # matches web3.py's signature
     ) -> RPCResponse:
         responses, key = self._request_processor._request_response_cache, generate_cache_key(request_id)
-        while key not in responses:
-            self._handle_listener_task_exceptions()
-            if self._message_listener_task is None or self._message_listener_task.done():
-                raise ProviderConnectionError("The connection was closed.")
-            await self._arrival.wait()
-        return await super()._get_response_for_request_id(request_id, timeout)
+        try:
+            while key not in responses:
+                self._handle_listener_task_exceptions()
+                if self._message_listener_task is None or self._message_listener_task.done():
+                    raise ProviderConnectionError("The connection was closed.")
+                await self._arrival.wait()
+            self._awaited.discard(key)
+            return await super()._get_response_for_request_id(request_id, timeout)
+        except BaseException:
+            self._abandon(key)
+            raise
 
 
 class _WebSocket(_EventDrivenProvider, WebSocketProvider):
@@ -368,7 +402,7 @@ class _Ipc(_EventDrivenProvider, AsyncIPCProvider):
 def _provider_for(
     url: str, timeout_s: float, headers: Mapping[str, str] | None = None, budget: ResponseBudget | None = None
 ) -> Any:
-    persistent: dict[str, Any] = {"request_timeout": timeout_s, "max_connection_retries": 1}
+    persistent: dict[str, Any] = {"request_timeout": timeout_s, "max_connection_retries": 1, "budget": budget}
     if url.startswith(("http://", "https://")):
         return AsyncHTTPProvider(url, {"timeout": aiohttp.ClientTimeout(timeout_s)})
     if url.startswith(("ws://", "wss://")):

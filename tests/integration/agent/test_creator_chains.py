@@ -4,9 +4,10 @@ import asyncio
 import json
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, closing, suppress
 from dataclasses import replace
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import AsyncMock, Mock
@@ -85,6 +86,16 @@ async def endpoint(answer: Answer, scheme: str) -> AsyncIterator[str]:
                 await connection.send_json(await respond(json.loads(message.data)))
         return connection
 
+    async def lines(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with suppress(ConnectionError), closing(writer):
+            async for line in reader:
+                writer.write(json.dumps(await respond(json.loads(line))).encode() + b"\n")
+
+    if scheme == "ipc":
+        with TemporaryDirectory() as folder:
+            async with await asyncio.start_unix_server(lines, path := f"{folder}/node.ipc"):
+                yield path
+        return
     app = web.Application()
     app.add_routes([web.post("/", post), web.get("/", socket)])
     runner = web.AppRunner(app, shutdown_timeout=0.1)
@@ -170,6 +181,83 @@ async def test_reverts_and_oversized_responses_are_charged(scheme: str, size: in
             await (await handler_reads(creator)).call(TARGET, b"")
     assert caught.value.reason is Reason.TOO_MANY_READS
     assert sum(call.args[0] for call in charge.call_args_list) >= 2 * size
+
+
+def held_answer(size: int) -> tuple[Answer, asyncio.Event, asyncio.Event]:
+    """Return an answer of `size` characters, the event that it was requested, and the event that releases it."""
+    is_requested, finish = asyncio.Event(), asyncio.Event()
+
+    async def answer(_: list[Any]) -> dict[str, Any]:
+        is_requested.set()
+        await finish.wait()
+        return {"result": "0x" + "0" * size}
+
+    return answer, is_requested, finish
+
+
+def kept_by(rpc: Any) -> int:
+    """Count the requests and responses that a WebSocket or IPC connection holds."""
+    provider = rpc.w3.provider
+    caches = provider._request_processor
+    return (
+        len(provider._awaited) + len(caches._request_information_cache) + len(caches._request_response_cache)
+    )
+
+
+@pytest.mark.parametrize("scheme", ["http", "ws", "ipc"])
+async def test_abandoned_reads_keep_their_slots_and_are_charged(scheme: str) -> None:
+    answer, is_requested, finish = held_answer(size := 10_000)
+    async with clients(answer, scheme=scheme) as (_, creator, _), asyncio.timeout(20):
+        head = await creator.head()
+        charge = creator.rpc.budget.charge = AsyncMock()
+        for _ in range(MAX_CONCURRENT_REQUESTS + 5):
+            read = asyncio.create_task(creator.call_at_block(TARGET, b"", head))
+            await asyncio.sleep(0)
+            await is_requested.wait()
+            read.cancel()
+        assert len(creator.rpc._sent) == MAX_CONCURRENT_REQUESTS
+        finish.set()
+        await asyncio.wait(creator.rpc._sent)
+        assert sum(call.args[0] for call in charge.call_args_list) // size == MAX_CONCURRENT_REQUESTS
+        assert scheme == "http" or not kept_by(creator.rpc.rpc)
+        assert await creator.head() == head
+
+
+@pytest.mark.parametrize("scheme", ["ws", "ipc"])
+async def test_response_after_a_timeout_is_charged_and_not_kept(scheme: str) -> None:
+    answer, _, finish = held_answer(size := 10_000)
+    async with clients(answer, scheme=scheme) as (agent, creator, _), asyncio.timeout(20):
+        charge = creator.rpc.budget.charge = AsyncMock()
+        for chain, socket in ((agent, agent.rpc), (creator, creator.rpc.rpc)):
+            head = await chain.head()
+            finish.clear()
+            timeout_s, socket.timeout_s = socket.timeout_s, 0.05
+            with pytest.raises(ChainError):
+                await chain.rpc.request("eth_call", {}, "latest")
+            socket.timeout_s = timeout_s
+            finish.set()
+            # The endpoint responds in order, so the late response has arrived afterwards.
+            assert await chain.head() == head
+            assert not kept_by(socket)
+    assert sum(call.args[0] for call in charge.call_args_list) // size == 1
+
+
+@pytest.mark.parametrize("scheme", ["http", "ws", "ipc"])
+async def test_disconnected_creator_s_reads_fail_and_do_not_reconnect(scheme: str) -> None:
+    answer, is_requested, finish = held_answer(0)
+    async with endpoint(answer, scheme) as url, asyncio.timeout(20):
+        agent = EvmChain(Mock(), samples.CHAIN_ID, samples.MACHINE, load_contract("WorkflowStateMachine"))
+        chains = CreatorChains(ConnectionConfig.model_validate({"rpc_url": url, "chain_id": 31337}), agent)
+        creator: Any = await chains.connect(CreatorConfig.model_validate({"address": str(TARGET)}))
+        in_flight = asyncio.create_task(creator.balance(TARGET))
+        await is_requested.wait()
+        asyncio.get_running_loop().call_soon(finish.set)
+        await chains.disconnect(TARGET)
+        for read in (in_flight, creator.head()):
+            with pytest.raises(ChainError):
+                await read
+        closed = creator.rpc.rpc
+        assert closed.session._session is None if scheme == "http" else closed._is_closed
 
 
 async def handler_reads(chain: EvmChain) -> ChainReads:

@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import certifi
 import performer_work
@@ -807,6 +808,16 @@ async def test_failed_settings_change_removes_creators_and_is_retried(world: Wor
         await until(lambda: not manager.states())
         shutil.copy(certifi.where(), ca_file)
         await until(lambda: set(manager.states()) == {BOB})
+
+
+async def test_removed_creator_loses_its_connections_and_its_lane(world: World) -> None:
+    chains = AsyncMock()
+    runtimes = ConfinedRuntimes(world.store, {}, (), SharedSlots(8))
+    sources = Sources(world, world.head_time, runtimes, chains)
+    async with ReleaseManager.open(world.config((ALICE, BOB)), sources) as manager:
+        await manager.configure(world.config((BOB,), max_calls=3))
+        chains.disconnect.assert_awaited_once_with(ALICE)
+        assert (manager.max_calls(ALICE), manager.max_calls(BOB)) == (None, 3)
 
 
 def releases_with_a_large_wheel(world, count):

@@ -121,7 +121,9 @@ class Endpoint:
 
     async def workflow(self, *_: Any) -> Any:
         definition = SimpleNamespace(phases=[samples.continuous()])
-        return SimpleNamespace(definition=definition, definition_hash=(await self.phase()).definition_hash)
+        return SimpleNamespace(
+            definition=definition, definition_hash=(await self.phase()).definition_hash, creator=None
+        )
 
 
 async def test_a_tick_that_is_named_long_before_it_is_due_has_no_more_rounds_by_that(

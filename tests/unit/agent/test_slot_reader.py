@@ -43,7 +43,9 @@ class Endpoint:
 
     async def workflow(self, *_: object) -> Any:
         return SimpleNamespace(
-            definition_hash=self.view.definition_hash, definition=SimpleNamespace(phases=(self.definition,))
+            definition_hash=self.view.definition_hash,
+            definition=SimpleNamespace(phases=(self.definition,)),
+            creator=None,
         )
 
 

@@ -14,6 +14,7 @@ NAMES = {
     "_message_listener_task",
     "_provider_specific_socket_reader",
     "_raise_stray_errors_from_cache",
+    "_request_information_cache",
     "_request_processor",
     "_request_response_cache",
     "_request_session_manager",
