@@ -18,7 +18,6 @@ from agent.stream_values import (
     encode_stream_observation,
     value_count_after_tick,
 )
-from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KNOWN, KnownSecrets
@@ -28,7 +27,7 @@ from hourglass.workflow.definition import MAX_RESULT_BYTES
 from hourglass.workflow.identifiers import Address, ChainTime
 from hourglass.workflow.observation_limits import allows_large_observations
 from hourglass.workflow.phases import PLANS, PhaseType
-from hourglass.workflow.series import TickValue, keyed_plan_of
+from hourglass.workflow.series import TickValue, has_stop_majority, keyed_plan_of
 from hourglass.workflow.streams import HEADER_BYTES, StreamFormat
 from hourglass.workflow.trigger_conditions import Condition, FilteredEvent
 from messages.types import PhaseRequest, Proposal
@@ -208,7 +207,7 @@ class Handlers:
         if streamed is not None:
             count = value_count_after_tick(streamed, tick)
             return encode_signed_value(snapshot.schedule, tick, count, value, view.definition_hash)
-        return TickValue(_has_stop_quorum(proposal, snapshot), value).encode()
+        return TickValue(has_stop_majority(observations), value).encode()
 
 
 def _encode_stream_observation(observed: TickValue, code: Invocation) -> bytes:
@@ -221,24 +220,6 @@ def _encode_stream_observation(observed: TickValue, code: Invocation) -> bytes:
     return encode_stream_observation(
         observed.value, observed.stop, due, code.stream_count(), max_bytes, format
     )
-
-
-def _has_stop_quorum(proposal: Proposal, snapshot: ChainSnapshot) -> bool:
-    """Return True if operators holding a quorum of the stake voted to end the series at this tick."""
-    stopping = [
-        observation.operator for observation in proposal.observations if _votes_to_stop(observation.value)
-    ]
-    table = snapshot.table
-    return bool(stopping) and quorum_reached(
-        table.weight_of(stopping), table.total_weights, snapshot.view.consensus_threshold
-    )
-
-
-def _votes_to_stop(observed: bytes) -> bool:
-    try:
-        return TickValue.decode(observed).stop
-    except ValueError:
-        return False
 
 
 def _require_max_size(value: bytes, max_bytes: int, hint: str = "") -> bytes:

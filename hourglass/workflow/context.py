@@ -26,8 +26,8 @@ class NoResultError(LookupError):
 class EarlyStop(Exception):
     """Raise this in a CONTINUOUS phase's handler to end the series at the current tick.
 
-    The series ends only if a quorum of operators raises this exception at the same tick. Without a quorum, `value`
-    counts as an ordinary observation.
+    The series ends if the operators that raise this exception at a tick hold more than half of that tick's observing
+    stake, which is at least a quorum. Otherwise `value` counts as an ordinary observation.
 
     Args:
         value: The operator's observation for this tick.

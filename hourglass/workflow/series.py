@@ -170,6 +170,15 @@ class TickValue:
         return cls(data[0] == 1, data[1:])
 
 
+def has_stop_majority(observations: Iterable[tuple[bytes, StakeWeight]]) -> bool:
+    """Return True if more than half of a proposal's stake votes to end the series at this tick.
+
+    A proposal may hold a bare quorum. If a stop needed the whole threshold, any operator in it would have a veto.
+    """
+    vote = TickValue(True, b"").encode()
+    return sum(weight if raw.startswith(vote) else -weight for raw, weight in observations) > 0
+
+
 def decode_observations(
     observations: Iterable[tuple[bytes, StakeWeight]], phase_type: PhaseType, value_type: ValueType[T]
 ) -> list[Weighed[T]]:
@@ -419,8 +428,8 @@ def decode_certified_value(data: bytes) -> CertifiedValue:
 def final_tick(schedule: TickSchedule, certified: Mapping[Tick, CertifiedValue], now: float) -> Tick | None:
     """Return the tick at which the series ended, or None if the series is still running at `now`.
 
-    A series ends early at the first tick in which a quorum voted to stop. Otherwise it ends when the last scheduled
-    tick is certified or missed.
+    A series ends early at the first tick whose certified value has the stop flag. Otherwise it ends when the last
+    scheduled tick is certified or missed.
     """
     stops = [tick for tick, value in certified.items() if value.stop]
     if stops:

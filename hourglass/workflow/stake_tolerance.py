@@ -1,13 +1,15 @@
 """Computes the share of an operator set's stake needed to manipulate a phase's reduced result."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from fractions import Fraction
 from typing import Any
 
 from hourglass.workflow.authored_phase import Phase
+from hourglass.workflow.definition import is_stream_metadata
+from hourglass.workflow.identifiers import BasisPoints
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.reducers import ALL_BPS
+from hourglass.workflow.reducers import ALL_BPS, Reducer, stake_weighted_median
 
 
 class ManipulationMethod(Enum):
@@ -38,7 +40,22 @@ def stake_tolerance(phase: Phase[Any]) -> StakeTolerance | None:
     """Return the phase's tolerance, or None if it has no reducer."""
     if phase.reducer is None:
         return None
-    name, tolerance, threshold = phase.reducer.name, phase.reducer.tolerance, phase.settings.threshold
+    tolerance, threshold = _result_tolerance(phase, phase.reducer), phase.settings.threshold
+    if not threshold or not PLANS[phase.phase_type].ticks or is_stream_metadata(phase.metadata):
+        return tolerance
+    return replace(tolerance, text=f"{tolerance.text} {_describe_stops(phase.reducer, threshold)}")
+
+
+def _describe_stops(reducer: Reducer[Any], threshold: BasisPoints) -> str:
+    """Describe the stake that decides `has_stop_majority`, or that leaves a tick without a quorum."""
+    quorum = Fraction(threshold, ALL_BPS)
+    causes, prevents = format_percent(quorum / 2), format_percent(min(quorum / 2, 1 - quorum))
+    caveat = "" if reducer is stake_weighted_median else ", or any stake that makes the reducer fail"
+    return f"Causing an early stop takes {causes} of all stake, and preventing one {prevents}{caveat}."
+
+
+def _result_tolerance(phase: Phase[Any], reducer: Reducer[Any]) -> StakeTolerance:
+    name, tolerance, threshold = reducer.name, reducer.tolerance, phase.settings.threshold
     quorum = format_percent(Fraction(threshold, ALL_BPS))
     if not PLANS[phase.phase_type].observes:
         text = (

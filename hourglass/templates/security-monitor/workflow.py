@@ -28,11 +28,11 @@ async def watch(ctx: Context) -> int:
 
 @guard.immediate(after=[watch], operator_set=1, threshold="66.67%", timeout=30)
 async def alert(ctx: Context) -> bool:
-    """Return True if a quorum ended `watch` early.
+    """Return True if operators certified a shortfall at any tick of `watch`.
 
     The vault is not read again, because a thief could return the funds just for that second check.
     """
-    return ctx.result(watch).stopped
+    return any(shortfall > TOLERATED for _, shortfall in ctx.result(watch))
 
 
 @guard.conditional(

@@ -1,0 +1,99 @@
+"""Production nodes on virtual time, with five operators whose links and endpoints differ in speed."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from typing import Any
+
+from hourglass import Workflow
+from hourglass.bls.signatures import default_backend
+from hourglass.chain.calls import Account, ExecuteWorkflow, RegisterWorkflow
+from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, DistantBus, DistantNetwork
+from hourglass.devtools.bench.long_chain import LongLedger
+from hourglass.devtools.bench.memory import AcceptAllBackend
+from hourglass.testing.fakes.bus import Link
+from hourglass.testing.fakes.chain.rules import StateMachineSettings
+from hourglass.testing.memory_settings import operator_table_rows
+from hourglass.testing.node_files import new_account, operator_keys
+from hourglass.workflow.aggregator_order import round_leader
+from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId, Round, Tick
+from messages.subjects import PHASES, RESPONSES, subject_of
+from messages.types import Observation, Proposal, TickCertificate, proposal_signing_digest
+from messages.wire import decode, encode
+
+AVS = Address(b"\xbb" * 20)
+SET = OperatorSetId(AVS, 1)
+ROUND_TRIPS_S = (0.04, 0.06, 0.08, 0.10, 0.12)
+ENDPOINTS_S = (0.002, 0.002, 0.08, 0.08, 0.12)
+
+Chooser = Callable[[int], dict[str, Any] | None]
+"""Given the number of observations so far, returns extra fields for a proposal of them, or None to propose nothing."""
+
+
+@asynccontextmanager
+async def unequal_network(
+    served: Sequence[Workflow], stakes: Sequence[int] = (20,) * 5, second: Account | None = None
+) -> AsyncIterator[DistantNetwork]:
+    """Execute the last operator's workflow with one honest aggregator. `second` is listed too, but runs no node."""
+    admin, honest = new_account(), new_account()
+    backend = AcceptAllBackend(default_backend())
+    settings = StateMachineSettings(ChainId(31_337), Address(b"\xaa" * 20), AVS, admin.address, backend)
+    ledger = LongLedger(settings, tuple(one.address for one in (honest, second) if one), auto_mine=False)
+    keys = [operator_keys(new_account(), [SET], ()) for _ in stakes]
+    ledger.publish_table(SET, operator_table_rows(SET, stakes, keys))
+    ledger.send(RegisterWorkflow(served[-1].compile()), admin)
+    for _ in range(200):  # aggregators measure the block time
+        ledger.mine(BLOCK_S)
+    ledger.send(ExecuteWorkflow(*ledger.latest_block.state.workflows, b""), admin)
+    epoch = ledger.head.timestamp - asyncio.get_running_loop().time()
+    network = DistantNetwork(ledger, Distances(), admin, honest, epoch, {})
+    network.start_aggregator()
+    for own, workflow, round_trip_s, endpoint_s in zip(keys, served, ROUND_TRIPS_S, ENDPOINTS_S, strict=True):
+        network.start_agent(own, workflow, round_trip_s)
+        network.agents[-1].chain.latency_s = endpoint_s
+    mining = asyncio.create_task(network.mine())
+    try:
+        yield network
+    finally:
+        mining.cancel()
+        stops = (node.stop() for node in (*network.agents, network.aggregator))
+        await asyncio.gather(mining, *stops, return_exceptions=True)
+
+
+def certified_ticks(network: DistantNetwork) -> dict[int, TickCertificate]:
+    messages = (decode(stored.data) for stored in network.hub.streams[PHASES.name].messages)
+    return {one.certified.tick: one for one in messages if isinstance(one, TickCertificate)}
+
+
+def first_round_of(network: DistantNetwork, aggregator: Account, tick: int) -> Round:
+    state = network.ledger.latest_block.state
+    (execution,) = state.executions
+    return next(
+        round
+        for round in map(Round, (0, 1))
+        if round_leader(state.aggregators, execution, 0, round, Tick(tick)) == aggregator.address
+    )
+
+
+async def propose_first(network: DistantNetwork, me: Account, choose: Chooser) -> None:
+    """Propose in every slot without waiting, in round 0 or 1, whichever `me` leads. Runs until cancelled."""
+    bus, seen = DistantBus(network.hub, link=Link(delay_s=(0.01, 0.01))), defaultdict(list)
+    await asyncio.sleep(1)
+    async with (
+        bus.subscribe(RESPONSES.name, "second", ("observe.>",)) as deliveries,
+        asyncio.TaskGroup() as group,
+    ):
+        async for delivery in deliveries:
+            await delivery.ack()
+            one = decode(delivery.data)
+            assert isinstance(one, Observation)
+            if one.observation in seen[one.slot]:
+                continue
+            seen[one.slot].append(one.observation)
+            if (fields := choose(len(seen[one.slot]))) is not None:
+                slot = one.slot.in_round(first_round_of(network, me, one.slot.tick))
+                proposal = Proposal(slot, SET, one.inputs_hash, tuple(seen[one.slot]), me.address, b"")
+                proposal = replace(proposal, signature=me.sign(proposal_signing_digest(proposal)), **fields)
+                group.create_task(bus.publish(str(subject_of(proposal)), encode(proposal)))
