@@ -6,6 +6,7 @@ before the duty stores anything from it or acts on it:
     PhaseRequest     journal ─▶ pipeline ─▶ condition ─▶ handler ─▶ signature ─▶ response
                      Speculative if it carries the certificates that will start the phase.
     Proposal         pipeline ─▶ reducer ─▶ signature ─▶ response
+                     For a tick, a backup aggregator's proposal first waits for the leader's.
     SeriesProposal   pipeline ─▶ signature ─▶ response
     TickCertificate  pipeline ─▶ stored, so that a series that omits the tick is rejected
 
@@ -52,6 +53,7 @@ from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.chain.port import PhaseView
 from hourglass.common.keccak import keccak
 from hourglass.reasons import UNINFORMATIVE_REASONS, Reason
+from hourglass.workflow.aggregator_order import fallback_hold_s
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.identifiers import (
     Address,
@@ -133,6 +135,10 @@ class OperatorIO(PipelineIO, Protocol):
         """Call `Duty.begin_tick` after this many seconds."""
         ...
 
+    async def wait_for_leader(self, seconds: float) -> None:
+        """Return after this many seconds, during which the duty handles other messages."""
+        ...
+
     def record_speculation_base(
         self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]
     ) -> None:
@@ -201,6 +207,8 @@ class Duty:
     _attestations: dict[Round, Attestation] = field(default_factory=dict)
     _accepted: dict[Round, tuple[object, ...]] = field(default_factory=dict)
     """The `_proposal_content` of each round's first valid proposal."""
+    _held_rounds: tuple[Round, ...] = ()
+    """The rounds whose proposals wait for the tick's leader."""
     _ticks: dict[Tick, CertifiedTick] = field(default_factory=dict)
     """The series' verified tick certificates. For a stream, only the latest is kept."""
     _scope: TickScope | None = None
@@ -420,12 +428,24 @@ class Duty:
         verified = await self._verify(proposal)
         if not isinstance(verified, SigningPermit):
             return verified
-        result = self._accept_proposal(proposal) or await self._compute_proposed_result(
-            proposal, verified.snapshot
-        )
+        if rejection := self._accept_proposal(proposal):
+            return rejection
+        if proposal.slot.round in self._held_rounds:
+            return None  # a resend
+        await self._hold_fallback(proposal.slot.round, verified.snapshot)
+        result = await self._compute_proposed_result(proposal, verified.snapshot)
         if isinstance(result, Rejection):
             return result
         return self._check_speculation_base(verified.snapshot, result) or await self._sign(verified, result)
+
+    async def _hold_fallback(self, round: Round, snapshot: ChainSnapshot) -> None:
+        """Let a tick's leader propose before a backup's proposal is signed. A signature fixes the tick's value."""
+        if not self.slot.tick or self._attestations:
+            return
+        if hold_s := fallback_hold_s(round, len(snapshot.view.aggregators), snapshot.schedule.interval_s):
+            self._held_rounds += (round,)
+            await self.io.wait_for_leader(hold_s)
+            self._held_rounds = tuple(held for held in self._held_rounds if held != round)
 
     async def _compute_proposed_result(
         self, proposal: Proposal | SeriesProposal, snapshot: ChainSnapshot

@@ -1,5 +1,6 @@
 """Implements a duty's I/O with the chain, handlers, signer and bus, and records metrics and traces for each step."""
 
+import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -249,6 +250,10 @@ class NodeIO:
     def schedule_tick(self, request: PhaseRequest, after_s: float) -> None:
         """Schedule `Duty.begin_tick`."""
         self.schedule(request, after_s)
+
+    async def wait_for_leader(self, seconds: float) -> None:
+        """Sleep in the message's task, so that a graceful shutdown still signs the proposal."""
+        await asyncio.sleep(seconds)
 
     def schedule_condition_poll(self, request: PhaseRequest, snapshot: ChainSnapshot) -> bool:
         """Schedule the next condition poll if the workflow sets an interval. Return True if a poll was scheduled."""

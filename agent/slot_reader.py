@@ -78,7 +78,8 @@ class SlotReader:
         Raises:
             ChainError: The RPC endpoint fails or cannot simulate, or the phase or task does not exist.
         """
-        if certified and slot.kind is ContractKind.PHASE:
+        # Ticks are never speculative, and a simulation would let the sender delay the agents with slow endpoints.
+        if certified and slot.kind is ContractKind.PHASE and not slot.tick:
             speculative = await self._read_speculative_snapshot(slot, certified)
             if speculative is not None:
                 return speculative

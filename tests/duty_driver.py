@@ -75,6 +75,7 @@ class Operator:
             "run_handler": b"result",
             "reduce": (8).to_bytes(32, "big"),
             "verify_tick_signatures": True,
+            "wait_for_leader": None,
             "observe": self._observation,
             "attest": self._attestation,
             **outcomes,

@@ -18,6 +18,7 @@ from enum import Enum
 from aggregator.attempt.events import ProofCostRead
 from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import TimingConfig
+from hourglass.workflow.aggregator_order import fallback_timeout_s
 from hourglass.workflow.identifiers import Address
 
 WEI_PER_SECOND = 10**14
@@ -33,13 +34,11 @@ GRACE_TURN_DIVISOR = 4
 
 A longer wait could make a backup aggregator take over while the leader is still waiting for late signatures.
 """
-PROPOSER_TIMEOUT_DIVISOR = 3
-"""Divides a tick's duration to give the time that the first leader has to propose a stream's value.
-
-Streams need this separate timeout because a tick can end before a regular round would time out.
-"""
 KEY_GRACE_DIVISOR, MAX_KEY_GRACE_S = 3, 1.0
-"""A tick of a keyed stream waits for its keys' quorums for at most 1/3 of its duration, and at most 1 s."""
+"""A tick of a keyed stream waits for its keys' quorums for at most 1/3 of its duration, and at most 1 s.
+
+Together with `gather_s`, the wait must stay below `fallback_hold_s`, after which agents sign a backup's proposal.
+"""
 
 MIN_CONDITION_POLLS = 300
 """The minimum number of times that the aggregator aims to poll a phase's condition before the deadline."""
@@ -62,7 +61,7 @@ class GracePeriod(Enum):
     KEYS = "a quorum has observed, but some keys need more observations for theirs"
     ANYBODY = "any stake suffices: most stake is to decide, and not haste"
     LAST_SIGNATURES = "stake suffices: each operator that is missing costs gas to prove"
-    PROPOSER = "a stream's tick is another aggregator's to propose: it may be down"
+    PROPOSER = "a tick is another aggregator's to propose: it may be down"
 
 
 @dataclass(slots=True)
@@ -102,8 +101,8 @@ class SlotTimers:
         return self._has_elapsed(GracePeriod.KEYS, lasts_s, now)
 
     def is_proposer_late(self, now: float) -> bool:
-        """Return True if the first proposer of a stream's tick has timed out. The first call starts the timeout."""
-        return self._has_elapsed(GracePeriod.PROPOSER, self.length_s / PROPOSER_TIMEOUT_DIVISOR, now)
+        """Return True if the leader of a tick has timed out. The first call starts the timeout."""
+        return self._has_elapsed(GracePeriod.PROPOSER, fallback_timeout_s(self.length_s), now)
 
     def has_signature_grace_expired(self, missing: Set[Address], left_s: float, now: float) -> bool:
         """Return True if the grace period for late signatures has expired. The first call starts the period.

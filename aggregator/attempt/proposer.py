@@ -53,6 +53,9 @@ class Proposer:
 
         A proposal requires enough observations, or a complete tick series.
         """
+        if responses.slot.tick:
+            # Otherwise a tick's leader would skip round 0 if the handlers outlast it, and leave the tick to a backup.
+            self._leader_rounds.begin_at(responses.current_round(now, clock))
         match responses.agreement:
             case AgreementMode.HANDLER:
                 return ()
@@ -64,10 +67,13 @@ class Proposer:
             case AgreementMode.SERIES:
                 if series is None:
                     return ()
+        # Agents of earlier releases sign the first proposal that arrives, so a backup must not race the leader.
+        if self._leader_rounds.is_tick_backup and not responses.timers.is_proposer_late(now):
+            return ()
         current = responses.current_round(now, clock)
         is_used = partial(_is_round_used, responses)
         round = self._leader_rounds.claim_leader_round(current, is_used)
-        if round is None and self._should_fail_over_early(responses, current, now):
+        if round is None and self._should_fail_over_early(responses, current):
             round = self._leader_rounds.claim_leader_round(Round(current + ROUND_LOOK_AHEAD), is_used)
         if round is None:
             return ()
@@ -84,7 +90,7 @@ class Proposer:
         chosen = tuple(responses.observations[operator] for operator in sorted(responses.observations))
         return (SignProposal(responses.slot.in_round(round), chosen),)
 
-    def _should_fail_over_early(self, responses: SlotResponses, current: Round, now: float) -> bool:
+    def _should_fail_over_early(self, responses: SlotResponses, current: Round) -> bool:
         """Return True if round 1 should begin before round 0 has timed out.
 
         This happens in two cases:
@@ -101,11 +107,7 @@ class Proposer:
             or not responses.terms.phase.is_stream
         ):
             return False
-        return (
-            len(responses.terms.aggregators) > 1
-            and not _is_round_used(responses, current)
-            and responses.timers.is_proposer_late(now)
-        )
+        return self._leader_rounds.is_tick_backup and not _is_round_used(responses, current)
 
     def _is_observation_collection_done(self, responses: SlotResponses, now: float) -> bool:
         """Return True if the node may stop waiting for observations.

@@ -34,6 +34,19 @@ class LeaderRounds:
     _next: Round | None = None
     """The first round that `claim_leader_round` has not examined yet, or None before the first call."""
 
+    @property
+    def is_tick_backup(self) -> bool:
+        """True if the slot is a tick whose first round another aggregator leads."""
+        terms, slot = self.terms, self.slot
+        return bool(slot.tick and terms.aggregators) and terms.me != round_leader(
+            terms.aggregators, slot.execution_id, slot.phase_index, Round(0), slot.tick
+        )
+
+    def begin_at(self, current: Round) -> None:
+        """Record the round in which this node first saw the slot. Later calls have no effect."""
+        if self._next is None:
+            self._next = current
+
     def claim_leader_round(self, current: Round, is_used: Callable[[Round], bool]) -> Round | None:
         """Return the round in which this node should propose, or None if there is none.
 

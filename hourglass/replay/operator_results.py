@@ -186,6 +186,9 @@ class ReplayIO:
     def schedule_tick(self, request: PhaseRequest, after_s: float) -> None:
         """Do nothing, because a replay takes observations from the recording."""
 
+    async def wait_for_leader(self, seconds: float) -> None:
+        """Return at once, because a replay handles only the proposal that was certified."""
+
     def record_speculation_base(
         self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]
     ) -> None:

@@ -73,3 +73,21 @@ def round_timeout_s(timeout_s: int) -> int:
 def round_at(elapsed_s: float, timeout_s: int) -> Round:
     """Return the round that is current `elapsed_s` seconds after the phase started."""
     return Round(int(max(0.0, elapsed_s) // round_timeout_s(timeout_s)))
+
+
+def fallback_timeout_s(interval_s: int) -> float:
+    """Return how long a backup aggregator waits for a tick's leader, once it has the observations.
+
+    Ticks need this separate timeout because a tick can end before a round would time out.
+    """
+    return min(interval_s, round_timeout_s(interval_s)) / 3
+
+
+def fallback_hold_s(round: Round, aggregators: int, interval_s: int) -> float:
+    """Return how long an agent holds a valid proposal for a tick before it signs. A tick's leader is never held.
+
+    An operator signs one value per tick, so the first proposal decides the tick or splits the operators for good. A
+    backup's proposal proves that a quorum has observed, and the aggregators before that backup get this long to
+    propose too. The hold exceeds an honest leader's waits for late observations and keys, and `fallback_timeout_s`.
+    """
+    return (round % aggregators) * min(interval_s, round_timeout_s(interval_s)) / 2

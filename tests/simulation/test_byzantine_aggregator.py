@@ -1,0 +1,138 @@
+"""A Byzantine aggregator decides only the ticks that it leads, and an honest backup still replaces a dead leader."""
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any
+
+import pytest
+from simulation.unequal_network import (
+    Chooser,
+    certified_ticks,
+    first_round_of,
+    propose_first,
+    unequal_network,
+)
+
+from hourglass import Context, Workflow, stake_weighted_median
+from hourglass.certificate.phase_certificates import PhaseCertificate
+from hourglass.devtools.bench.distant_network import BLOCK_S
+from hourglass.testing.node_files import new_account
+from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.execution import ExecutionStatus
+
+STREAM = {"operator_set": 1, "threshold": "66.67%", "timeout": "1d", "interval": "1s", "keep": "latest"}
+SERIES = {"operator_set": 1, "threshold": "66.67%", "timeout": 330, "interval": 6, "updates": 50}
+TICKS = range(3, 9)
+
+SILENT: Chooser = {}.get
+BARE_QUORUM: Chooser = {4: {}}.get
+TWICE: Chooser = {4: {"certified": (PhaseCertificate(0, 0, b"", b"junk"),)}, 5: {}}.get
+"""An agent that simulated the junk certificate on a slow endpoint would see the second proposal first."""
+
+
+def tickers(settings: dict[str, Any], source_s: float = 0.0) -> list[Workflow]:
+    """Return a workflow for each operator. The first four prices have another median than all five."""
+
+    def ticker(price: int) -> Workflow:
+        workflow = Workflow("ticker")
+
+        @workflow.continuous(**settings)
+        async def value(ctx: Context) -> int:
+            await asyncio.sleep(source_s)
+            return price
+
+        return workflow
+
+    return [ticker(price) for price in range(5)]
+
+
+def markets(prices: dict[str, int], source_s: float = 0.0) -> Workflow:
+    workflow = Workflow("markets")
+
+    @workflow.continuous(**STREAM, max_keys=100)
+    async def values(ctx: Context) -> dict[str, int]:
+        await asyncio.sleep(source_s)
+        return prices
+
+    return workflow
+
+
+@pytest.mark.parametrize(
+    ("settings", "source_s", "interval_s"),
+    [(STREAM, 0, 1), (STREAM, 0.6, 1), (SERIES, 0, 6), (SERIES, 3.5, 6)],
+    ids=["stream", "slow stream", "series", "series whose handlers outlast round 0"],
+)
+def test_a_backup_that_proposes_first_does_not_decide_the_honest_leaders_ticks(
+    settings: dict[str, Any], source_s: float, interval_s: int
+) -> None:
+    async def main() -> None:
+        second = new_account()
+        async with unequal_network(tickers(settings, source_s), second=second) as network:
+            attack = asyncio.create_task(propose_first(network, second, TWICE))
+            await asyncio.sleep(BLOCK_S + TICKS.stop * interval_s)
+            attack.cancel()
+            certified = {tick: message.certified for tick, message in certified_ticks(network).items()}
+            for tick in TICKS:
+                # Each of the two values is the median of the observations that the tick's leader proposed first.
+                median = 2 if first_round_of(network, second, tick) else 1
+                assert (certified[tick].round, certified[tick].value[-1]) == (0, median)
+
+    run_simulated(main, 0)
+
+
+def served_values(served: Sequence[Workflow], choose: Chooser) -> list[tuple[bool, Any]]:
+    """Return six consecutive ticks of a stream, each as whether the honest aggregator leads it, and its value."""
+
+    async def main() -> list[tuple[bool, Any]]:
+        second, values = new_account(), {}
+        async with unequal_network(served, second=second) as network:
+            attack = asyncio.create_task(propose_first(network, second, choose))
+            await asyncio.sleep(BLOCK_S + 0.5)
+            network.streams.certified.connect(lambda _, value: values.setdefault(value.proof.tick, value))
+            await asyncio.sleep(TICKS.stop + 2)
+            attack.cancel()
+            return [(first_round_of(network, second, tick) == 1, values[tick]) for tick in TICKS]
+
+    return run_simulated(main, 0)
+
+
+def test_a_backup_and_one_operator_remove_no_key_from_the_honest_leaders_ticks() -> None:
+    both = {"BTC/USD": 9, "ETH/USD": 3}
+    served = [markets({"BTC/USD": 9}), *[markets(both)] * 3, markets(both, source_s=0.3)]
+    for is_honest, value in served_values(served, BARE_QUORUM):
+        assert ("ETH/USD" in value.proof.tree.keys.names) == is_honest
+
+
+def test_a_stream_misses_no_tick_while_one_aggregator_is_down() -> None:
+    assert len(served_values(tickers(STREAM), SILENT)) == len(TICKS)
+
+
+def test_a_series_misses_no_tick_while_one_aggregator_is_down() -> None:
+    async def main() -> None:
+        async with unequal_network(tickers(SERIES), second=new_account()) as network:
+            await asyncio.sleep(BLOCK_S + 6 * 4)
+            assert certified_ticks(network).keys() >= {2, 3, 4}
+
+    run_simulated(main, 0)
+
+
+def test_a_coordination_phase_completes_although_an_aggregator_proposes_twice() -> None:
+    def oracle(price: int) -> Workflow:
+        workflow = Workflow("oracle")
+
+        @workflow.coordination(operator_set=1, threshold="66.67%", timeout=120, reduce=stake_weighted_median)
+        async def value(ctx: Context) -> int:
+            return price
+
+        return workflow
+
+    async def main() -> None:
+        second = new_account()
+        async with unequal_network([oracle(price) for price in range(5)], second=second) as network:
+            attack = asyncio.create_task(propose_first(network, second, TWICE))
+            await asyncio.sleep(100)
+            attack.cancel()
+            (execution,) = network.ledger.latest_block.state.executions.values()
+            assert execution.status is ExecutionStatus.COMPLETED
+
+    run_simulated(main, 0)
