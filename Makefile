@@ -50,6 +50,7 @@ lint: .setup/dev .setup/contracts .setup/typescript ## Check style, types and th
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy hourglass agent aggregator messages examples
 	$(BIN)/mypy deploy/devkit/workflow.py
+	MYPYPATH=contracts $(BIN)/mypy contracts/*.py
 	for one in $$(dirname hourglass/templates/*/workflow.py); do MYPYPATH=$$one $(BIN)/mypy $$one/*.py $$one/tests/*.py || exit; done
 	$(BIN)/lint-imports
 	$(BIN)/codespell

@@ -123,7 +123,7 @@ def compile_contracts(process_group: int | None = None) -> None:
 
     forge and its compilers run in `process_group`, or by default in the caller's process group.
     """
-    build = [forge(), "build", "--quiet"]
+    build = [str(forge()), "build", "--quiet"]
     subprocess.run(build, cwd=CONTRACTS, check=True, process_group=process_group)
     subprocess.run(
         [*build, *(f"src/{name}.sol" for name in DENSE)],
