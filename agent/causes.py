@@ -22,7 +22,7 @@ from hourglass.workflow.starting_event import (
     StartingEvent,
     decode_event_payload,
     encode_full_event_payload,
-    is_phase_result_log,
+    upstream_trust_of,
 )
 
 MAX_EXECUTIONS = 1_024
@@ -94,18 +94,18 @@ class CauseChecks:
         event = None if claimed_event is None else await self._find_event(claimed_event, origin)
         if isinstance(event, Rejection):
             return event
-        if event is not None and is_phase_result_log(event.topics) and not started_by_creator:
+        if event is not None and (not started_by_creator or upstream_trust_of(event.topics) is not None):
             upstream = await self.authorization.find_unauthorized_upstream(creator, event)
+            if upstream is not None and upstream.policy_objection:
+                return Rejection(Reason.START_UNAUTHORIZED, str(upstream))
             if upstream is not None:
-                return self._unauthorized_rejection(
-                    f"Upstream execution 0x{upstream.execution_id.hex()}", upstream
-                )
+                return self._unauthorized_rejection(str(upstream))
         # An event-triggered execution cannot be replaced once any phase has a result, so check all of its phases.
         has_stream = event is not None and any(phase.is_stream for phase in workflow.definition.phases)
         if (origin.is_stream or has_stream) and not await self.authorization.is_sponsored_execution(
             creator, execution
         ):
-            return self._unauthorized_rejection("The stream", execution)
+            return self._unauthorized_rejection(f"The stream was started by {execution.initiator}.")
         if claimed_event is None or event is None:
             return _VerifiedCause(None if started_by_creator or not origin.is_stream else origin.head)
         return _VerifiedCause(
@@ -135,8 +135,7 @@ class CauseChecks:
             return Rejection(Reason.EVENT_UNSEEN, detail)
         return await self._events.check(origin.execution_id, event, block, head) or full_event
 
-    def _unauthorized_rejection(self, subject: str, execution: ExecutionView) -> Rejection:
-        detail = f"{subject} was started by {execution.initiator}."
+    def _unauthorized_rejection(self, detail: str) -> Rejection:
         lacks_accounts_contract = self.authorization.accounts is None
         return Rejection(
             Reason.STARTERS_UNKNOWN if lacks_accounts_contract else Reason.START_UNAUTHORIZED, detail

@@ -3,8 +3,8 @@
 Anyone can start an execution for an event, and contracts cannot see the event's block. Operators therefore reject an
 execution that started before its event or long after it. They also reject an event that is older than its schedule.
 
-Early versions of the schedule contract accept a workflow result in two forms: as the plain log, and with extra topics
-that identify its origin. Operators accept only the form that the schedule waits for.
+Early versions of the schedule contract accept a workflow result in several forms: as the plain log, and with extra
+topics for its origin and its policy. Operators accept only the form that the schedule waits for.
 """
 
 from dataclasses import dataclass, field
@@ -19,7 +19,12 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
-from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, StartingEvent, is_phase_result_log
+from hourglass.workflow.starting_event import (
+    EXTENDED_TOPIC_COUNT,
+    MAX_EVENT_AGE_S,
+    StartingEvent,
+    is_phase_result_log,
+)
 
 MAX_CACHED_VERDICTS = 1_024
 """Maximum number of cached verdicts. Evicted executions are checked again."""
@@ -68,12 +73,10 @@ class StartingEventChecks:
         if await _started_before_event(self.chain, execution, event_block, head):
             # Not cached: the verdict may rest on a log that the endpoint has omitted.
             return Rejection(Reason.STARTED_BEFORE_EVENT, f"The event is in block {at}.")
-        if is_phase_result_log(event.topics) and await _is_raw_log_schedule(
-            self.chain, execution.initiator, head
+        if is_phase_result_log(event.topics) and await _awaits_another_form(
+            self.chain, execution.initiator, event, head
         ):
-            detail = (
-                f"Schedule {execution.initiator} awaits the result as logged, without its workflow and phase."
-            )
+            detail = f"Schedule {execution.initiator} awaits the result with other topics than the payload's."
             return self._cache_verdict(key, Rejection(Reason.EVENT_UNSEEN, detail))
         rejection = await _check_event_age(self.chain, execution, event_block, head)
         if rejection is None:
@@ -160,8 +163,8 @@ async def _schedule_start_if_after_event(
     return None
 
 
-async def _is_raw_log_schedule(chain: Chain, initiator: Address, seen: Block) -> bool:
-    """Return True if the initiator is a schedule that waits for raw event logs rather than for workflow results."""
+async def _awaits_another_form(chain: Chain, initiator: Address, result: StartingEvent, seen: Block) -> bool:
+    """Return True if the initiator is a schedule that waits for raw logs, or for results under another policy."""
     contract = load_contract("EventSchedule")
     if await chain.schedule_start_block(initiator, seen) is None:
         return False
@@ -171,4 +174,8 @@ async def _is_raw_log_schedule(chain: Chain, initiator: Address, seen: Block) ->
         )
     except (RevertedError, ValueError):
         return False
-    return not is_phase_result_log(tuple(topics))
+    awaited = tuple(topics)
+    return (
+        not is_phase_result_log(awaited)
+        or awaited[EXTENDED_TOPIC_COUNT:] != result.topics[EXTENDED_TOPIC_COUNT:]
+    )

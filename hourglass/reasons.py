@@ -445,10 +445,12 @@ class Reason(Enum):
         "The workflow's creator did not authorize this execution.",
         (
 "A third party started this stream, or started the upstream execution that triggered this one through "
-            "`after`."
+            "`after`. Or the upstream trust policy rejects that execution's version, starter or payload, or its guard "
+            "has been stopped since the execution started."
 ),
         (
-            "To accept an account's executions, the creator authorizes it with `Deliveries.setStarter`. If the "
+            "To accept an account's executions, the creator authorizes it with `Deliveries.setStarter`. For an "
+                "upstream policy, run `hourglass policy show`. If the "
                 "creator's own schedule is rejected, compare the agent's `chain.deliveries` and `chain.schedules` with "
                 "the network file."
         ),

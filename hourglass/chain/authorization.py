@@ -11,14 +11,18 @@ from typing import Protocol
 
 from hourglass.chain.port import Chain, ExecutionView
 from hourglass.chain.starting_event import find_starting_event
+from hourglass.chain.upstream_policy import lists_starters, objection_to_execution
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ExecutionId
 from hourglass.workflow.starting_event import (
     LOGGED_TOPIC_COUNT,
+    PHASE_COMPLETED_TOPIC,
     StartingEvent,
+    UpstreamTrust,
     decode_event_payload,
     is_phase_result_log,
+    upstream_trust_of,
 )
 
 MAX_UPSTREAM_DEPTH = 8
@@ -43,6 +47,19 @@ class Accounts(Protocol):
     async def event_starter(self, schedule: Address, event: StartingEvent) -> Address | None:
         """Return the account that last started the schedule for this event, or None if it is not an event schedule."""
         ...
+
+
+@dataclass(frozen=True, slots=True)
+class UnauthorizedUpstream:
+    """An upstream execution whose result must not start another workflow."""
+
+    execution: ExecutionView
+    policy_objection: str = ""
+    """The reason why a trust policy rejects the execution, or "" if no creator authorized its initiator."""
+
+    def __str__(self) -> str:
+        problem = self.policy_objection or f"was started by {self.execution.initiator}"
+        return f"Upstream execution 0x{self.execution.execution_id.hex()} {problem}."
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,8 +107,8 @@ class Authorization:
 
     async def find_unauthorized_upstream(
         self, creator: Address, event: StartingEvent
-    ) -> ExecutionView | None:
-        """Return the upstream execution that a third party started, or None if the chain of causes has none.
+    ) -> UnauthorizedUpstream | None:
+        """Return the first upstream execution that is not authorized, or None if the chain of causes has none.
 
         Args:
             creator: Creator of the workflow that the event starts.
@@ -99,33 +116,56 @@ class Authorization:
                 has an upstream execution.
 
         An upstream execution is authorized if its initiator acts for its own workflow's creator, or for the creator of
-        any workflow downstream of it.
+        any workflow downstream of it. If the event names a trust policy, the execution must also pass that policy,
+        whose starters replace the creators'. Every earlier link must then name a policy too.
         """
         creators = [creator]
         for _ in range(MAX_UPSTREAM_DEPTH):
             if not is_phase_result_log(event.topics):
                 return None
-            upstream = await self.chain.for_state_machine(event.emitter).execution(
-                ExecutionId(event.topics[1])
-            )
-            if upstream is None:
-                raise ChainError(
-                    Reason.ENDPOINT_LAGS,
-                    f"The RPC endpoint does not have execution 0x{event.topics[1].hex()}.",
-                )
+            upstream, trust = await self._read_upstream(event), upstream_trust_of(event.topics)
             creators.append(Address(event.topics[LOGGED_TOPIC_COUNT][-ADDRESS_BYTES:]))
-            if upstream.initiator in creators:
-                return None
-            if not await self._any_acts_for_creator(creators, upstream.initiator):
-                return upstream
+            is_listed = trust is not None and await lists_starters(self.chain, trust.policy)
+            if trust is None:
+                if upstream.initiator in creators:
+                    return None
+            elif objection := await self._apply_policy(event.emitter, trust, upstream, is_listed):
+                return UnauthorizedUpstream(upstream, objection)
+            if not is_listed and not await self._any_acts_for_creator(creators, upstream.initiator):
+                return UnauthorizedUpstream(upstream)
             starting_event = decode_event_payload(upstream.payload)
             if starting_event is None:
                 return None
             found = await find_starting_event(self.chain, starting_event)
             if found is None:
-                return upstream
+                return UnauthorizedUpstream(upstream)
             event, _block = found
         return None
+
+    async def _read_upstream(self, result: StartingEvent) -> ExecutionView:
+        upstream = await self.chain.for_state_machine(result.emitter).execution(ExecutionId(result.topics[1]))
+        if upstream is None:
+            raise ChainError(
+                Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have execution 0x{result.topics[1].hex()}."
+            )
+        return upstream
+
+    async def _apply_policy(
+        self, state_machine: Address, trust: UpstreamTrust, upstream: ExecutionView, has_starters: bool
+    ) -> str:
+        """Return the reason why an execution fails its link's policy, or ""."""
+        workflow = await self.chain.for_state_machine(state_machine).workflow(upstream.workflow_id)
+        if workflow is None:
+            raise ChainError(
+                Reason.ENDPOINT_LAGS,
+                f"The RPC endpoint does not have workflow 0x{upstream.workflow_id.hex()}.",
+            )
+        cause = decode_event_payload(upstream.payload)
+        if cause and cause.topics[:1] == (PHASE_COMPLETED_TOPIC,) and upstream_trust_of(cause.topics) is None:
+            return "was itself started by a workflow's result, through a schedule that names no policy"
+        return await objection_to_execution(
+            self.chain, trust, upstream, workflow.definition_hash, has_starters
+        )
 
     async def _any_acts_for_creator(self, creators: Iterable[Address], account: Address) -> bool:
         for creator in dict.fromkeys(creators):

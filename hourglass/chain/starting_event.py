@@ -5,7 +5,12 @@ from dataclasses import replace
 from hourglass.chain.port import Chain
 from hourglass.chain.results import add_origin_topics
 from hourglass.workflow.identifiers import BlockNumber, TxHash
-from hourglass.workflow.starting_event import StartingEvent, hash_if_oversized, is_phase_result_log
+from hourglass.workflow.starting_event import (
+    EXTENDED_TOPIC_COUNT,
+    StartingEvent,
+    hash_if_oversized,
+    is_phase_result_log,
+)
 
 
 async def find_starting_event(chain: Chain, event: StartingEvent) -> tuple[StartingEvent, BlockNumber] | None:
@@ -19,5 +24,7 @@ async def find_starting_event(chain: Chain, event: StartingEvent) -> tuple[Start
     log = logs[event.index]
     if is_phase_result_log(event.topics):
         log = await add_origin_topics(chain, log)
+        # The topics of an upstream policy come from the schedule, not from the log. `Authorization` applies them.
+        log = replace(log, topics=log.topics + event.topics[EXTENDED_TOPIC_COUNT:])
     whole = replace(event, emitter=log.emitter, topics=log.topics, data=log.data)
     return (whole, log.block) if hash_if_oversized(whole) == event else None

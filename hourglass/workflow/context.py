@@ -13,6 +13,7 @@ from hourglass.workflow.starting_event import (
     decode_event_payload,
     is_phase_result_log,
     name_topics,
+    name_topics_of,
 )
 from hourglass.workflow.value_codecs import ValueType, decode_struct
 
@@ -223,7 +224,11 @@ class Context(HttpAccess):
         event = decode_event_payload(self.payload)
         if event is None or not is_phase_result_log(event.topics):
             return None
-        return event.raw_result if event.topics[-2:] == name_topics(phase.workflow, phase.name) else None
+        return (
+            event.raw_result
+            if name_topics_of(event.topics) == name_topics(phase.workflow, phase.name)
+            else None
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -146,6 +146,8 @@ class AutomaticStarts:
         *,
         creator: Address | str | None = None,
         state_machine: Address | str | None = None,
+        policy: Address | str | None = None,
+        payload: bytes | None = None,
     ) -> AwaitedResult:
         """Start an execution for each certified result of another workflow's phase.
 
@@ -155,17 +157,25 @@ class AutomaticStarts:
         A result is ignored if a third party started the upstream execution. The creator of either workflow can allow
         such an account with `Deliveries.setStarter`.
 
+        Under an upstream trust policy, a result counts only if a guarded consumer with that policy would accept it.
+        Without one, every version of the upstream workflow counts, so no trust policy may list the schedule.
+
         Args:
             workflow: The upstream workflow or its name.
             phase: The upstream phase or its name.
             creator: The account that registers the upstream workflow. Defaults to this workflow's creator.
             state_machine: The state machine on which the upstream workflow is registered. Defaults to this workflow's.
+            policy: The address of a trust policy for the upstream workflow, on the state machine's chain. If this
+                workflow has a policy that lists its starters, the default is the project's policy for the upstream
+                workflow.
+            payload: Under a policy, the only accepted payload of upstream executions. Defaults to any payload if the
+                policy lists its starters, and otherwise to the empty payload.
 
         Returns:
             The rule, which is also appended to `awaited_results`.
 
         Raises:
-            DefinitionError: The upstream workflow is this workflow or has no such phase, or an address is invalid.
+            DefinitionError: The upstream workflow is this workflow or has no such phase, or an argument is invalid.
 
         Example:
             ```python
@@ -184,11 +194,15 @@ class AutomaticStarts:
             if name not in [candidate.name for candidate in workflow.phases]:
                 raise DefinitionError(f"workflow {other!r} has no phase {name!r}.")
         where = f"after {other!r}"
+        if not isinstance(payload, bytes | None):
+            raise DefinitionError(f"{where}: `payload` must be of type bytes, not {type(payload).__name__}.")
         rule = AwaitedResult(
             other,
             name,
             None if creator is None else parse_address(creator, where, "its creator"),
             None if state_machine is None else parse_address(state_machine, where, "its state machine"),
+            None if policy is None else parse_address(policy, where, "its policy"),
+            payload,
         )
         self.awaited_results.append(rule)
         return rule

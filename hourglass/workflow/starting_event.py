@@ -3,7 +3,9 @@ against the chain.
 
 The event may be a `PhaseCompleted` log with another workflow's result. This log does not say which workflow it belongs
 to. Schedules and payloads therefore add three synthetic topics to the log: the creator, the workflow name and the phase
-name. Nodes look up these values in the state machine.
+name. Nodes look up these values in the state machine. A schedule with an upstream trust policy adds two more: the
+policy and the pinned payload. The schedule's contract forces both into every payload. Agents of releases that do not
+know these topics find no such log, and reject the execution.
 """
 
 from dataclasses import dataclass, replace
@@ -19,7 +21,10 @@ PHASE_COMPLETED_TOPIC = bytes.fromhex("72802adb7c79e988bfe9f4bfc2e234691c1c723d5
 """keccak256("PhaseCompleted(bytes32,uint32,uint32,uint32,bytes,uint256,uint256,address)")."""
 LOGGED_TOPIC_COUNT = 3
 EXTENDED_TOPIC_COUNT = 6
+GUARDED_TOPIC_COUNT = 8
 WILDCARD_TOPIC = bytes(WORD_BYTES)
+ANY_PAYLOAD_TOPIC = b"\xff" * WORD_BYTES
+"""Replaces the payload's hash if no payload is pinned. A wildcard would let one result start many executions."""
 PHASE_COMPLETED_DATA_ABI = ("uint32", "uint32", "bytes", "uint256", "uint256", "address")
 
 
@@ -33,6 +38,20 @@ class ResultEvent:
 
 
 @dataclass(frozen=True, slots=True)
+class UpstreamTrust:
+    """The checks that an upstream execution must pass before its result may start another workflow."""
+
+    policy: Address
+    payload_hash: bytes | None
+    """The keccak256 hash of the only accepted payload, or None if the policy's starters choose the payload."""
+
+    @property
+    def topics(self) -> tuple[bytes, bytes]:
+        """The two synthetic topics that follow the origin's."""
+        return self.policy.rjust(WORD_BYTES, b"\0"), self.payload_hash or ANY_PAYLOAD_TOPIC
+
+
+@dataclass(frozen=True, slots=True)
 class AwaitedResult:
     """A rule that starts a workflow after another workflow's phase, identified by name. See `Workflow.after`."""
 
@@ -42,15 +61,27 @@ class AwaitedResult:
     """The upstream workflow's creator, or None for the creator of the workflow being started."""
     state_machine: Address | None = None
     """The upstream workflow's state machine, or None for the state machine of the workflow being started."""
+    policy: Address | None = None
+    """The upstream workflow's trust policy, or None for the default."""
+    payload: bytes | None = None
+    """The only accepted payload of upstream executions, or None for the default."""
 
-    def event(self, creator: Address, state_machine: Address) -> ResultEvent:
+    def event(
+        self, creator: Address, state_machine: Address, trust: UpstreamTrust | None = None
+    ) -> ResultEvent:
         """Build the log filter that matches the awaited results. The arguments `creator` and `state_machine` apply if
-        this rule does not set its own.
+        this rule does not set its own. `trust` is the policy and payload, resolved against the chain.
         """
         origin = origin_topics(self.creator or creator, self.workflow, self.phase)
         return ResultEvent(
             self.state_machine or state_machine,
-            (PHASE_COMPLETED_TOPIC, WILDCARD_TOPIC, WILDCARD_TOPIC, *origin),
+            (
+                PHASE_COMPLETED_TOPIC,
+                WILDCARD_TOPIC,
+                WILDCARD_TOPIC,
+                *origin,
+                *(trust.topics if trust else ()),
+            ),
         )
 
 
@@ -65,10 +96,23 @@ def name_topics(workflow: str, phase: str) -> tuple[bytes, bytes]:
 
 
 def is_phase_result_log(topics: tuple[bytes | None, ...]) -> bool:
-    """Return True if the topics belong to a `PhaseCompleted` log with the three added topics for creator, workflow and
-    phase.
+    """Return True if the topics belong to a `PhaseCompleted` log with the added topics for creator, workflow and
+    phase, with or without an upstream policy.
     """
-    return len(topics) == EXTENDED_TOPIC_COUNT and topics[0] == PHASE_COMPLETED_TOPIC
+    return len(topics) in (EXTENDED_TOPIC_COUNT, GUARDED_TOPIC_COUNT) and topics[0] == PHASE_COMPLETED_TOPIC
+
+
+def name_topics_of(topics: tuple[bytes | None, ...]) -> tuple[bytes | None, ...]:
+    """Return the hashes of the workflow name and the phase name in a result's topics."""
+    return topics[LOGGED_TOPIC_COUNT + 1 : EXTENDED_TOPIC_COUNT]
+
+
+def upstream_trust_of(topics: tuple[bytes | None, ...]) -> UpstreamTrust | None:
+    """Return the policy and payload in a result's topics, or None if there are none. A wildcard is read as zero."""
+    if len(topics) != GUARDED_TOPIC_COUNT or topics[0] != PHASE_COMPLETED_TOPIC:
+        return None
+    policy, payload = (topic or WILDCARD_TOPIC for topic in topics[EXTENDED_TOPIC_COUNT:])
+    return UpstreamTrust(Address(policy[-ADDRESS_BYTES:]), None if payload == ANY_PAYLOAD_TOPIC else payload)
 
 
 def encode_result_log_data(result: bytes) -> bytes:

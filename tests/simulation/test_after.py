@@ -2,16 +2,30 @@
 
 import asyncio
 from dataclasses import replace
+from typing import Any
 
 import pytest
 from effort import PATIENCE
 
 from hourglass import Context, Workflow, always
-from hourglass.testing.network import MemoryNetwork, memory_network
-from hourglass.workflow.identifiers import ExecutionId
+from hourglass.certificate.digests import definition_hash
+from hourglass.chain.authorization import Authorization
+from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.common.keccak import keccak
+from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
+from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.extensions.schedules.contracts.upstream import check_upstream
+from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
+from hourglass.testing.network import ADMIN, MemoryNetwork, memory_network
+from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.starting_event import (
+    PHASE_COMPLETED_TOPIC,
     AwaitedResult,
     StartingEvent,
+    UpstreamTrust,
     encode_event_payload,
     encode_result_log_data,
 )
@@ -56,9 +70,9 @@ async def test_a_handler_reads_the_whole_of_a_long_result() -> None:
         assert await network.result(execution, ends, PATIENCE * 10) == [16_000, 7]
 
 
-async def refused(network: MemoryNetwork, execution: ExecutionId) -> None:
+async def refused(network: MemoryNetwork, execution: ExecutionId, reason: str = "event_unseen") -> None:
     async with asyncio.timeout(PATIENCE * 10):
-        while network.refusals(execution) != ["event_unseen"] * len(network.operators):
+        while network.refusals(execution) != [reason] * len(network.operators):
             await asyncio.sleep(0.05)
 
 
@@ -81,3 +95,65 @@ async def test_agents_refuse_a_long_result_with_altered_data_or_emitter() -> Non
             replace(real, emitter=network.operators[0]),
         ):
             await refused(network, await network.execute(encode_event_payload(false)))
+
+
+class SchedulesOfEmittedResults(MemorySchedules):
+    """Finds the result that a test has just emitted. The network's agents serve only the downstream workflow."""
+
+    async def logs(self, *_: Any) -> list[Any]:
+        return list(self.chain.ledger.latest_block.logs)
+
+
+async def test_a_version_that_the_upstream_policy_does_not_trust_gets_no_signature() -> None:
+    """The creator's key registers another version of the upstream workflow, and starts the schedule itself."""
+    policy, guard, stolen = Address(b"\x01" * 20), Address(b"\x02" * 20), Workflow("oracle")
+
+    @stolen.immediate(operator_set=1, threshold="51%", timeout=60)
+    async def update(ctx: Context) -> int:
+        return 666
+
+    contracts = {
+        policy: {
+            "guard()(address)": guard,
+            "listsStarters()(bool)": False,
+            "isTrusted(bytes32)(bool)": lambda digest: digest == definition_hash(oracle.compile()),
+        },
+        guard: {"requireRunning()(uint64)": 0},
+    }
+    async with memory_network(desk, chain=contracts) as network:
+        chain, creator = network.chain, ADMIN.address
+        sender, schedules = TransactionSender(chain, ADMIN), SchedulesOfEmittedResults(chain)
+        event = AwaitedResult("oracle", "update").event(
+            creator, chain.state_machine, UpstreamTrust(policy, keccak(b""))
+        )
+        await sender.send(
+            build_create_for_events_call(
+                SCHEDULES, creator, "desk", event, SpendingLimits(2**63, 2**63), 2**63
+            )
+        )
+        (schedule,) = await schedules.list_served_schedules(for_events=True)
+
+        async def start(call: Any) -> ExecutionId:
+            events = (logged.event for logged in (await sender.send(call)).events)
+            return next(each.execution_id for each in events if isinstance(each, WorkflowExecutionStarted))
+
+        async def follow(version: Workflow, price: int) -> tuple[ExecutionId, bool]:
+            """Return the downstream execution for a result, and whether aggregators would have started it."""
+            await sender.send(RegisterWorkflow(version.compile()))
+            upstream = await start(
+                ExecuteWorkflow((await chain.latest_workflow(creator, "oracle")).workflow_id, b"")
+            )
+            topics = PHASE_COMPLETED_TOPIC, upstream, bytes(32)
+            network.ledger.emit_log(
+                chain.state_machine, topics, encode_result_log_data(price.to_bytes(32, "big"))
+            )
+            occurrence = (await schedules.scan_events([schedule.awaits], None)).occurrences[-1]
+            rejection = await check_upstream(Authorization(chain), creator, occurrence)
+            return await start(await schedules.prepare_start(occurrence, creator)), rejection is None
+
+        honest, is_started = await follow(oracle, 5_000)
+        assert is_started
+        assert await network.result(honest, double, PATIENCE * 10) == 10_000
+        forged, is_started = await follow(stolen, 666)
+        assert not is_started
+        await refused(network, forged, "start_unauthorized")

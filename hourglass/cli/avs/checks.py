@@ -13,6 +13,7 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.avs.outputs import network_settings
 from hourglass.cli.avs.role_checks import check_contract_roles, check_delays, check_eigenlayer_roles
 from hourglass.cli.avs.stake_checks import StakeChecks
+from hourglass.cli.avs.starter_checks import check_listed_schedules
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.doctor.account import LOW_BALANCE_WEI
 from hourglass.cli.doctor.contracts import CHECK_NAME, check_contracts
@@ -50,6 +51,7 @@ async def run_checks(
             ]
         checks += [
             ("confirmations", "", _check_confirmations(deployment)),
+            ("starters", "", check_listed_schedules(source, network)),
             ("funds", "", _check_funds(deployment, source)),
             (CHECK_NAME, "", check_contracts(source, network.chain, network.chains)),
         ]

@@ -15,6 +15,7 @@ from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.common.keccak import keccak
 from hourglass.common.timestamps import format_timestamp
+from hourglass.operations.policies.causes import require_safe_starters
 from hourglass.operations.policies.intervals import objection_to_intervals
 from hourglass.operations.timelocked import send_as_owner
 from hourglass.project.workflow_files import load_workflow
@@ -165,10 +166,13 @@ async def allow_starter(
 ) -> None:
     """Let a policy's consumers accept a starter's executions, as the policy's owner.
 
-    Once a policy has listed a starter, its consumers accept only listed starters, and no longer the creator's.
+    Once a policy has listed a starter, its consumers accept only listed starters, and no longer the creator's. The
+    command refuses a starter that passes on the results of every version of another workflow.
     """
     account, payer = parse_address_argument(starter), await context.payer(on_chain)
     policy = await require_policy(payer.chain, address)
+    if not remove:
+        await require_safe_starters(await context.chain(), [account], payer.progress)
     is_listing = await policy.read_one("listsStarters")
     if not is_listing:
         print_note("! This policy's consumers will accept only the starters that it lists.")

@@ -17,7 +17,7 @@ from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution import ExecutionState
 from hourglass.workflow.identifiers import ChainTime
-from hourglass.workflow.starting_event import is_phase_result_log, name_topics
+from hourglass.workflow.starting_event import is_phase_result_log, name_topics, name_topics_of
 
 MAX_DISPLAYED_RUNS = 12
 
@@ -78,7 +78,7 @@ def add_trigger_names(scheduled: ScheduleSnapshot, known: Iterable[WorkflowDefin
         return scheduled
     for definition in known:
         for phase in definition.phases:
-            if name_topics(definition.name, phase.name) == awaits.topics[-2:]:
+            if name_topics(definition.name, phase.name) == name_topics_of(awaits.topics):
                 starts = describe_trigger(awaits.emitter, awaits.topics, f"{definition.name}: {phase.name}")
                 return replace(scheduled, stands=replace(scheduled.stands, starts=starts))
     return scheduled

@@ -16,6 +16,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import (
 from hourglass.operations.feeds.bounds import MAX_SECONDS
 from hourglass.operations.feeds.site import DeployedContract, Site
 from hourglass.operations.payer import Payer
+from hourglass.operations.policies.causes import require_safe_starters
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow, TriggerMode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId, PhaseIndex
@@ -55,6 +56,7 @@ async def deploy_trust_policy(
     )
     rules = _choose_rules(terms, first)
     _check_rules(rules, first)
+    await require_safe_starters(source, terms.starters, progress)
     accounts = PolicyAccounts(
         await _require_guard(site.target, site.destination_id),
         terms.owner,

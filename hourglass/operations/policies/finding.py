@@ -115,6 +115,11 @@ async def require_policy_at(chain: EvmChain, address: Address) -> TrustPolicy:
     return policy
 
 
+async def find_project_policies(chain: EvmChain, name: str, project: Path | None) -> list[TrustPolicy]:
+    """Return the project's policies for the workflow `name` on one chain. Raises ChainError."""
+    return await _policies_on(chain, name, (), project)
+
+
 async def _policies_on(
     chain: EvmChain, name: str, consumers: Iterable[Address], project: Path | None
 ) -> list[TrustPolicy]:

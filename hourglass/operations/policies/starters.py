@@ -1,11 +1,16 @@
 """Lists a new schedule in the trust policies that name their own starters."""
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
 from hourglass.chain.client import EvmChain
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
+from hourglass.operations.policies.causes import objection_to_starter, warning_about_starter
 from hourglass.operations.policies.finding import consumers_in, find_policies, open_policies
 from hourglass.operations.progress import Progress
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition
@@ -13,13 +18,25 @@ from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 
 
 async def allow_in_policies(payer: Payer, workflow: RegisteredWorkflow, starter: Address) -> None:
-    """Allow a starter in each policy that the account owns, and report the command for the owners of the others."""
+    """Allow a starter in each policy that the account owns, and report the command for the owners of the others.
+
+    A starter that would bypass the policies is only reported.
+    """
     consumers = await _registered_consumers(payer.chain, payer.network, workflow)
     async with open_policies(payer, workflow.definition.name, consumers, is_strict=False) as policies:
         for found in policies:
             policy = found.policy
-            if await _allows(policy, starter):
+            if not await policy.read_one("listsStarters"):
                 continue
+            is_listed = await policy.read_one("isStarter", starter)
+            if objection := await objection_to_starter(payer.chain, starter):
+                verdict = "lists a starter that bypasses it" if is_listed else "must not list this starter"
+                payer.progress.note(f"! Policy {policy} {verdict}. {objection}")
+                continue
+            if is_listed:
+                continue
+            if warning := await warning_about_starter(payer.chain, starter):
+                payer.progress.note(f"! {warning}")
             if await policy.read_one("owner") == payer.address:
                 await found.payer.send(policy.build_call("allowStarter", str(starter), True))
                 payer.progress.mark_rerun_safe()
@@ -28,6 +45,24 @@ async def allow_in_policies(payer: Payer, workflow: RegisteredWorkflow, starter:
             payer.progress.note(
                 f"! The consumers of policy {policy} reject this schedule's executions until {remedy}."
             )
+
+
+@asynccontextmanager
+async def find_workflow_policies(
+    chain: EvmChain,
+    network: NetworkConfig,
+    creator: Address,
+    name: str,
+    progress: Progress,
+    project: Path | None = None,
+) -> AsyncIterator[list[TrustPolicy]]:
+    """Yield the project's policies for a workflow, and those of its latest version's consumers, on every chain."""
+    workflow = await chain.latest_workflow(creator, name)
+    consumers = [] if workflow is None else await _registered_consumers(chain, network, workflow)
+    async with find_policies(
+        chain, network, name, consumers, progress, is_strict=False, project=project
+    ) as policies:
+        yield policies
 
 
 async def explain_unlisted_starter(

@@ -15,13 +15,16 @@ from hourglass.common.amounts import GWEI_DECIMALS, to_wei
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.calls import decode_terms
+from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether, is_active
 from hourglass.operations.network_config import NetworkConfig
-from hourglass.operations.policies.starters import allow_in_policies
+from hourglass.operations.policies.causes import AFTER_ADVICE
+from hourglass.operations.policies.starters import allow_in_policies, find_workflow_policies
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.operations.schedules.funding import warn_about_funding
 from hourglass.operations.schedules.renewals import cover_scheduled_streams, require_renewals
+from hourglass.operations.schedules.upstream import choose_upstream_trust
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
@@ -30,7 +33,10 @@ from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.schedules import Schedule
 from hourglass.workflow.start_rules import MinimumAmountEvent
-from hourglass.workflow.starting_event import AwaitedResult, ResultEvent
+from hourglass.workflow.starting_event import (
+    AwaitedResult,
+    ResultEvent,
+)
 from hourglass.workflow.trigger_conditions import ChainEvent
 
 POLL_S = 0.5
@@ -65,6 +71,9 @@ class _PlannedSchedule:
     """The timing of a timed schedule, or None for an event-driven schedule."""
     name: str = ""
     """A name for the schedule's trigger, to show to the user if no name can be read from the chain."""
+    refusal: str = ""
+    """The reason why the schedule must not be created."""
+    notes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,6 +133,9 @@ class ScheduleCreator:
         await self._require_minimum_value_support(starts.events)
         planned = await self._plan_schedules(starts, () if again else await self.active_schedules())
         new = [plan for plan in planned if plan.existing is None]
+        for plan in new:
+            if plan.refusal:
+                raise invalid_config_error(plan.refusal)
         renewal_wei = await self._plan_renewal_deposit(
             workflow, renewal_deposit_wei, any(plan.schedule is not None for plan in new)
         )
@@ -170,21 +182,62 @@ class ScheduleCreator:
                     call, await self._find_identical_schedule(schedule, call, existing), schedule
                 )
             )
-        awaited: list[tuple[ChainEvent | ResultEvent, str]] = [(event, "") for event in starts.events]
-        for result in starts.results:
-            # Keep the name locally, because the other workflow may not be registered on-chain yet.
-            completed = result.event(self.creator, self.account.chain.state_machine)
-            awaited.append((completed, f"result of {result.workflow}: {result.phase}"))
-        for event, name in awaited:
-            call = schedules.build_create_event_schedule_call(*terms, event, self.limits, self.deposit_wei)
-            check_addresses_match_chain(call.data, self.account.chain.chain_id)
-            planned.append(
-                _PlannedSchedule(call, await self._find_event_schedule(event, existing), name=name)
-            )
+        planned += [await self._plan_for_event(event, existing) for event in starts.events]
+        is_guarded = bool(starts.results) and await self._has_policy_with_starters()
+        planned += [await self._plan_for_result(rule, is_guarded, existing) for rule in starts.results]
         return planned
+
+    async def _plan_for_event(
+        self, event: ChainEvent | ResultEvent, existing: Sequence[ScheduleOverview]
+    ) -> _PlannedSchedule:
+        call = self.account.schedules.build_create_event_schedule_call(
+            self.creator, self.workflow, event, self.limits, self.deposit_wei
+        )
+        check_addresses_match_chain(call.data, self.account.chain.chain_id)
+        return _PlannedSchedule(call, await self._find_event_schedule(event, existing))
+
+    async def _plan_for_result(
+        self, rule: AwaitedResult, is_guarded: bool, existing: Sequence[ScheduleOverview]
+    ) -> _PlannedSchedule:
+        trust = await choose_upstream_trust(self.account, rule, is_guarded)
+        event = rule.event(self.creator, self.account.chain.state_machine, trust)
+        # Keep the name locally, because the other workflow may not be registered on-chain yet.
+        name = describe_trigger(event.emitter, event.topics, f"{rule.workflow}: {rule.phase}")
+        plan = replace(await self._plan_for_event(event, existing), name=name)
+        if trust is None:
+            refusal = (
+                f"{self.workflow} has a trust policy, but would follow every version of {rule.workflow}, so the key of "
+                f"that workflow's creator could set its results. {AFTER_ADVICE}"
+            )
+            return replace(plan, refusal=refusal) if is_guarded else plan
+        notes = []
+        if rule.payload is None and trust.payload_hash is not None:
+            notes.append(
+                f"Policy {trust.policy} lists no starters, so only executions of {rule.workflow} with an empty "
+                "payload count. To follow another payload, pass `payload=` to `after`."
+            )
+        if earlier := await self._find_event_schedule(rule.event(self.creator, event.emitter), existing):
+            notes.append(
+                f"! Schedule {earlier} follows the same phase without a policy. Run `hourglass schedule pause "
+                f"{earlier}`, and remove it from each policy with `hourglass policy allow-starter --remove`."
+            )
+        return replace(plan, notes=tuple(notes))
+
+    async def _has_policy_with_starters(self) -> bool:
+        """Return True if the workflow has a policy that lists starters, as every guarded consumer of events needs."""
+        account = self.account
+        async with find_workflow_policies(
+            account.chain, account.network, self.creator, self.workflow, account.progress, account.project
+        ) as policies:
+            for policy in policies:
+                if await policy.read_one("listsStarters"):
+                    return True
+        return False
 
     async def _create(self, planned: _PlannedSchedule) -> CreatedSchedule:
         schedules, address = self.account.schedules, planned.existing
+        for note in planned.notes:
+            self.account.progress.note(note)
         if address is None:
             address = await schedules.created_schedule_address(
                 (await self.account.send(planned.call)).tx_hash

@@ -137,6 +137,14 @@ async def test_a_result_counts_in_the_form_in_which_its_schedule_awaits_it() -> 
     assert not await refused(judge(Chain(since=None, started=110)), 105, topics=WITH_ORIGIN)
 
 
+async def test_a_result_counts_only_under_the_policy_that_its_schedule_names() -> None:
+    guarded, other = ((*WITH_ORIGIN, bytes([number]) * 32, b"\xff" * 32) for number in (1, 2))
+    for awaits in (WITH_ORIGIN, guarded, (*WITH_ORIGIN, bytes(32), bytes(32))):
+        for topics in (WITH_ORIGIN, guarded, other):
+            chain = Chain(since=100, started=110, awaits=awaits)
+            assert await refused(judge(chain), 105, topics=topics) == (topics != awaits)
+
+
 async def reason(judging: StartingEventChecks, at: int, seen: int = 100_000) -> Reason | None:
     event = StartingEvent(SCHEDULE, bytes(32), 0, (), b"")
     found = await judging.check(EXECUTION, event, BlockNumber(at), BlockNumber(seen))

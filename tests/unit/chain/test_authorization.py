@@ -55,7 +55,7 @@ class World:
     async def culprit(self, event):
         """Return the unauthorized initiator upstream of one of Alice's workflows."""
         upstream = await Authorization(self, self).find_unauthorized_upstream(ALICE, event)
-        return upstream and upstream.initiator
+        return upstream and upstream.execution.initiator
 
 
 @pytest.mark.parametrize(

@@ -74,3 +74,12 @@ def test_what_could_never_start_is_refused() -> None:
         desk.after(desk, "price")
     with pytest.raises(DefinitionError, match="no phase 'update'"):
         desk.after(workflow("oracle"), "update")
+
+
+def test_a_rule_keeps_its_policy_and_payload() -> None:
+    desk = workflow("desk")
+    rule = desk.after("theirs", "agree", policy=str(MACHINE), payload=b"ETH")
+    assert (rule.policy, rule.payload) == (MACHINE, b"ETH")
+    for invalid in ({"policy": "Policy"}, {"payload": "ETH"}):
+        with pytest.raises(DefinitionError, match=next(iter(invalid))):
+            desk.after("theirs", "agree", **invalid)

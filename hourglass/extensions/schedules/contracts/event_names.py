@@ -7,7 +7,13 @@ from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search
 from hourglass.chain.port import Chain
 from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
-from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, is_phase_result_log, origin_topics
+from hourglass.workflow.starting_event import (
+    LOGGED_TOPIC_COUNT,
+    is_phase_result_log,
+    name_topics,
+    name_topics_of,
+    upstream_trust_of,
+)
 
 MAX_PAGES = 100
 """Maximum number of block ranges to search for a workflow's name. Together, the ranges cover at least a million blocks.
@@ -21,7 +27,11 @@ def describe_trigger(emitter: Address, topics: tuple[bytes | None, ...], name: s
     """
     if not is_phase_result_log(topics):
         return f"event of {emitter}"
-    return f"result of {name or f'a workflow of {_creator_from_topics(topics)}'}"
+    text, trust = (
+        f"result of {name or f'a workflow of {_creator_from_topics(topics)}'}",
+        upstream_trust_of(topics),
+    )
+    return text if trust is None else f"{text}, under policy {trust.policy}"
 
 
 async def describe_trigger_with_names(
@@ -48,7 +58,7 @@ async def describe_trigger_with_names(
                 continue
             workflow = await machine.latest_workflow(creator, name)
             for phase in () if workflow is None else workflow.definition.phases:
-                if origin_topics(creator, name, phase.name) == topics[LOGGED_TOPIC_COUNT:]:
+                if name_topics(name, phase.name) == name_topics_of(topics):
                     return describe_trigger(emitter, topics, f"{name}: {phase.name}")
             return describe_trigger(emitter, topics)
         pages += 1

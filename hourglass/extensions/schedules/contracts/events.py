@@ -28,10 +28,12 @@ from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId, TxHash
 from hourglass.workflow.starting_event import (
+    EXTENDED_TOPIC_COUNT,
     LOGGED_TOPIC_COUNT,
     MAX_EVENT_AGE_S,
     StartingEvent,
     is_phase_result_log,
+    upstream_trust_of,
 )
 
 MAX_RESULTS = 10_000
@@ -205,7 +207,7 @@ class LogBasedSchedules(ABC):
         The scan stops after `MAX_EVENTS_PER_SCAN` events, because anyone can create a schedule for a very busy
         contract.
         """
-        is_result_trigger = is_phase_result_log(schedule.topics)
+        is_result_trigger, trust = is_phase_result_log(schedule.topics), upstream_trust_of(schedule.topics)
         found: dict[ChainLog, tuple[bytes, ...]] = {}
         while first <= head and len(found) < MAX_EVENTS_PER_SCAN:
             last = BlockNumber(min(head, first + self._blocks.get(schedule.address, INITIAL_BLOCK_RANGE) - 1))
@@ -220,12 +222,12 @@ class LogBasedSchedules(ABC):
             for log in logs:
                 if not _meets_minimum(schedule.at_least, log):
                     continue
-                topics = await self._topics_with_origin(log) if is_result_trigger else log.topics
-                if (
-                    not is_result_trigger
-                    or topics[LOGGED_TOPIC_COUNT:] == schedule.topics[LOGGED_TOPIC_COUNT:]
-                ):
-                    found[log] = topics
+                if not is_result_trigger:
+                    found[log] = log.topics
+                    continue
+                topics = await self._topics_with_origin(log)
+                if topics[LOGGED_TOPIC_COUNT:] == schedule.topics[LOGGED_TOPIC_COUNT:EXTENDED_TOPIC_COUNT]:
+                    found[log] = topics + (trust.topics if trust else ())
         return found, BlockNumber(first - 1)
 
     async def _topics_with_origin(self, result: ChainLog) -> tuple[bytes, ...]:

@@ -14,12 +14,12 @@ async def check_upstream(
 ) -> StartRejection | None:
     """Check an occurrence that another workflow's result triggered. Return a rejection, or None if it may start.
 
-    The occurrence is rejected if an unauthorized third party started the execution that produced the result. `creator`
-    is the creator of the workflow that the schedule starts. Raises ChainError.
+    The occurrence is rejected if an unauthorized third party started the execution that produced the result, or if the
+    schedule's upstream policy rejects that execution. `creator` is the creator of the workflow that the schedule
+    starts. Raises ChainError.
     """
     event = occurrence.event
     upstream = None if event is None else await authorization.find_unauthorized_upstream(creator, event)
     if upstream is None:
         return None
-    detail = f"Upstream execution 0x{upstream.execution_id.hex()} was started by {upstream.initiator}."
-    return StartRejection(Reason.START_UNAUTHORIZED, detail, is_over=True)
+    return StartRejection(Reason.START_UNAUTHORIZED, str(upstream), is_over=True)
