@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from agent.releases.config import CreatorConfig
+from agent.sandbox.metering import metered, paying_quota
 from agent.sandbox.quota import CHAIN_READ_BURST_S, MIB
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ConnectionConfig
@@ -97,13 +98,16 @@ class BudgetedRpc:
             # The wrapped connection would reconnect, and nothing would close it again.
             self.budget.release()
             raise _closed_error()
-        sent = asyncio.create_task(self.rpc.request(method, *parameters))
+        sent = asyncio.create_task(self._send(method, parameters))
         self._sent.add(sent)
         sent.add_done_callback(self._finish)
         await asyncio.wait([sent])
         if sent.cancelled():
             raise _closed_error()
         return sent.result()
+
+    async def _send(self, method: str, parameters: tuple[Any, ...]) -> Any:
+        return await metered(self.rpc.request(method, *parameters), paying_quota.get())
 
     def _finish(self, sent: asyncio.Task[Any]) -> None:
         self._sent.discard(sent)

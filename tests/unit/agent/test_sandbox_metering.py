@@ -8,6 +8,7 @@ import pytest
 
 from agent.performers.python_calls import CallServer
 from agent.performers.python_messages import Call, Message
+from agent.releases.chains import BudgetedRpc, ChainBudget
 from agent.sandbox.metering import PIPE_READ_COST_S, metered, open_metered_pipe
 from agent.sandbox.quota import Quota
 from hourglass.runtime.cpu_budget import CpuBudget
@@ -48,6 +49,22 @@ async def test_serving_a_call_is_charged(monkeypatch: pytest.MonkeyPatch) -> Non
         server.begin(Call(1, 0, "service", None), 1)
         await asyncio.gather(*calls.tasks)
     assert [charge.args for charge in quota.charge_cpu.call_args_list] == [(1, 0), (2, 0)]
+
+
+async def test_decoding_a_handlers_rpc_response_is_charged(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock, quota = Mock(return_value=0), Mock(event_loop=CpuBudget())
+    monkeypatch.setattr("agent.sandbox.metering.time", Mock(thread_time=clock))
+
+    async def request(method: str) -> Message:
+        clock.return_value += 3
+        return {}
+
+    rpc = BudgetedRpc(Mock(request=request), ChainBudget(100), 10)
+    server = CallServer(Mock(), AsyncMock(), {}, quota)
+    with server.serving(1, {"chain": rpc.request}) as calls:
+        server.begin(Call(1, 0, "chain", "eth_call"), 1)
+        await asyncio.gather(*calls.tasks)
+    assert sum(charge.args[0] for charge in quota.charge_cpu.call_args_list) == 3
 
 
 async def test_search_inside_a_metered_step_is_charged_once(monkeypatch: pytest.MonkeyPatch) -> None:
