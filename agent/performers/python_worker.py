@@ -37,6 +37,7 @@ from hourglass.project.handler_sources import (
     missing_env_variable_hint,
     track_source_hashes,
 )
+from hourglass.project.shadowed_modules import ShadowGuard
 from hourglass.project.workflow_files import load_for_handlers
 from hourglass.reasons import Reason
 from hourglass.workflow.authored_phase import ConditionCache, Phase, call_when_function
@@ -442,6 +443,7 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
     if release is not None:
         sys.path[:0] = _standard_library_paths()
         _unload_locked_packages(import_paths)
+        _guard_bundled_modules(specs, import_paths)
     sources = track_source_hashes(specs, import_paths)
     try:
         workflows = [load_for_handlers(spec) for spec in specs]
@@ -515,6 +517,12 @@ def _unload_locked_packages(import_paths: list[str]) -> None:
     locked = {name for name in loaded - {"hourglass", "__main__"} if PathFinder.find_spec(name, import_paths)}
     for name in [name for name in sys.modules if name.partition(".")[0] in locked]:
         del sys.modules[name]
+
+
+def _guard_bundled_modules(specs: list[str], import_paths: list[str]) -> None:
+    """Keep a release's dependencies from replacing the files of its bundle, which is the working directory."""
+    files = [Path(spec.rpartition(".py")[0] + ".py").resolve() for spec in specs]
+    ShadowGuard(Path.cwd(), files, import_paths).install()
 
 
 async def _read_requests(reader: asyncio.StreamReader) -> AsyncIterator[Message]:

@@ -41,7 +41,7 @@ from hourglass.reasons import Reason
 from hourglass.releases import install
 from hourglass.releases.build import build_bundle
 from hourglass.releases.bundle import Bundle, pack_bundle
-from hourglass.releases.manifest import Dependency
+from hourglass.releases.manifest import Dependency, Manifest, WorkflowEntry
 from hourglass.releases.wheel_index import IndexFile, usable_wheels
 from hourglass.runtime import work_budget
 from hourglass.secrets.known import KNOWN, Secret
@@ -866,3 +866,40 @@ async def test_handler_reads_only_its_own_cpu_clocks(world):
     async with world.agent():
         await world.reaches(ReleaseStatus.READY, bundle)
         assert await world.call(bundle, payload=b"%d" % os.getpid()) == b"denied"
+
+
+def bundle_with_wheel(world: World, entry: str, files: dict[str, str], wheel: dict[str, Any]) -> Bundle:
+    dependency = locked(write_wheel(world.directory / "wheels", "alpha", wheel))
+    manifest = Manifest((WorkflowEntry("sample", entry),), dependencies=(dependency,))
+    return pack_bundle(manifest, {path: text.encode() for path, text in files.items()})
+
+
+async def test_wheel_cannot_replace_the_entry_point(world: World) -> None:
+    files = {"desk/flow.py": "from . import names\n" + source("b'reviewed'"), "desk/names.py": ""}
+    wheel = {"desk/__init__.py": "", "desk/flow.py": source("b'wheel'")}
+    world.publish(first := bundle_with_wheel(world, "desk/flow.py", files | {"desk/__init__.py": ""}, wheel))
+    world.publish(second := pack_bundle(first.manifest, {path: first.files[path] for path in files}))
+    async with world.agent():
+        assert await world.call(first) == b"reviewed"
+        assert await world.call(second) is Reason.CODE_DOES_NOT_LOAD
+        assert "'desk'" in await world.reaches(ReleaseStatus.FAILED, second)
+
+
+async def test_harmless_overlaps_and_startup_hooks_leave_the_reviewed_code_running(world: World) -> None:
+    code = "import redis\nfrom acme import ours, theirs\n" + source("ours.VALUE + theirs.VALUE + redis.VALUE")
+    files = {
+        "workflow.py": code,
+        "acme/ours.py": "VALUE = b'a'",
+        "redis/redis.conf": "",
+        "tests/test_a.py": "",
+    }
+    hooks = ("a.pth", "sitecustomize.py", "usercustomize/__init__.py", "workflow.py", "acme/ours.py")
+    wheel = {
+        "acme/theirs.py": "VALUE = b'b'",
+        "redis/__init__.py": "VALUE = b'c'",
+        "tests/__init__.py": "",
+        **dict.fromkeys(hooks, "import os; os._exit(1)"),
+    }
+    world.publish(bundle := bundle_with_wheel(world, "workflow.py", files, wheel))
+    async with world.agent():
+        assert await world.call(bundle) == b"abc"
