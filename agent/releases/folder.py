@@ -2,6 +2,8 @@
 
 agent.lock
 decisions/<creator>-<digest>                "approved" or "rejected", written by the operator's commands
+latest-decisions/<creator>-<digest>         a second copy, which restoring a backup of `decisions` leaves in place
+<creator>/spare-rejections/<number>         written in advance by the agent, for `reject` on a full disk
 <creator>/records.json                      delays, outcomes and a copy of the rejections, written by the agent
 <creator>/bundles/<digest>.tar
 <creator>/installed/<digest>/code/          the only two folders that the release's process can read
@@ -9,6 +11,7 @@ decisions/<creator>-<digest>                "approved" or "rejected", written by
 <creator>/installed/<digest>/seal           written last: the installation's hash and size
 """
 
+import errno
 import fcntl
 import json
 import os
@@ -27,7 +30,11 @@ from hourglass.releases.limits import MAX_BUNDLE_BYTES
 from hourglass.releases.staging import STAGING_PREFIX
 from hourglass.workflow.identifiers import Address
 
-DECISIONS = "decisions"
+DECISIONS, LATEST_DECISIONS, SPARES = "decisions", "latest-decisions", "spare-rejections"
+RESERVED_REJECTIONS = 8
+"""Number of one creator's releases that the operator can reject while the disk is full."""
+DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
+FILE_MODE = 0o644
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,18 +71,40 @@ class CreatorFolder:
         except (OSError, ReleaseError):
             return None
 
-    def read_decision(self, digest: bytes) -> Decision | None:
-        """Return the operator's approval or rejection of a release, UNREADABLE, or None if there is none."""
-        try:
-            return Decision(self._decision_file(digest).read_text("ascii").strip())
-        except FileNotFoundError:
-            return None
-        except (OSError, ValueError):
-            return Decision.UNREADABLE
+    def read_decision(self, digest: bytes, was_rejected: bool = False) -> Decision | None:
+        """Return the operator's approval or rejection of a release, UNREADABLE, or None if there is none.
+
+        The file in `decisions` may come from an old backup, so it cannot reverse a rejection by itself.
+
+        Args:
+            digest: The release.
+            was_rejected: True if the agent's record has a rejection. For a decision that version 0.6.0 stored, the
+                record is the only other copy.
+        """
+        stored, latest = map(_read_decision_file, self._decision_files(digest))
+        for refusal in (Decision.REJECTED, Decision.UNREADABLE):
+            if refusal in (stored, latest):
+                return refusal
+        return Decision.REJECTED if was_rejected and latest is None else stored
 
     def write_decision(self, digest: bytes, decision: Decision) -> None:
-        """Replace the operator's decision. Raises OSError."""
-        write_atomically(self._decision_file(digest), f"{decision.value}\n".encode())
+        """Replace the operator's decision. On a full disk, a rejection uses up spare files. Raises OSError."""
+        for file in self._decision_files(digest):
+            try:
+                write_atomically(file, _encode_decision(decision))
+            except OSError as error:
+                may_use_spare = decision is Decision.REJECTED and error.errno in DISK_FULL
+                if not (may_use_spare and self._move_spare_to(file)):
+                    raise
+
+    def reserve_rejections(self) -> None:
+        """Create the files and folders with which `write_decision` can reject on a full disk. Raises OSError."""
+        for folder in (self.directory / DECISIONS, self.directory / LATEST_DECISIONS, self.path / SPARES):
+            folder.mkdir(parents=True, exist_ok=True)
+        for spare in self._spares():
+            if not spare.exists() or not spare.stat().st_size:
+                spare.write_bytes(_encode_decision(Decision.REJECTED))
+                spare.chmod(FILE_MODE)
 
     def read_records(self) -> dict[bytes, Record]:
         """Return the saved release records. A missing or corrupt file gives no records, and the agent rebuilds them.
@@ -93,8 +122,41 @@ class CreatorFolder:
         stored = {digest.hex(): asdict(record) for digest, record in records.items()}
         write_atomically(self.path / "records.json", json.dumps(stored, default=str).encode())
 
-    def _decision_file(self, digest: bytes) -> Path:
-        return self.directory / DECISIONS / f"0x{self.creator.hex()}-{digest.hex()}"
+    def _decision_files(self, digest: bytes) -> tuple[Path, Path]:
+        name = f"0x{self.creator.hex()}-{digest.hex()}"
+        return self.directory / DECISIONS / name, self.directory / LATEST_DECISIONS / name
+
+    def _spares(self) -> list[Path]:
+        return [self.path / SPARES / str(number) for number in range(2 * RESERVED_REJECTIONS)]
+
+    def _move_spare_to(self, file: Path) -> bool:
+        """Rename a spare rejection to `file`, which needs no new inode or data block. Return False if none is left."""
+        for spare in self._spares():
+            try:
+                spare.replace(file)
+            except FileNotFoundError:
+                continue
+            except OSError as error:
+                if error.errno not in DISK_FULL:
+                    raise
+                spare.unlink(missing_ok=True)  # frees a block for the folder's new entry
+            else:
+                _sync_folder(file.parent)
+                return True
+        return False
+
+
+def _encode_decision(decision: Decision) -> bytes:
+    return f"{decision.value}\n".encode()
+
+
+def _read_decision_file(file: Path) -> Decision | None:
+    try:
+        return Decision(file.read_text("ascii").strip())
+    except FileNotFoundError:
+        return None
+    except (OSError, ValueError):
+        return Decision.UNREADABLE
 
 
 @contextmanager
@@ -121,7 +183,7 @@ def write_atomically(path: Path, data: bytes) -> None:
     descriptor, temporary = tempfile.mkstemp(prefix=STAGING_PREFIX, dir=path.parent)
     try:
         with os.fdopen(descriptor, "wb") as file:
-            os.fchmod(descriptor, 0o644)
+            os.fchmod(descriptor, FILE_MODE)
             file.write(data)
             file.flush()
             os.fsync(descriptor)
@@ -129,7 +191,11 @@ def write_atomically(path: Path, data: bytes) -> None:
     finally:
         with suppress(FileNotFoundError):
             os.unlink(temporary)
-    folder = os.open(path.parent, os.O_RDONLY)
+    _sync_folder(path.parent)
+
+
+def _sync_folder(path: Path) -> None:
+    folder = os.open(path, os.O_RDONLY)
     try:
         os.fsync(folder)
     finally:

@@ -77,12 +77,15 @@ class Installer:
         """The budget for all work on the creator's releases. It is the only way to reach the threads."""
         self._decision_thread = ThreadPoolExecutor(1, thread_name_prefix="decisions")
 
-    async def read_decisions(self, digests: Collection[bytes]) -> dict[bytes, Decision | None]:
+    async def read_decisions(
+        self, digests: Collection[bytes], rejected: Collection[bytes]
+    ) -> dict[bytes, Decision | None]:
         """Read the operator's approvals and rejections. Uses its own thread, so that installations cannot delay a
-        rejection.
+        rejection. `rejected` lists the releases whose record has a rejection.
         """
         return await asyncio.get_running_loop().run_in_executor(
-            self._decision_thread, lambda: {digest: self.folder.read_decision(digest) for digest in digests}
+            self._decision_thread,
+            lambda: {digest: self.folder.read_decision(digest, digest in rejected) for digest in digests},
         )
 
     async def in_thread(self, work: Callable[..., T], *arguments: Any) -> T:

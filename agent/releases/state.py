@@ -66,7 +66,10 @@ class CreatorState:
 
     async def read_decisions(self, digests: Collection[bytes]) -> None:
         """Read the operator's decisions on these releases, and copy them to the records."""
-        decisions = await self.installer.read_decisions(digests)
+        rejected = {
+            digest for digest in digests if digest in self.records and self.records[digest].is_rejected
+        }
+        decisions = await self.installer.read_decisions(digests, rejected)
         self.decisions.update(decisions)
         for digest, decision in decisions.items():
             if decision in (Decision.APPROVED, Decision.REJECTED) and digest in self.records:

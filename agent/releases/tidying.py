@@ -1,4 +1,4 @@
-"""Saves one creator's records, and evicts releases to stay within the disk limits."""
+"""Saves one creator's records, evicts releases to stay within the disk limits, and reserves room for rejections."""
 
 import asyncio
 from collections.abc import Mapping
@@ -69,6 +69,7 @@ class FolderKeeper:
             await self._save_records()
             raise
         await self._save_records()
+        await self._state.installer.in_thread(self._state.installer.folder.reserve_rejections)
 
     def _proven(self) -> set[bytes]:
         """Return the accepted releases that have loaded. They are evicted last."""

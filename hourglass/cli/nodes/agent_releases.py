@@ -8,7 +8,7 @@ from typing import Annotated, Any
 import typer
 
 from agent.config import AgentConfig
-from agent.releases.folder import CreatorFolder
+from agent.releases.folder import DISK_FULL, CreatorFolder
 from agent.releases.policy import WAITING, Decision
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument
@@ -24,7 +24,7 @@ from hourglass.cli.nodes.release_review import (
     releases_setting,
 )
 from hourglass.common.timestamps import format_timestamp
-from hourglass.errors import HourglassError
+from hourglass.errors import ConfigError, HourglassError
 from hourglass.releases.bundle import Bundle, parse_digest
 from hourglass.releases.diff import diff_bundles
 from hourglass.releases.text import escaped
@@ -37,6 +37,10 @@ BASELINE_TIMEOUT_S = 10.0
 
 If the download times out, the review continues without the previous release.
 """
+FULL_DISK_REMEDY = (
+    "Free some space, and run the command again. To stop all of a creator's releases at once, remove the creator from "
+    "`releases.creators`."
+)
 
 DigestArgument = Annotated[
     str, typer.Argument(metavar="DIGEST", help="The release's full digest, from `hourglass agent releases`.")
@@ -110,8 +114,14 @@ def reject(digest: DigestArgument, config: ConfigFile = None, creator: CreatorOp
     if not creators:
         raise invalid_config_error("`releases.creators` is empty: name the release's creator with --creator.")
     folders = [CreatorFolder(setting.directory, address) for address in creators]
+    failures = []
     for folder in folders:
-        _decide(folder, rejected, Decision.REJECTED)
+        try:
+            _decide(folder, rejected, Decision.REJECTED)
+        except ConfigError as error:
+            failures.append(error)  # the release may belong to a later creator
+    if failures:
+        raise failures[0]
     print_wrapped(f"✓ Rejected 0x{rejected.hex()}.")
     try:
         is_known = any(rejected in folder.read_records() for folder in folders)
@@ -193,8 +203,9 @@ def _decide(folder: CreatorFolder, digest: bytes, decision: Decision) -> None:
     try:
         folder.write_decision(digest, decision)
     except OSError as error:
+        remedy = FULL_DISK_REMEDY if error.errno in DISK_FULL else "Run the command as the agent's user."
         raise invalid_config_error(
-            f"Cannot write to {folder.directory}: {error.strerror}. Run the command as the agent's user."
+            f"Cannot write to {folder.directory}: {error.strerror}. {remedy}"
         ) from error
 
 

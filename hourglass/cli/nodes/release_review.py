@@ -83,7 +83,7 @@ def _evaluate(
     accepted: dict[str, Announcement] = {}
     for announcement in announcements:
         record = policy.observe(records.get(announcement.digest), announcement.announced_at)
-        decision = folder.read_decision(announcement.digest)
+        decision = folder.read_decision(announcement.digest, record.is_rejected)
         hold = policy.hold(record, decision, creator.delay_s, now)
         problems = Egress(record.hosts, record.secrets or (), gateway).secret_problems()
         state = hold or policy.accepted_state(record, problems, is_installing=False)

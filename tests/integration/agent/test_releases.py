@@ -4,12 +4,14 @@ import asyncio
 import errno
 import os
 import shutil
+import tempfile
 import threading
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock
 
@@ -25,7 +27,7 @@ from wheel_samples import locked, write_wheel
 from agent.checks import Rejection
 from agent.releases import following, installer, policy
 from agent.releases.config import ReleasesConfig
-from agent.releases.folder import CreatorFolder
+from agent.releases.folder import RESERVED_REJECTIONS, CreatorFolder
 from agent.releases.jobs import Sources
 from agent.releases.manager import ReleaseManager
 from agent.releases.policy import Decision
@@ -36,6 +38,7 @@ from agent.sandbox.shared_slots import SharedSlots
 from hourglass.bus import fetch
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.releases import Announcement
+from hourglass.cli.nodes import agent_releases
 from hourglass.errors import ChainError, ConfigError, HandlerError, RefusedError, ReleaseError
 from hourglass.reasons import Reason
 from hourglass.releases import install
@@ -903,3 +906,63 @@ async def test_harmless_overlaps_and_startup_hooks_leave_the_reviewed_code_runni
     world.publish(bundle := bundle_with_wheel(world, "workflow.py", files, wheel))
     async with world.agent():
         assert await world.call(bundle) == b"abc"
+
+
+@pytest.mark.parametrize("has_one_copy", [False, True], ids=["current", "stored by 0.6.0"])
+async def test_restored_backup_does_not_reverse_a_rejection(world: World, has_one_copy: bool) -> None:
+    decisions, backup = world.folder.directory / "decisions", world.directory / "backup"
+    world.publish(ONE)
+    world.folder.write_decision(ONE.digest, Decision.APPROVED)
+    shutil.copytree(decisions, backup)
+    world.folder.write_decision(ONE.digest, Decision.REJECTED)
+    if has_one_copy:
+        shutil.rmtree(world.folder.directory / "latest-decisions")
+        world.folder.write_records({ONE.digest: policy.Record(world.now, is_rejected=True)})
+    shutil.rmtree(decisions)
+    shutil.copytree(backup, decisions)
+    async with world.agent(delay_s=None):
+        assert await world.call(ONE) is Reason.RELEASE_REJECTED
+        world.folder.write_decision(ONE.digest, Decision.APPROVED)
+        await world.reaches(ReleaseStatus.READY, ONE)
+
+
+@pytest.mark.parametrize("decision", ["approved", "rejected"])
+def test_decision_with_one_copy_opens(world: World, decision: str) -> None:
+    (decisions := world.folder.directory / "decisions").mkdir(parents=True)
+    (decisions / f"0x{ALICE.hex()}-{ONE.digest.hex()}").write_text(f"{decision}\n")
+    assert world.folder.read_decision(ONE.digest) is Decision(decision)
+
+
+def fill_disk(world: World, patch: pytest.MonkeyPatch) -> None:
+    """Make the creation of files fail, and point the operator's commands at the world's folder."""
+
+    def fail(*_: object, **__: object) -> None:
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    patch.setattr(tempfile, "mkstemp", fail)
+    patch.setattr(Path, "write_bytes", fail)
+    patch.setattr(agent_releases, "_load", lambda _: SimpleNamespace(releases=world.config((BOB, ALICE))))
+
+
+async def test_reject_stops_a_release_on_a_full_disk(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    world.publish(ONE)
+    async with world.agent():
+        assert await world.call(ONE) == b"one"
+        await until(lambda: len(list(world.folder.path.glob("spare-rejections/*"))) > 2)
+        fill_disk(world, monkeypatch)
+        agent_releases.reject(ONE.digest.hex(), creator=str(ALICE))
+        assert not await world.reaches(ReleaseStatus.REJECTED, ONE)
+        await until(lambda: world.manager.process_counts() == {ALICE: 0})
+
+
+def test_reject_without_spare_files_names_the_remedy_and_still_applies_to_other_creators(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    world.folder.reserve_rejections()
+    fill_disk(world, monkeypatch)
+    with pytest.raises(OSError, match="No space left"):
+        world.folder.write_decision(ONE.digest, Decision.APPROVED)
+    for digest in (bytes([number]) * 32 for number in range(RESERVED_REJECTIONS)):
+        with pytest.raises(ConfigError, match="remove the creator"):
+            agent_releases.reject(digest.hex())
+        assert world.folder.read_decision(digest) is Decision.REJECTED
