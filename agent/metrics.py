@@ -6,9 +6,11 @@ from typing import Protocol
 
 from prometheus_client.metrics_core import Metric as Family
 
+from agent.releases.policy import WAITING
 from agent.releases.port import Releases
 from agent.self_check.membership import SetMembership
 from agent.self_check.missed_ticks import MAX_WORKFLOW_LABELS, AgentStream, count_by_workflow
+from hourglass.chain.releases import MAX_ANNOUNCEMENTS
 from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, count_by_reason
 from hourglass.reasons import Reason
 from messages.types import (
@@ -61,6 +63,12 @@ RELEASES = Metric(
     "Announced releases of each accepted creator, by state. States without a release are omitted.",
     ("creator", "state"),
 )
+WAITING_RELEASES = Metric(
+    "hourglass_agent_release_awaits_review",
+    MetricType.GAUGE,
+    f"1 for each release that waits for its delay or approval. A creator has at most {MAX_ANNOUNCEMENTS} at a time.",
+    ("creator", "digest", "state"),
+)
 RELEASE_PROCESSES = Metric(
     "hourglass_agent_release_processes", MetricType.GAUGE, "Running processes of releases.", ("creator",)
 )
@@ -84,6 +92,7 @@ METRICS = (
     IN_FLIGHT,
     SET_MEMBERSHIP,
     RELEASES,
+    WAITING_RELEASES,
     RELEASE_PROCESSES,
     STREAMS,
     MISSING_TICKS,
@@ -139,6 +148,25 @@ class MetricSources(Protocol):
         ...
 
 
+def release_families(releases: Releases) -> Iterator[Family]:
+    """Yield the metrics of the accepted creators' releases."""
+    states = [
+        (str(creator), digest, state.status)
+        for creator, known in releases.states().items()
+        for digest, state in known.items()
+    ]
+    yield RELEASES.with_samples(Counter((creator, status.value) for creator, _, status in states))
+    yield WAITING_RELEASES.with_samples(
+        {
+            (creator, f"0x{digest.hex()}", status.value): 1
+            for creator, digest, status in states
+            if status in WAITING
+        }
+    )
+    processes = releases.process_counts().items()
+    yield RELEASE_PROCESSES.with_samples({(str(creator),): count for creator, count in processes})
+
+
 class AgentMetrics:
     """One agent's message counters and step durations."""
 
@@ -171,14 +199,7 @@ class AgentMetrics:
         yield SET_MEMBERSHIP.with_samples(
             {(str(operator_set),): float(rejection is None) for operator_set, rejection in sets}
         )
-        states = node.releases.states().items()
-        yield RELEASES.with_samples(
-            Counter(
-                (str(creator), state.status.value) for creator, known in states for state in known.values()
-            )
-        )
-        processes = node.releases.process_counts().items()
-        yield RELEASE_PROCESSES.with_samples({(str(creator),): count for creator, count in processes})
+        yield from release_families(node.releases)
         streams = node.streams
         yield STREAMS.with_value(len(streams))
         yield MISSING_TICKS.with_samples(count_by_workflow(streams))

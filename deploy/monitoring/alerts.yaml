@@ -33,11 +33,11 @@ groups:
 
       - alert: HourglassReleaseWaits
         expr: >-
-          hourglass_agent_releases{state=~"waiting_for_delay|waiting_for_approval"} > 0
+          hourglass_agent_release_awaits_review > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} releases of {{ $labels.creator }} await review on {{ $labels.instance }}."
-          description: "`hourglass agent releases` lists them with their new permissions. Review each with `hourglass agent review`, then approve or reject it. With a delay, a release that you do not reject is accepted."
+          summary: "Release {{ $labels.digest }} of {{ $labels.creator }} awaits review on {{ $labels.instance }}."
+          description: "Run `hourglass agent review {{ $labels.digest }}` to see its diff and new permissions, then approve or reject it. With a delay, a release that you do not reject is accepted."
 
       - alert: HourglassReleaseFails
         expr: >-

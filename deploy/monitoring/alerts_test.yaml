@@ -53,6 +53,10 @@ tests:
     input_series:
       - series: hourglass_agent_releases{instance="agent-1", creator="0x01", state="waiting_for_delay"}
         values: "2x20"
+      - series: hourglass_agent_release_awaits_review{instance="agent-1", creator="0x01", digest="0xaa", state="waiting_for_delay"}
+        values: "1x20"
+      - series: hourglass_agent_release_awaits_review{instance="agent-1", creator="0x01", digest="0xbb", state="waiting_for_delay"}
+        values: "1x20"
       - series: hourglass_agent_releases{instance="agent-1", creator="0x01", state="ready"}
         values: "3x20"
       - series: hourglass_agent_releases{instance="agent-1", creator="0x02", state="missing_secret"}
@@ -61,10 +65,14 @@ tests:
       - eval_time: 2m
         alertname: HourglassReleaseWaits
         exp_alerts:
-          - exp_labels: {severity: warning, instance: agent-1, creator: "0x01", state: waiting_for_delay}
+          - exp_labels: {severity: warning, instance: agent-1, creator: "0x01", digest: "0xaa", state: waiting_for_delay}
             exp_annotations:
-              summary: "2 releases of 0x01 await review on agent-1."
-              description: "`hourglass agent releases` lists them with their new permissions. Review each with `hourglass agent review`, then approve or reject it. With a delay, a release that you do not reject is accepted."
+              summary: "Release 0xaa of 0x01 awaits review on agent-1."
+              description: "Run `hourglass agent review 0xaa` to see its diff and new permissions, then approve or reject it. With a delay, a release that you do not reject is accepted."
+          - exp_labels: {severity: warning, instance: agent-1, creator: "0x01", digest: "0xbb", state: waiting_for_delay}
+            exp_annotations:
+              summary: "Release 0xbb of 0x01 awaits review on agent-1."
+              description: "Run `hourglass agent review 0xbb` to see its diff and new permissions, then approve or reject it. With a delay, a release that you do not reject is accepted."
       - {eval_time: 2m, alertname: HourglassReleaseFails, exp_alerts: []}
       - eval_time: 10m
         alertname: HourglassReleaseFails

@@ -31,6 +31,7 @@ MAY_BE_EMPTY = (
     "hourglass_agent_operator_set_counts",
     "hourglass_agent_streams_missing_ticks",
     "hourglass_agent_releases",
+    "hourglass_agent_release_awaits_review",
     "hourglass_agent_release_processes",
     "hourglass_agent_bus_certificate_expiry_timestamp_seconds",
     "hourglass_aggregator_bus_certificate_expiry_timestamp_seconds",

@@ -6,7 +6,7 @@ reported once, and a hundred operators that fail in sequence cause only a few no
 
 There is no queue. Each notification is built by comparing the current state with what was last sent, so a webhook that
 was down receives the current state. A notification may arrive even though its response is lost, so every alert that was
-ever sent is also reported as resolved.
+ever sent is also reported as resolved, up to MAX_UNREPORTED_RESOLUTIONS.
 """
 
 import re
@@ -22,6 +22,10 @@ from hourglass.monitoring.alerts.rules import Rule
 
 REPEAT_INTERVAL_S = 4 * 3_600
 """Interval at which a firing alert is sent again. It matches Alertmanager's default."""
+MAX_UNREPORTED_RESOLUTIONS = 1_024
+"""Maximum number of one rule's resolved alerts that wait for the webhook. Labels such as a release's digest keep
+changing, so their alerts would otherwise pile up while the webhook is down.
+"""
 
 CauseOf = Callable[[str, str], HourglassError | None]
 """A function that returns the error that caused an alert, or None if the cause is unknown.
@@ -88,6 +92,11 @@ class AlertGroup:
             self.alerts[labels] = alert
         for labels in self.alerts.keys() - held.keys():
             self._resolve_if_cleared(labels, now)
+        resolved = [labels for labels, alert in self.alerts.items() if alert.resolved_at is not None]
+        if oldest := resolved[:-MAX_UNREPORTED_RESOLUTIONS]:
+            self._sent = self._sent.difference(oldest)
+            for labels in oldest:
+                del self.alerts[labels]
 
     def _resolve_if_cleared(self, labels: Labels, now: float) -> None:
         alert = self.alerts[labels]
@@ -123,10 +132,11 @@ class AlertGroup:
 
     def acknowledge(self, notice: Notification, now: float) -> None:
         """Record that the webhook has accepted the notification."""
-        self._sent = self._acknowledged = frozenset(notice.firing)
+        # `evaluate` may have dropped alerts while the notification was in flight.
+        self._sent = self._acknowledged = frozenset(notice.firing.keys() & self.alerts.keys())
         self._acknowledged_at = now
         for labels in notice.resolved:
-            if not self.alerts[labels].is_firing:
+            if labels in self.alerts and not self.alerts[labels].is_firing:
                 del self.alerts[labels]
 
 

@@ -101,12 +101,12 @@ RULES = (
     ),
     Rule(
         "HourglassReleaseWaits",
-        MetricSeries("hourglass_agent_releases", {"state": "waiting_for_delay|waiting_for_approval"}) > 0,
+        MetricSeries("hourglass_agent_release_awaits_review") > 0,
         0,
         AlertSeverity.WARNING,
-        "{{ $value }} releases of {{ $labels.creator }} await review on {{ $labels.instance }}.",
-        "`hourglass agent releases` lists them with their new permissions. Review each with `hourglass agent "
-        "review`, then approve or reject it. With a delay, a release that you do not reject is accepted.",
+        "Release {{ $labels.digest }} of {{ $labels.creator }} awaits review on {{ $labels.instance }}.",
+        "Run `hourglass agent review {{ $labels.digest }}` to see its diff and new permissions, then approve or "
+        "reject it. With a delay, a release that you do not reject is accepted.",
     ),
     Rule(
         "HourglassReleaseFails",

@@ -25,6 +25,7 @@ from release_samples import hash_of, release, source
 from wheel_samples import locked, write_wheel
 
 from agent.checks import Rejection
+from agent.metrics import release_families
 from agent.releases import following, installer, policy
 from agent.releases.config import ReleasesConfig
 from agent.releases.folder import RESERVED_REJECTIONS, CreatorFolder
@@ -40,6 +41,9 @@ from hourglass.certificate.slots import ContractKind
 from hourglass.chain.releases import Announcement
 from hourglass.cli.nodes import agent_releases
 from hourglass.errors import ChainError, ConfigError, HandlerError, RefusedError, ReleaseError
+from hourglass.monitoring.alerts.alert_group import AlertGroup
+from hourglass.monitoring.alerts.expressions import MetricHistory
+from hourglass.monitoring.alerts.rules import RULES
 from hourglass.reasons import Reason
 from hourglass.releases import install
 from hourglass.releases.build import build_bundle
@@ -966,3 +970,31 @@ def test_reject_without_spare_files_names_the_remedy_and_still_applies_to_other_
         with pytest.raises(ConfigError, match="remove the creator"):
             agent_releases.reject(digest.hex())
         assert world.folder.read_decision(digest) is Decision.REJECTED
+
+
+async def test_each_waiting_release_raises_its_own_alert(world: World) -> None:
+    history = MetricHistory()
+    group = AlertGroup(next(rule for rule in RULES if rule.name == "HourglassReleaseWaits"), {})
+
+    def notified_digests() -> set[bytes]:
+        history.update(release_families(world.manager), world.now)
+        group.evaluate(history, lambda *_: None)
+        notice = group.next_notification(world.now)
+        assert notice is not None
+        group.acknowledge(notice, world.now)
+        return {bytes.fromhex(alert.labels["digest"][2:]) for alert in notice.firing.values()}
+
+    world.publish(ONE)
+    async with world.agent(delay_s=3_600):
+        await world.reaches(ReleaseStatus.WAITING_FOR_DELAY, ONE)
+        assert notified_digests() == {ONE.digest}
+        world.announced[ALICE].clear()
+        world.publish(TWO)
+        await world.reaches(ReleaseStatus.WAITING_FOR_DELAY, TWO)
+        assert notified_digests() == {TWO.digest}
+        world.publish(THREE)
+        await world.reaches(ReleaseStatus.WAITING_FOR_DELAY, THREE)
+        assert notified_digests() == {TWO.digest, THREE.digest}
+        world.folder.write_decision(TWO.digest, Decision.REJECTED)
+        await world.reaches(ReleaseStatus.REJECTED, TWO)
+        assert notified_digests() == {THREE.digest}

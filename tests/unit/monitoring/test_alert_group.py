@@ -4,10 +4,12 @@ from collections.abc import Sequence
 from enum import Enum
 from itertools import pairwise
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from prometheus_client.metrics_core import GaugeMetricFamily
 
+from hourglass.monitoring.alerts import alert_group
 from hourglass.monitoring.alerts.alert_group import REPEAT_INTERVAL_S, AlertGroup, Notification
 from hourglass.monitoring.alerts.expressions import Labels, MetricHistory, MetricSeries
 from hourglass.monitoring.alerts.rules import AlertSeverity, Rule
@@ -139,3 +141,17 @@ def test_whatever_arrives_or_is_lost_nobody_is_left_with_an_alert_that_is_over_n
         believed = (believed | notice.firing.keys()) - notice.resolved.keys()
     assert believed == set()
     assert all(later - earlier >= AFTER_S for earlier, later in pairwise(story.taken_at))
+
+
+@pytest.mark.parametrize("answer", [Answer.NONE, Answer.AWAITED])
+def test_changing_labels_do_not_pile_up_while_the_webhook_is_down(
+    monkeypatch: pytest.MonkeyPatch, answer: Answer
+) -> None:
+    monkeypatch.setattr(alert_group, "MAX_UNREPORTED_RESOLUTIONS", 2)
+    story = Story()
+    for step in range(200):
+        story.look([str(step // 10)], Answer.NONE if step < 100 else answer)
+    assert len(story.group.alerts) <= 3
+    for _ in range(10):
+        story.look(["19"])
+    assert story.told()[-1][1] == names(story.group.alerts) == ["19"]
