@@ -236,6 +236,7 @@ class Installer:
                 limits,
                 download_bytes=min(limits.download_bytes, max_bytes),
                 unpacked_bytes=min(limits.unpacked_bytes, max_bytes),
+                files=min(limits.files, max_bytes // seal.BYTES_PER_INODE),
             )
             return await install_dependencies(
                 dependencies, installation.packages, index, limits, work=self.budget

@@ -14,6 +14,10 @@ from agent.releases.folder import write_atomically
 SEAL = "seal"
 BLOCK_BYTES = 4_096
 """Each file and folder is counted in whole blocks, so that many small files cannot evade the disk limit."""
+BYTES_PER_INODE = 16_384
+"""The least that a file or folder counts for. By default ext4 has one inode for this many bytes, so a creator within
+its disk limit also stays within its share of the inodes.
+"""
 DAMAGE = (FileNotFoundError, NotADirectoryError, IsADirectoryError, PermissionError)
 """The errors that show that files have changed. Others, such as a lack of file descriptors, say nothing about them."""
 
@@ -34,7 +38,7 @@ def measure(folder: Path) -> Seal:
     disk_bytes = 0
     for path, status in _entries(folder):
         total.update(repr((str(path.relative_to(folder)), stat.S_IFMT(status.st_mode))).encode())
-        disk_bytes += (status.st_size // BLOCK_BYTES + 1) * BLOCK_BYTES
+        disk_bytes += max((status.st_size // BLOCK_BYTES + 1) * BLOCK_BYTES, BYTES_PER_INODE)
         if stat.S_ISREG(status.st_mode):
             with path.open("rb") as file:
                 total.update(hashlib.file_digest(file, "sha256").digest())

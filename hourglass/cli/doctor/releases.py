@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from agent.config import AgentConfig
 from agent.releases.config import ReleasesConfig
 from agent.releases.policy import WAITING
+from agent.releases.seal import BYTES_PER_INODE
 from hourglass.bus.nats_store import NatsStore
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, stops, warns
@@ -69,6 +70,14 @@ def _check_directory(setting: ReleasesConfig) -> CheckResult:
         return warns(
             f"{directory} has {free_mib:,} MiB free, and creators may use {allowed_mib:,} MiB.",
             advice=advice,
+            about="directory",
+        )
+    disk, allowed_inodes = os.statvfs(existing), allowed_mib * MIB // BYTES_PER_INODE
+    # File systems that allocate inodes on demand report a total of 0.
+    if disk.f_files and disk.f_favail < allowed_inodes:
+        return warns(
+            f"{directory} has {disk.f_favail:,} free inodes, and creators may use {allowed_inodes:,}.",
+            advice="Lower `disk_mib`, or use a file system with more inodes.",
             about="directory",
         )
     return passes(f"{directory} is writable, with {free_mib:,} MiB free.", about="directory")

@@ -39,6 +39,8 @@ from agent.sandbox.shared_slots import SharedSlots
 from hourglass.bus import fetch
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.releases import Announcement
+from hourglass.cli.doctor.releases import _check_directory
+from hourglass.cli.doctor.results import CheckStatus
 from hourglass.cli.nodes import agent_releases
 from hourglass.errors import ChainError, ConfigError, HandlerError, RefusedError, ReleaseError
 from hourglass.monitoring.alerts.alert_group import AlertGroup
@@ -998,3 +1000,26 @@ async def test_each_waiting_release_raises_its_own_alert(world: World) -> None:
         world.folder.write_decision(TWO.digest, Decision.REJECTED)
         await world.reaches(ReleaseStatus.REJECTED, TWO)
         assert notified_digests() == {THREE.digest}
+
+
+@pytest.mark.parametrize("reason", [Reason.DEPENDENCIES_TOO_LARGE, Reason.RELEASE_STORAGE_FAILED])
+async def test_small_files_count_as_their_share_of_the_inodes(world: World, reason: Reason) -> None:
+    files = {f"many/{number}.txt": "" for number in range(65)}
+    in_bundle, in_wheel = ({}, files) if reason is Reason.DEPENDENCIES_TOO_LARGE else (files, {})
+    world.publish(
+        many := bundle_with_wheel(world, "flow.py", {"flow.py": source("b''"), **in_bundle}, in_wheel)
+    )
+    async with world.agent(disk_mib=1):
+        assert await world.call(many) is reason
+
+
+@pytest.mark.parametrize(
+    ("total", "free", "verdict"),
+    [(100, 63, CheckStatus.WARNS), (100, 64, CheckStatus.PASSES), (0, 0, CheckStatus.PASSES)],
+)
+def test_doctor_compares_the_free_inodes_with_disk_mib(
+    world: World, monkeypatch: pytest.MonkeyPatch, total: int, free: int, verdict: CheckStatus
+) -> None:
+    disk = os.statvfs_result((4_096, 4_096, 1_000, 1_000, 1_000, total, free, free, 0, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _: disk)
+    assert _check_directory(world.config(disk_mib=1)).verdict is verdict
