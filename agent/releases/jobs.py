@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Protocol
 
 from agent.performers.port import Performer
@@ -40,8 +41,10 @@ class Runtime(Protocol):
         """Return the declared secrets that the operator does not supply for these hosts."""
         ...
 
-    def start(self, installation: Installation) -> AbstractAsyncContextManager[LoadedCode]:
-        """Load the release in a confined process. Raises HourglassError."""
+    def start(
+        self, installation: Installation, protected: tuple[Path, ...]
+    ) -> AbstractAsyncContextManager[LoadedCode]:
+        """Load the release in a confined process that cannot read the `protected` paths. Raises HourglassError."""
         ...
 
     async def close(self) -> None:

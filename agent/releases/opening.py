@@ -43,7 +43,8 @@ async def follow_releases(
     runtime = ConfinedRuntimes(
         store=store,
         environment={CHAIN: str(config.chain.chain_id)},
-        protected=protected_paths(config, settings_file),
+        # `releases` can change while the agent runs, so each start adds the paths that it names at that time.
+        protected=protected_paths(config.model_copy(update={"releases": None}), settings_file),
         chain_slots=SharedSlots(CHAIN_READ_SLOTS),
     )
     async with (

@@ -8,6 +8,7 @@ from agent.releases import policy
 from agent.releases.installer import Installation
 from agent.releases.jobs import Job
 from agent.releases.state import CreatorState
+from agent.sandbox.confinement import protected_paths
 from hourglass.chain.releases import Announcement
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
@@ -84,7 +85,7 @@ class Preparer:
             if job.is_background:
                 self._state.installer.budget.charge(cpu_s=policy.TRIAL_START_COST_S)
             runtime = self._state.runtime
-            async with runtime.start(installation) as code:
+            async with runtime.start(installation, protected_paths(self._state.shared)) as code:
                 self._state.update(job.digest, loaded_in=runtime.fingerprint)
                 job.code = code
                 is_accepted = self._state.records[job.digest].is_accepted or self._state.is_allowed(job)

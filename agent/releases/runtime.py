@@ -4,7 +4,6 @@ import sys
 import zlib
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from itertools import chain
 from pathlib import Path
 
 from agent.egress.egress import Egress
@@ -72,7 +71,6 @@ class ConfinedRuntime(Downloader):
         protected: The agent's keys and other files that no release may be able to read.
         chain_slots: The pool that the chain reads of all creators share.
         histories: The histories of the creator's secrets, which outlive a change of settings.
-        creator_paths: The paths in each creator's latest settings. They are protected too.
     """
 
     def __init__(
@@ -83,10 +81,8 @@ class ConfinedRuntime(Downloader):
         protected: tuple[Path, ...],
         chain_slots: SharedSlots,
         histories: dict[str, SecretHistory] | None = None,
-        creator_paths: Mapping[str, tuple[Path, ...]] | None = None,
     ) -> None:
         super().__init__(config, store)
-        self._creator_paths = {} if creator_paths is None else creator_paths
         self._environment = {**environment, **config.environment}
         loads_with = sys.version, __version__, sorted(self._environment.items()), config.limits.model_dump()
         self.fingerprint = f"{zlib.crc32(repr(loads_with).encode()):08x}"
@@ -107,14 +103,19 @@ class ConfinedRuntime(Downloader):
         return self._egresses[hosts, secrets].missing_secrets()
 
     @asynccontextmanager
-    async def start(self, installation: Installation) -> AsyncIterator[PythonPerformer]:
-        """Load the release in the sandbox, with the permissions in its manifest. Raises ConfigError."""
+    async def start(
+        self, installation: Installation, protected: tuple[Path, ...]
+    ) -> AsyncIterator[PythonPerformer]:
+        """Load the release in the sandbox, with the permissions in its manifest. Raises ConfigError.
+
+        `protected` adds the paths in the current `releases` setting, which include other creators' secrets.
+        """
         manifest = installation.manifest
         confinement = Confinement(
             readable=(installation.code,),
             import_paths=(installation.packages,),
             quota=self._quota,
-            protected=(*self._protected, *chain.from_iterable(self._creator_paths.values())),
+            protected=(*self._protected, *protected),
             directory=installation.code,
         )
         async with PythonPerformer.start(
@@ -156,13 +157,9 @@ class ConfinedRuntimes:
     ) -> None:
         self._shared = store, environment, protected, chain_slots
         self._histories: dict[str, dict[str, SecretHistory]] = {}
-        self._paths: dict[str, tuple[Path, ...]] = {}
 
     def __call__(self, config: CreatorConfig) -> ConfinedRuntime:
         """Create a runtime for the creator. It also redacts the secrets from the creator's earlier settings. Raises
         ConfigError.
         """
-        address = config.address.lower()
-        runtime = ConfinedRuntime(config, *self._shared, self._histories.setdefault(address, {}), self._paths)
-        self._paths[address] = protected_paths(config)
-        return runtime
+        return ConfinedRuntime(config, *self._shared, self._histories.setdefault(config.address.lower(), {}))

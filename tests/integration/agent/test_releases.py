@@ -792,21 +792,30 @@ async def test_signature_needs_a_release_that_has_loaded_with_the_definition(wor
         world.manager.require_loaded(ReleaseId(ALICE, ONE.digest), hash_of(ONE))
 
 
+@pytest.mark.parametrize("remedy", ["move the file", "remove the creator"])
 async def test_secret_added_live_is_protected_from_other_creators(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    world: World, monkeypatch: pytest.MonkeyPatch, remedy: str
 ) -> None:
     (readable := world.directory / "lib").mkdir()
     (key := readable / "bob.key").write_text("stand-in-secret-of-bob-0123456789")
     key.chmod(0o600)
     monkeypatch.setattr(confinement, "SYSTEM_PATHS", (*confinement.SYSTEM_PATHS, str(readable)))
     before = world.config()
-    bob = world.config((BOB,), egress={"secrets": {"K": {"file": str(key), "hosts": ["api.example.com"]}}})
+
+    def with_bob(file: Path) -> ReleasesConfig:
+        bob = world.config((BOB,), egress={"secrets": {"K": {"file": file, "hosts": ["api.example.com"]}}})
+        return before.model_copy(update={"creators": before.creators + bob.creators})
+
     sources = Sources(world, world.head_time, ConfinedRuntimes(world.store, {}, (), SharedSlots(8)))
     world.publish(ONE)
     async with ReleaseManager.open(before, sources) as world.manager:
         assert await world.call(ONE) == b"one"
-        await world.manager.configure(before.model_copy(update={"creators": before.creators + bob.creators}))
+        await world.manager.configure(with_bob(key))
         assert await world.call(ONE) is Reason.SANDBOX_EXPOSES_SECRET
+        moved = key.rename(world.directory / key.name)
+        await world.manager.configure(with_bob(moved) if remedy == "move the file" else before)
+        await world.reaches(ReleaseStatus.READY, ONE)
+        assert await world.call(ONE) == b"one"
 
 
 async def test_failed_settings_change_removes_creators_and_is_retried(world: World) -> None:
