@@ -220,4 +220,5 @@ def _decode_record(fields: Mapping[str, Any]) -> Record:
         str(fields.get("loaded_in", "")),
         tuple(map(str, fields.get("wheels", ()))),
         fields.get("is_approved") is True,
+        fields.get("needs_no_approval") is True,
     )

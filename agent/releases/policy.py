@@ -77,6 +77,10 @@ class Record:
     """The hashes of the wheels that were installed, each after its platform. A reinstallation uses the same wheels."""
     is_approved: bool = False
     """True if the operator approved the release. An approval outlasts a withdrawal, so the record must too."""
+    needs_no_approval: bool = False
+    """True if the release has run since it was announced, while its creator had a `delay_s`. It then stays accepted if
+    the operator removes that setting.
+    """
 
 
 def observe(record: Record | None, announced_at: int) -> Record:
@@ -85,7 +89,7 @@ def observe(record: Record | None, announced_at: int) -> Record:
         return Record(announced_at)
     if record.announced_at == announced_at:
         return record
-    return replace(record, announced_at=announced_at, review_s=0, is_accepted=False)
+    return replace(record, announced_at=announced_at, needs_no_approval=False, review_s=0, is_accepted=False)
 
 
 def reviewed(record: Record, step_s: int, poll_interval_s: float) -> Record:
@@ -104,7 +108,7 @@ def hold(record: Record, decision: Decision | None, delay_s: float | None, now: 
         return ReleaseState(ReleaseStatus.REJECTED)
     if decision is Decision.UNREADABLE:
         return ReleaseState(ReleaseStatus.REJECTED, "The agent cannot read the operator's decision")
-    if decision is Decision.APPROVED or delay_s == 0:
+    if decision is Decision.APPROVED or delay_s == 0 or record.needs_no_approval:
         return None
     if delay_s is None:
         return ReleaseState(ReleaseStatus.WAITING_FOR_APPROVAL, _failure_text(record))

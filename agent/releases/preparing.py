@@ -90,6 +90,8 @@ class Preparer:
                 job.code = code
                 is_accepted = self._state.records[job.digest].is_accepted or self._state.is_allowed(job)
                 self._state.update(job.digest, has_loaded=True, is_accepted=is_accepted, failure=None)
+                if self._state.config.delay_s is not None and self._state.is_allowed(job):
+                    self._state.update(job.digest, needs_no_approval=True)
                 self._state.update(
                     job.digest, definitions=tuple(sorted(map(bytes.hex, code.definition_hashes)))
                 )

@@ -858,6 +858,9 @@ async def test_installation_that_awaits_review_again_leaves_room_for_an_approved
     world.publish(old)
     async with world.agent(disk_mib=1):
         await world.reaches(ReleaseStatus.READY, old)
+    world.announced[ALICE].clear()
+    world.now += 1
+    world.publish(old)
     async with world.agent(disk_mib=1, delay_s=None):
         await world.reaches(ReleaseStatus.WAITING_FOR_APPROVAL, old)
         world.folder.write_decision(new.digest, Decision.APPROVED)
@@ -1032,3 +1035,19 @@ def test_doctor_compares_the_free_inodes_with_disk_mib(
     disk = os.statvfs_result((4_096, 4_096, 1_000, 1_000, 1_000, total, free, free, 0, 255))
     monkeypatch.setattr(os, "statvfs", lambda _: disk)
     assert _check_directory(world.config(disk_mib=1)).verdict is verdict
+
+
+async def test_requiring_approval_stops_no_release_that_has_run(world: World) -> None:
+    world.publish(ONE)
+    async with world.agent():
+        assert await world.call(ONE) == b"one"
+        await until(lambda: any(record.has_loaded for record in world.folder.read_records().values()))
+    world.publish(TWO)
+    # A record of version 0.6.0 may belong to a release that its operator stopped by removing `delay_s`.
+    world.folder.write_records(
+        world.folder.read_records() | {TWO.digest: policy.Record(world.now, is_accepted=True)}
+    )
+    async with world.agent(delay_s=None):
+        assert (await world.call(ONE), await world.call(TWO)) == (b"one", Reason.RELEASE_UNAPPROVED)
+        world.folder.write_decision(ONE.digest, Decision.REJECTED)
+        await world.reaches(ReleaseStatus.REJECTED, ONE)
