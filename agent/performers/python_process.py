@@ -1,6 +1,7 @@
 """The agent's handle to a Python worker process and its pipes. See `agent.performers.python`."""
 
 import asyncio
+import fcntl
 import json
 import os
 import signal
@@ -70,6 +71,8 @@ class PythonProcess:
     output: asyncio.Task[None]
     quota: Quota | None = None
     """The author's quota, if the process is confined."""
+    lifeline: ExitStack = field(default_factory=ExitStack)
+    """Closes the pipe that ties an unconfined process to the agent. See `_tie_to_agent`."""
     calls: CallServer = field(init=False)
     pending: dict[int, asyncio.Future[Response]] = field(default_factory=dict)
     alive: bool = True
@@ -233,6 +236,7 @@ class PythonProcess:
         """Kill the worker if it is still running, and close its pipes."""
         self.alive = False
         self.kill()
+        self.lifeline.close()
         for supervisor in self._supervisors:
             supervisor.cancel()
         try:
@@ -289,8 +293,13 @@ async def start_process(
         on_failure.callback(os.close, output_read_fd)
         passed = [worker_read_fd, worker_write_fd]
         script = [str(WORKER), *map(str, passed), json.dumps(options), *specs]
+        lifeline = on_failure.enter_context(ExitStack())
         if confinement is None:
             command, variables = [sys.executable, *script], child_environment(environment)
+            lifeline_read_fd, lifeline_write_fd = os.pipe()
+            workers_ends.callback(os.close, lifeline_read_fd)
+            lifeline.callback(os.close, lifeline_write_fd)
+            passed.append(lifeline_read_fd)
         else:
             thread_gate, workers_gate = socket.socketpair()
             on_failure.enter_context(thread_gate)
@@ -312,15 +321,29 @@ async def start_process(
         on_failure.callback(_kill_group, process.pid)
         quota = None if confinement is None else confinement.quota
         if quota is None:
+            _tie_to_agent(process.pid, lifeline_read_fd)
             output = tasks.create_task(log_lines("handler", output_read_fd))
         else:
             source = {} if release is None else {"release": f"0x{release.hex()}"}
             output = tasks.create_task(log_untrusted_lines(output_read_fd, quota, **source))
-        worker = PythonProcess(process, requests, responses, responses_transport, output, quota)
+        worker = PythonProcess(process, requests, responses, responses_transport, output, quota, lifeline)
         if quota is not None:
             worker.start_supervision(tasks, quota, thread_gate)
         on_failure.pop_all()
     return worker
+
+
+def _tie_to_agent(group: int, pipe: int) -> None:
+    """Have Linux kill a process group when the pipe's write end closes, which only the agent holds.
+
+    The worker's own watchdog thread cannot run while a handler holds the interpreter lock. A parent-death signal would
+    spare the subprocesses that handlers started.
+    """
+    if sys.platform == "linux":
+        with suppress(ProcessLookupError):  # the worker has already exited
+            fcntl.fcntl(pipe, fcntl.F_SETOWN, -group)
+            fcntl.fcntl(pipe, fcntl.F_SETSIG, signal.SIGKILL)
+            fcntl.fcntl(pipe, fcntl.F_SETFL, os.O_ASYNC)
 
 
 def _kill_group(pid: int) -> None:

@@ -71,7 +71,7 @@ THREADS = 128
 all other phases.
 """
 GRACE_S = 1.0
-"""Time that handlers get to clean up after the agent exits."""
+"""Time that handlers get to clean up after the agent exits. On Linux, the kernel kills the worker at once instead."""
 MAX_ERROR_LENGTH = 20_000
 """Maximum length of an exception message sent to the agent. Truncating a message can cut a secret in two, and the agent
 would not recognize the remaining part. This limit therefore exceeds the agent's own limit by more than

@@ -635,8 +635,7 @@ async def test_code_that_spins_ends_also_when_its_agent_is_killed(tmp_path: Path
 def spin(seen):
     subprocess.Popen(["sleep", "60"])
     open({str(pid)!r}, "w").write(f"{{os.getpid()}}\\n")
-    while True:
-        pass
+    __import__("re").fullmatch("(a+)+b", "a" * 64)  # never releases the interpreter lock
 
 @wf.coordination(reduce=Reducer("spin", spin), **common)
 async def observe(ctx: Context) -> int:
