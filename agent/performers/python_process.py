@@ -340,7 +340,7 @@ def _tie_to_agent(group: int, pipe: int) -> None:
     spare the subprocesses that handlers started.
     """
     if sys.platform == "linux":
-        with suppress(ProcessLookupError):  # the worker has already exited
+        with suppress(OSError):  # the worker has already exited, or only its watchdog is available
             fcntl.fcntl(pipe, fcntl.F_SETOWN, -group)
             fcntl.fcntl(pipe, fcntl.F_SETSIG, signal.SIGKILL)
             fcntl.fcntl(pipe, fcntl.F_SETFL, os.O_ASYNC)
