@@ -47,9 +47,11 @@ class Origin(Enum):
     RELEASE = auto()
     UNACCEPTED = auto()
     """A release of a creator that the operator does not accept."""
+    HELD = auto()
+    """None yet: the message is a backup's proposal for a tick, and waits for the leader's."""
 
 
-LIMITS = {Origin.UNKNOWN: 256, Origin.LOCAL: 1_024, Origin.UNACCEPTED: 32}
+LIMITS = {Origin.UNKNOWN: 256, Origin.LOCAL: 1_024, Origin.UNACCEPTED: 32, Origin.HELD: 1_024}
 """The number of messages that one lane handles at a time."""
 
 
@@ -174,6 +176,19 @@ class MessageLanes:
             reason = Reason.RELEASE_BUSY if longest.key[0].origin is Origin.RELEASE else Reason.BUSY
             self._drop_latest(longest, Rejection(reason, f"{len(longest.waiting)} messages are waiting."))
         return turn
+
+    async def hold(self, ticket: Ticket, seconds: float) -> Rejection | None:
+        """Wait outside the message's lane, so that the wait does not keep out the message that it is for.
+
+        Returns once the message has a place in its lane again, or with a rejection if it was dropped.
+        """
+        owner = ticket.owner
+        assert owner is not None, "only a message whose slot was read can be held"
+        if (turn := self.enter(ticket, Owner(Origin.HELD, owner.creator))) and (dropped := await turn):
+            return dropped
+        await asyncio.sleep(seconds)
+        turn = self.enter(ticket, owner)
+        return None if turn is None else await turn
 
     def drop_waiting(self) -> None:
         """Reject all waiting messages, so that a stopping agent begins no further work."""

@@ -96,16 +96,11 @@ class Proposer:
         This happens in two cases:
 
         - Round 0 cannot reach quorum, because operators have already signed a different value speculatively.
-        - The slot is a tick of a stream, and the leader of round 0 is late with its proposal.
+        - The slot is a tick whose leader is late with its proposal. The caller has waited for that leader.
         """
         if not current and Reason.RESULT_SIGNED in responses.rejections.values():
             return responses.is_quorum_unreachable
-        if (
-            current
-            or not responses.slot.tick
-            or self.proposal is not None
-            or not responses.terms.phase.is_stream
-        ):
+        if current or self.proposal is not None:
             return False
         return self._leader_rounds.is_tick_backup and not _is_round_used(responses, current)
 

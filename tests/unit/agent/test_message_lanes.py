@@ -231,3 +231,21 @@ async def test_cancelled_message_passes_its_turn_on() -> None:
     assert not last.done()
     lanes.retire(tickets[-2])
     assert await last is None
+
+
+def test_held_proposals_leave_their_lane_to_the_leaders_proposals() -> None:
+    async def main() -> None:
+        lanes, owner = MessageLanes(lambda _: 1), Owner(Origin.RELEASE, address(1))
+        held = [lanes.issue(0, is_tick=True) for _ in range(MESSAGES_PER_CALL)]
+        for ticket in held:
+            lanes.enter(ticket, owner)
+        holds = [asyncio.create_task(lanes.hold(ticket, 1.0)) for ticket in held]
+        await asyncio.sleep(0.5)
+        leader = lanes.issue(0, is_tick=True)
+        assert lanes.enter(leader, owner) is None
+        await asyncio.sleep(1)
+        assert [hold.done() for hold in holds] == [True, False], "they return within the lane's limit"
+        lanes.retire(leader)
+        assert await holds[1] is None
+
+    run_simulated(main, 0)
