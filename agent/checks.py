@@ -22,6 +22,7 @@ from hourglass.certificate.ecdsa import is_observation_authentic, recover_signer
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.stake_tally import quorum_reached
+from hourglass.certificate.ticks import CertifiedTick
 from hourglass.chain.port import PhaseView
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import ConfinedText, redact_for_publication
@@ -114,6 +115,8 @@ class Rejection:
     """Advice for the operator's log that replaces the reason code's default advice. Optional."""
     is_about_release: bool = field(default=False, compare=False)
     """True if a release runs the phase."""
+    omitted: tuple[CertifiedTick, ...] | None = field(default=None, compare=False)
+    """The certified ticks that a proposed series lacks."""
 
     def to_refusal(self, slot: ObservationSlot, operator_set: OperatorSetId, operator: Address) -> Refusal:
         """Build the refusal to publish on the bus. Other parties read it, so the detail is redacted and truncated."""
@@ -126,7 +129,7 @@ class Rejection:
             detail = (
                 f"{detail[: MAX_DETAIL_LENGTH - DETAIL_TAIL_LENGTH - 3]} … {detail[-DETAIL_TAIL_LENGTH:]}"
             )
-        return Refusal(slot, operator_set, operator, self.reason.code, detail)
+        return Refusal(slot, operator_set, operator, self.reason.code, detail, self.omitted)
 
 
 @dataclass(frozen=True, slots=True)

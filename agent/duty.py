@@ -40,6 +40,7 @@ from agent.checks import (
     speculative_round,
 )
 from agent.condition import ConditionMet
+from agent.proposal_conflicts import ProposalConflict, SignedProposal
 from agent.releases.port import ReleaseId
 from agent.series_checks import (
     build_tick_scope,
@@ -135,8 +136,12 @@ class OperatorIO(PipelineIO, Protocol):
         """Call `Duty.begin_tick` after this many seconds."""
         ...
 
-    async def wait_for_leader(self, seconds: float) -> None:
+    async def wait_for_leader(self, seconds: float) -> Rejection | None:
         """Return after this many seconds, during which the duty handles other messages."""
+        ...
+
+    def record_conflict(self, conflict: ProposalConflict) -> None:
+        """Keep two proposals for one round of a tick as proof against their aggregator."""
         ...
 
     def record_speculation_base(
@@ -205,8 +210,8 @@ class Duty:
     _speculative_observation: Observation | None = None
     """The observation signed speculatively, before the phase started on-chain."""
     _attestations: dict[Round, Attestation] = field(default_factory=dict)
-    _accepted: dict[Round, tuple[object, ...]] = field(default_factory=dict)
-    """The `_proposal_content` of each round's first valid proposal."""
+    _accepted: dict[Round, SignedProposal] = field(default_factory=dict)
+    """Each round's first valid proposal."""
     _held_rounds: tuple[Round, ...] = ()
     """The rounds whose proposals wait for the tick's leader."""
     _ticks: dict[Tick, CertifiedTick] = field(default_factory=dict)
@@ -214,6 +219,10 @@ class Duty:
     _scope: TickScope | None = None
     """The on-chain values that the signatures of the stored ticks commit to. These values can change if a reorg
     restarts the attempt.
+    """
+    _has_demanded_ticks: bool = False
+    """True once the duty has rejected an ended series for omitting ticks. It then stores no further certificates, which
+    an aggregator could otherwise reveal one at a time, to defeat each round of the others.
     """
     _stream_count: StreamCount | None = None
     """Set once a certificate has shown that the series is a stream."""
@@ -421,31 +430,36 @@ class Duty:
         signed = self._attestations.get(proposal.slot.round)
         if signed is not None:
             # Report a second proposal only after verifying it, so that a forgery cannot implicate the aggregator.
-            second = self._check_first_proposal(proposal)
-            if second is not None and isinstance(await self._verify(proposal), SigningPermit):
-                await self._respond(second, proposal)
+            first = self._accepted.get(proposal.slot.round)
+            if first is not None and not first.repeats(SignedProposal.of(proposal)):
+                verified = await self._verify(proposal)
+                if isinstance(verified, SigningPermit):
+                    await self._respond(self._accept_proposal(proposal, verified.snapshot), proposal)
             return signed
         verified = await self._verify(proposal)
         if not isinstance(verified, SigningPermit):
             return verified
-        if rejection := self._accept_proposal(proposal):
+        if rejection := self._accept_proposal(proposal, verified.snapshot):
             return rejection
         if proposal.slot.round in self._held_rounds:
             return None  # a resend
-        await self._hold_fallback(proposal.slot.round, verified.snapshot)
-        result = await self._compute_proposed_result(proposal, verified.snapshot)
+        dropped = await self._hold_fallback(proposal.slot.round, verified.snapshot)
+        result = dropped or await self._compute_proposed_result(proposal, verified.snapshot)
         if isinstance(result, Rejection):
             return result
         return self._check_speculation_base(verified.snapshot, result) or await self._sign(verified, result)
 
-    async def _hold_fallback(self, round: Round, snapshot: ChainSnapshot) -> None:
+    async def _hold_fallback(self, round: Round, snapshot: ChainSnapshot) -> Rejection | None:
         """Let a tick's leader propose before a backup's proposal is signed. A signature fixes the tick's value."""
         if not self.slot.tick or self._attestations:
-            return
-        if hold_s := fallback_hold_s(round, len(snapshot.view.aggregators), snapshot.schedule.interval_s):
-            self._held_rounds += (round,)
-            await self.io.wait_for_leader(hold_s)
-            self._held_rounds = tuple(held for held in self._held_rounds if held != round)
+            return None
+        hold_s = fallback_hold_s(round, len(snapshot.view.aggregators), snapshot.schedule.interval_s)
+        if not hold_s:
+            return None
+        self._held_rounds += (round,)
+        dropped = await self.io.wait_for_leader(hold_s)
+        self._held_rounds = tuple(held for held in self._held_rounds if held != round)
+        return dropped
 
     async def _compute_proposed_result(
         self, proposal: Proposal | SeriesProposal, snapshot: ChainSnapshot
@@ -476,20 +490,23 @@ class Duty:
             Reason.BUILT_ON_ANOTHER, f"The certified result has hash 0x{certified.result_hash.hex()}."
         )
 
-    def _check_first_proposal(self, proposal: Proposal | SeriesProposal) -> Rejection | None:
-        """Reject the proposal if a different proposal was already accepted in the same round."""
-        if self._accepted.get(proposal.slot.round) in (None, _proposal_content(proposal)):
-            return None
-        detail = f"Aggregator {proposal.aggregator} proposed twice in {format_round(proposal.slot.round)}."
-        return Rejection(Reason.SECOND_PROPOSAL, detail)
-
-    def _accept_proposal(self, proposal: Proposal | SeriesProposal) -> Rejection | None:
-        rejection = self._check_first_proposal(proposal)
-        self._accepted.setdefault(proposal.slot.round, _proposal_content(proposal))
+    def _accept_proposal(
+        self, proposal: Proposal | SeriesProposal, snapshot: ChainSnapshot
+    ) -> Rejection | None:
+        """Remember a verified proposal, or reject it if a different one was already accepted in the same round."""
+        slot, signed = proposal.slot, SignedProposal.of(proposal)
+        first = self._accepted.setdefault(slot.round, signed)
         while len(self._accepted) > MAX_RESENT_ROUNDS:
             # Eviction is safe: the signer still rejects a second digest for the evicted round.
             del self._accepted[min(self._accepted)]
-        return rejection
+        if first.repeats(signed):
+            return None
+        if slot.tick:
+            self.io.record_conflict(
+                ProposalConflict(slot, proposal.operator_set, snapshot.schedule, first, signed)
+            )
+        detail = f"Aggregator {proposal.aggregator} sent a second proposal in {format_round(slot.round)}."
+        return Rejection(Reason.SECOND_PROPOSAL, detail)
 
     # ── Certified ticks ───────────────────────────────────────────────────────────────────────────────
 
@@ -508,8 +525,10 @@ class Duty:
             return
         scope = build_tick_scope(self.slot, verified.snapshot)
         if self._scope != scope:
-            self._scope, self._ticks = scope, {}
+            self._scope, self._ticks, self._has_demanded_ticks = scope, {}, False
             self._stream_count = StreamCount() if verified.snapshot.phase.is_stream else None
+        if self._has_demanded_ticks:
+            return
         if self._stream_count is None:
             self._ticks.setdefault(tick.tick, tick)
             return
@@ -536,6 +555,8 @@ class Duty:
         if isinstance(outcome, SigningPermit):
             self._is_release |= outcome.snapshot.release is not None
             self.on_confirmed(self)
+        elif outcome.reason is Reason.TICK_LEFT_OUT:
+            self._has_demanded_ticks = True
         return outcome
 
     async def _sign(self, verified: SigningPermit[ChainSnapshot], result: bytes) -> Attestation | Rejection:
@@ -582,15 +603,3 @@ def _attempt_parameters(view: PhaseView) -> tuple[object, ...]:
 
 
 _request_content = attrgetter(*(each.name for each in fields(PhaseRequest) if each.name not in SENDER_FIELDS))
-
-
-def _proposal_content(proposal: Proposal | SeriesProposal) -> tuple[object, ...]:
-    """Return the fields that determine whether two proposals for the same round are identical."""
-    match proposal:
-        case Proposal():
-            # A verified signature determines its value, and the values of a keyed stream are too large to keep.
-            return tuple(
-                (observation.operator, observation.signature) for observation in proposal.observations
-            )
-        case SeriesProposal():
-            return (proposal.ticks, *proposal.certified)

@@ -6,6 +6,7 @@ from typing import Protocol
 
 from prometheus_client.metrics_core import Metric as Family
 
+from agent.proposal_conflicts import ProposalConflicts
 from agent.releases.policy import WAITING
 from agent.releases.port import Releases
 from agent.self_check.membership import SetMembership
@@ -82,6 +83,13 @@ MISSING_TICKS = Metric(
     f"stream appear. After {MAX_WORKFLOW_LABELS}, the label is `other`.",
     ("workflow",),
 )
+EQUIVOCATIONS = Metric(
+    "hourglass_agent_aggregator_equivocation_timestamp_seconds",
+    MetricType.GAUGE,
+    "The time of a recent tick for which the aggregator signed two proposals in one round. Only aggregators that did "
+    "so on three separate occasions within a day appear.",
+    ("aggregator",),
+)
 METRICS = (
     *COMMON.all_metrics,
     MESSAGES,
@@ -96,6 +104,7 @@ METRICS = (
     RELEASE_PROCESSES,
     STREAMS,
     MISSING_TICKS,
+    EQUIVOCATIONS,
 )
 
 KINDS: Mapping[type[Message], str] = {
@@ -145,6 +154,11 @@ class MetricSources(Protocol):
     @property
     def streams(self) -> Sequence[AgentStream]:
         """The operator's part in each running stream."""
+        ...
+
+    @property
+    def conflicts(self) -> ProposalConflicts:
+        """The aggregators' conflicting proposals."""
         ...
 
 
@@ -203,3 +217,5 @@ class AgentMetrics:
         streams = node.streams
         yield STREAMS.with_value(len(streams))
         yield MISSING_TICKS.with_samples(count_by_workflow(streams))
+        named = node.conflicts.named_at.items()
+        yield EQUIVOCATIONS.with_samples({(str(aggregator),): at for aggregator, at in named})

@@ -29,6 +29,7 @@ from agent.journal.freshness import READ_EVERY_POLLS, check_journal_freshness, r
 from agent.message_lanes import Ticket, current_ticket
 from agent.metrics import COMMON
 from agent.node_io import Connections, NodeIO
+from agent.proposal_conflicts import EquivocatingAggregator, ProposalConflicts
 from agent.releases.port import Releases
 from agent.releases.reporting import ReleaseRow, release_rows
 from agent.reports import ReportSigner
@@ -156,6 +157,8 @@ class AgentStatus(TypedDict):
     """The releases announced by the creators that the operator accepts. Each creator's latest release comes first."""
     streams: list[AgentStream]
     """The running streams that this operator or a quorum serves. Those in which it misses ticks come first."""
+    equivocating_aggregators: list[EquivocatingAggregator]
+    """The aggregators that keep signing two proposals for one round of a tick, with those signatures."""
 
 
 @dataclass(slots=True)
@@ -390,7 +393,13 @@ class AgentNode:
             "operator_sets": self.membership.status(),
             "releases": release_rows(self.releases),
             "streams": self.streams,
+            "equivocating_aggregators": self.conflicts.status(),
         }
+
+    @property
+    def conflicts(self) -> ProposalConflicts:
+        """The aggregators' conflicting proposals."""
+        return self.io.conflicts
 
     @property
     def streams(self) -> list[AgentStream]:

@@ -1,6 +1,5 @@
 """Implements a duty's I/O with the chain, handlers, signer and bus, and records metrics and traces for each step."""
 
-import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -16,6 +15,7 @@ from agent.handlers import Handlers, Invocation
 from agent.message_lanes import MessageLanes, current_ticket
 from agent.metrics import AgentMetrics
 from agent.next_tick import next_tick
+from agent.proposal_conflicts import ProposalConflict, ProposalConflicts
 from agent.read_point import read_point_of
 from agent.refusal_log import RefusalLog
 from agent.releases.port import ReleaseId
@@ -98,6 +98,7 @@ class NodeIO:
     lanes: MessageLanes = field(init=False)
     metrics: AgentMetrics = field(default_factory=AgentMetrics)
     refusals: RefusalLog = field(default_factory=RefusalLog)
+    conflicts: ProposalConflicts = field(default_factory=ProposalConflicts)
     missed_phases: MissedPhases = field(init=False)
     missed_ticks: MissedTicks = field(init=False)
     spans: AgentSpans = field(init=False)
@@ -251,9 +252,13 @@ class NodeIO:
         """Schedule `Duty.begin_tick`."""
         self.schedule(request, after_s)
 
-    async def wait_for_leader(self, seconds: float) -> None:
-        """Sleep in the message's task, so that a graceful shutdown still signs the proposal."""
-        await asyncio.sleep(seconds)
+    async def wait_for_leader(self, seconds: float) -> Rejection | None:
+        """Wait in the message's task, so that a graceful shutdown still signs the proposal."""
+        return await self.lanes.hold(current_ticket.get(), seconds)
+
+    def record_conflict(self, conflict: ProposalConflict) -> None:
+        """Keep two proposals for one round of a tick, for the status API and the alert."""
+        self.conflicts.add(conflict)
 
     def schedule_condition_poll(self, request: PhaseRequest, snapshot: ChainSnapshot) -> bool:
         """Schedule the next condition poll if the workflow sets an interval. Return True if a poll was scheduled."""

@@ -5,7 +5,7 @@ and the agent rejects a series that omits a tick whose certificate it has seen.
 """
 
 from collections.abc import Mapping
-from itertools import pairwise
+from itertools import accumulate, pairwise
 
 from agent.checks import (
     ChainSnapshot,
@@ -27,6 +27,9 @@ from hourglass.workflow.series import CertifiedValue, final_tick
 from hourglass.workflow.tick_clock import TOLERANCE_S
 from messages.types import SeriesProposal, TickCertificate
 
+MAX_OMITTED_BYTES = 120_000
+"""Maximum size of the certificates in one refusal, so that it fits `MAX_RESPONSE_BYTES`. Only ECDSA sets reach it."""
+
 
 def build_tick_scope(slot: ObservationSlot, snapshot: ChainSnapshot) -> TickScope:
     """Return the on-chain values that the tick signatures of this phase attempt commit to."""
@@ -44,15 +47,9 @@ def check_tick_certificate(message: TickCertificate, snapshot: ChainSnapshot) ->
 
 
 def check_series_proposal(
-    proposal: SeriesProposal,
-    snapshot: ChainSnapshot,
-    identity: Identity,
-    known: Mapping[Tick, CertifiedTick],
+    proposal: SeriesProposal, snapshot: ChainSnapshot, identity: Identity
 ) -> Rejection | None:
-    """Apply all rules for a series proposal except verification of the tick signatures.
-
-    `known` holds the tick certificates that this agent has already verified.
-    """
+    """Apply the rules for a series proposal that precede verification of the tick signatures."""
     view, slot = snapshot.view, proposal.slot
     return (
         check_phase(proposal, view)
@@ -64,7 +61,6 @@ def check_series_proposal(
         or _check_tick_order(proposal, snapshot)
         or _check_proposed_ticks(proposal, snapshot)
         or _check_series_end(proposal, snapshot)
-        or check_no_ticks_omitted(proposal, known, snapshot)
     )
 
 
@@ -156,12 +152,19 @@ def check_no_ticks_omitted(
 ) -> Rejection | None:
     """Check that the proposal includes every tick that this agent has seen certified.
 
-    If the phase keeps only the latest value, the proposed tick must be at least as recent.
+    If the phase keeps only the latest value, the proposed tick must be at least as recent. The rejection carries the
+    missing certificates, because Byzantine operators may have given their signatures to one aggregator only.
     """
     claimed = {certified_tick.tick for certified_tick in proposal.certified}
     if claimed and snapshot.schedule.keeps_latest:
         claimed |= {tick for tick in known if tick <= max(claimed)}
     left_out = sorted(tick for tick in known if tick <= proposal.ticks and tick not in claimed)
-    return reject_unless(
-        not left_out, Reason.TICK_LEFT_OUT, f"The proposal omits the certified ticks {left_out}."
+    if not left_out:
+        return None
+    sizes = accumulate(known[tick].size for tick in left_out)
+    omitted = tuple(
+        known[tick] for tick, size in zip(left_out, sizes, strict=True) if size <= MAX_OMITTED_BYTES
+    )
+    return Rejection(
+        Reason.TICK_LEFT_OUT, f"The proposal omits the certified ticks {left_out}.", omitted=omitted
     )

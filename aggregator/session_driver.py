@@ -39,7 +39,9 @@ from aggregator.attempt.events import (
     SubmissionFailed,
     SubmissionMined,
     Submit,
+    TicksVerified,
     TimerFired,
+    VerifyTicks,
     WakeAfter,
 )
 from aggregator.attempt.notes import SessionDiagnostics
@@ -338,6 +340,8 @@ class SessionDriver:
                 return self._propose(effect)
             case Certify():
                 return self._certify(effect)
+            case VerifyTicks():
+                return self._verify_ticks(effect)
             case ReadProofCost():
                 return self._provide_proof_cost()
             case Submit():
@@ -401,6 +405,12 @@ class SessionDriver:
         if isinstance(certificate, BadSignatures):
             return BadSigners(effect.slot, effect.digest, certificate.operators)
         return CertificateVerified(effect.slot, effect.digest, certificate, tuple(effect.signatures))
+
+    async def _verify_ticks(self, effect: VerifyTicks) -> None:
+        if await self.edges.checks.verify_tick_signatures(effect.ticks, effect.scope, self.edges.backend):
+            self.put(TicksVerified(effect.operator, effect.ticks))
+        else:
+            self._log_problem(effect.operator, Reason.INVALID_SIGNATURE, "A forwarded tick does not verify.")
 
     async def _submit(self, effect: Submit) -> None:
         terms = self.session.terms
@@ -494,7 +504,11 @@ def _response_size(response: ResponseEvent) -> int:
         case ObservationReceived(message):
             return RESPONSE_OVERHEAD_BYTES + len(message.observation.value)
         case RefusalReceived(message):
-            return RESPONSE_OVERHEAD_BYTES + len(message.detail)
+            return (
+                RESPONSE_OVERHEAD_BYTES
+                + len(message.detail)
+                + sum(tick.size for tick in message.omitted or ())
+            )
 
 
 def _gas_estimate_key(terms: AttemptContext, certificate: AnyCertificate) -> Hashable:

@@ -223,8 +223,8 @@ class Reason(Enum):
     SECOND_PROPOSAL = (
         "second_proposal", Fault.AGGREGATOR,
         "The proposer sent two different proposals for one round.",
-        "The proposer is faulty or malicious. Only its first proposal counts.",
-        "Keep both proposals and report them to the AVS: together they prove equivocation.",
+        "The proposer restarted within the round, or is faulty or malicious. Only its first proposal counts.",
+        "If it keeps happening in ticks, send `equivocating_aggregators` from the agent's `GET /status` to the AVS.",
     )
     NOT_ENOUGH_OBSERVATIONS = (
         "not_enough_observations", Fault.AGGREGATOR,

@@ -179,3 +179,5 @@ class Refusal:
     reason_code: str
     """The reason code. A later release may send codes that the receiver does not know."""
     detail: str
+    omitted: tuple[CertifiedTick, ...] | None = None
+    """The certified ticks that a proposed series lacks. The field is present only with the code `tick_left_out`."""

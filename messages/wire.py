@@ -177,6 +177,7 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]] = {
             "operator": ADDRESS,
             "reason_code": text_codec(MAX_CODE_CHARACTERS),
             "detail": text_codec(MAX_DETAIL_CHARACTERS),
+            "omitted": optional_codec(list_codec(CERTIFIED_TICK, MAX_TICKS)),
         },
     ),
 }

@@ -62,6 +62,7 @@ class Operator:
         self.cause = None
         """The outcome of `check_cause`."""
         self.origins = []
+        self.conflicts = []
         self.waits_s = []
         """The delays after which it wanted to begin a tick."""
         self.steps: list[Step] = []
@@ -127,6 +128,9 @@ class Operator:
 
     def schedule_tick(self, request, after_s) -> None:
         self.waits_s.append(after_s)
+
+    def record_conflict(self, conflict) -> None:
+        self.conflicts.append(conflict)
 
     def record_speculation_base(self, execution, completed) -> None:
         self.built += completed

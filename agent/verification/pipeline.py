@@ -176,20 +176,24 @@ async def verify(
     if isinstance(snapshot, Rejection):
         return snapshot
     is_release = isinstance(snapshot, ChainSnapshot) and snapshot.release is not None
-    if rejection := _check_rules(message, snapshot, identity, known):
-        # The rules see only the message and the chain state, so their details hold no secret.
-        detail = ConfinedText(rejection.detail) if is_release else rejection.detail
-        return replace(rejection, detail=detail, is_about_release=is_release)
+    if rejection := _check_rules(message, snapshot, identity):
+        return _as_public(rejection, is_release)
     payload = await io.check_cause(_execution_origin(slot, message, snapshot))
     if isinstance(payload, Rejection):
         return replace(payload, is_about_release=True) if is_release else payload
     if rejection := await _check_tick_signatures(message, snapshot, io, known):
-        return replace(rejection, is_about_release=True) if is_release else rejection
+        return _as_public(rejection, is_release)
     if isinstance(snapshot, ReportSnapshot):
         return SigningPermit(snapshot, io.signing, _unsigned_report(slot, snapshot))
     return _issue_signing_permit(
         message, snapshot if payload is None else replace(snapshot, payload=payload), io.signing
     )
+
+
+def _as_public(rejection: Rejection, is_release: bool) -> Rejection:
+    """Mark a rule's detail as safe to publish. Rules see only messages and the chain state, so it holds no secret."""
+    detail = ConfinedText(rejection.detail) if is_release else rejection.detail
+    return replace(rejection, detail=detail, is_about_release=is_release)
 
 
 def _check_slot_kind(message: Message) -> Rejection | None:
@@ -201,7 +205,7 @@ def _check_slot_kind(message: Message) -> Rejection | None:
 
 
 def _check_rules(
-    message: Message, snapshot: ChainSnapshot | ReportSnapshot, identity: Identity, known: KnownTicks
+    message: Message, snapshot: ChainSnapshot | ReportSnapshot, identity: Identity
 ) -> Rejection | None:
     if isinstance(message, ReportRequest):
         assert isinstance(snapshot, ReportSnapshot)
@@ -213,8 +217,7 @@ def _check_rules(
         case Proposal():
             return check_proposal(message, snapshot, identity)
         case SeriesProposal():
-            seen = known(build_tick_scope(message.slot.observation_slot, snapshot))
-            return check_series_proposal(message, snapshot, identity, seen)
+            return check_series_proposal(message, snapshot, identity)
         case TickCertificate():
             return check_tick_certificate(message, snapshot)
 
@@ -254,7 +257,7 @@ async def _check_tick_signatures(
     if unseen and not await io.verify_tick_signatures(unseen, scope):
         return NOT_CERTIFIED
     if isinstance(message, SeriesProposal):
-        # Another tick certificate may have arrived during the pairing check.
+        # Check this last: a certificate may arrive during the pairing check, and only now is the series' end proven.
         return check_no_ticks_omitted(message, known(scope), phase)
     return None
 

@@ -11,7 +11,7 @@ from hourglass.certificate.certification import AnyCertificate, Signature
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import Slot
-from hourglass.certificate.ticks import CertifiedTick
+from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainTime, Digest, MessageHash, Round, Tick
 from hourglass.workflow.keyed.tree import KeyedTree
@@ -79,6 +79,14 @@ class BadSigners:
     slot: Slot
     digest: Digest
     operators: tuple[Address, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class TicksVerified:
+    """The tick certificates that an operator forwarded have valid signatures."""
+
+    operator: Address
+    ticks: tuple[CertifiedTick, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,6 +159,7 @@ Event = (
     | RefusalReceived
     | CertificateVerified
     | BadSigners
+    | TicksVerified
     | ProposalSigned
     | ChainTimeAdvanced
     | ResultDelivered
@@ -207,6 +216,15 @@ class Certify:
 
 
 @dataclass(frozen=True, slots=True)
+class VerifyTicks:
+    """Verify an operator's forwarded tick certificates. The driver responds with `TicksVerified` if all are valid."""
+
+    operator: Address
+    ticks: tuple[CertifiedTick, ...]
+    scope: TickScope
+
+
+@dataclass(frozen=True, slots=True)
 class ReadProofCost:
     """Read the gas cost of non-signer proofs. The driver responds with `ProofCostRead` if the read succeeds."""
 
@@ -251,6 +269,7 @@ Effect = (
     | SignProposal
     | SignSeries
     | Certify
+    | VerifyTicks
     | ReadProofCost
     | Submit
     | ReportEquivocation

@@ -48,7 +48,9 @@ from aggregator.attempt.events import (
     SubmissionFailed,
     SubmissionMined,
     Submit,
+    TicksVerified,
     TimerFired,
+    VerifyTicks,
     WakeAfter,
 )
 from aggregator.attempt.presence import Presence, StreamPresence
@@ -101,6 +103,8 @@ class PhaseSession:
 
     A missing response for one of these ticks does not prove that the operator missed the tick.
     """
+    _unproven_forwarders: set[Address] = field(default_factory=set)
+    """Operators whose forwarded certificates are being verified, or were invalid. Further ones are ignored."""
     _chain_time: ChainTime = ChainTime(0)
     _tick_time: float = 0.0
     _next_tick_at: float = NEVER
@@ -180,6 +184,7 @@ class PhaseSession:
                 # forever.
                 if member and tick == WHOLE_PHASE and message.reason_code == Reason.TICK_LEFT_OUT.code:
                     self._reopen_missed_ticks(now)
+                    return collection.add_refusal(message) + self._verify_forwarded_ticks(message)
                 return collection.add_refusal(message)
 
     def _record_presence(self, message: Observation | Attestation, tick: Tick) -> None:
@@ -229,6 +234,24 @@ class PhaseSession:
         for tick in sorted(self.tick_tracker.abandoned):
             self._open_tick(tick, now)
 
+    def _verify_forwarded_ticks(self, refusal: Refusal) -> Effects:
+        """Verify the certificates that a refusal carries. Their signers may never send this node enough signatures."""
+        tracker = self.tick_tracker
+        if tracker is None or refusal.operator in self._unproven_forwarders:
+            return ()
+        if not (ticks := tuple(filter(tracker.lacks, refusal.omitted or ()))):
+            return ()
+        self._unproven_forwarders.add(refusal.operator)
+        return (VerifyTicks(refusal.operator, ticks, tracker.scope),)
+
+    def _adopt_ticks(self, event: TicksVerified) -> None:
+        self._unproven_forwarders.discard(event.operator)
+        for certified in event.ticks:
+            if self.tick_tracker is not None and self.tick_tracker.lacks(certified):
+                self.tick_tracker.record(certified)
+                if certified.tick in self.collections:
+                    self._release_tick(certified.tick)
+
     # ── Outcomes ──────────────────────────────────────────────────────────────────────────────────────
 
     def _handle_driver_event(self, event: Event, now: float) -> Effects:
@@ -245,6 +268,8 @@ class PhaseSession:
                 self._advance_tick_clock(tick_time, now)
             case SessionOpened() if self.terms.is_declined:
                 return (RecordProblem(None, Reason.STREAM_DECLINED),)
+            case TicksVerified():
+                self._adopt_ticks(event)
             case ConflictProven(operator, tick):
                 self._on_conflict(operator, tick)
             case ResultDelivered():

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from aggregator.attempt.collection import ResponseCollector
 from aggregator.attempt.events import Decision, ProposedSeries
 from aggregator.attempt.terms import AttemptContext
-from hourglass.certificate.ticks import CertifiedTick, encode_bitmap
+from hourglass.certificate.ticks import CertifiedTick, TickScope, encode_bitmap, has_quorum
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainTime, Digest, Round, Tick
 from hourglass.workflow.series import CertifiedValue, TickSchedule, final_tick, tick_schedule_of
@@ -106,10 +106,31 @@ class TickTracker:
             encode_bitmap(indices, len(table.operators)),
             decision.certificate.signature_bytes,
         )
-        self.certified[tick] = certified_tick
-        self.abandoned.discard(tick)
-        self._values[tick] = self.schedule.decode_certified_value(decision.result)
+        self.record(certified_tick)
         return certified_tick
+
+    def record(self, certified: CertifiedTick) -> None:
+        """Record a verified certificate whose value is well-formed."""
+        self.certified[certified.tick] = certified
+        self.abandoned.discard(certified.tick)
+        self._values[certified.tick] = self.schedule.decode_certified_value(certified.value)
+
+    @property
+    def scope(self) -> TickScope:
+        """The values that every tick's signatures commit to."""
+        terms = self.terms
+        return TickScope(terms.slot, terms.inputs_hash, terms.table, terms.phase.consensus_threshold)
+
+    def lacks(self, forwarded: CertifiedTick) -> bool:
+        """Return True if a certificate would add to the series, provided that its signature is valid."""
+        first = max(self.certified, default=0) + 1 if self.schedule.keeps_latest else 1
+        if forwarded.tick in self.certified or not first <= forwarded.tick <= self.schedule.tick_count:
+            return False
+        try:
+            self.schedule.decode_certified_value(forwarded.value)
+        except ValueError:
+            return False
+        return has_quorum(forwarded, self.scope)
 
     @property
     def count(self) -> int:

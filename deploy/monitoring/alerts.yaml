@@ -277,6 +277,14 @@ groups:
           summary: "{{ $labels.instance }} has evidence that an operator signed two results for one slot."
           description: "Fetch the evidence with `GET /evidence`. See docs/developers/slashing-and-rewards.md for how to use it."
 
+      - alert: HourglassAggregatorEquivocates
+        expr: >-
+          time() - hourglass_agent_aggregator_equivocation_timestamp_seconds < 3600
+        labels: {severity: critical}
+        annotations:
+          summary: "Aggregator {{ $labels.aggregator }} keeps signing conflicting proposals for the ticks that it leads."
+          description: "Send `equivocating_aggregators` from the agent's `GET /status` to the AVS, which should revoke the aggregator's bus key and remove it from the allowlist."
+
       - alert: HourglassWouldEquivocate
         expr: >-
           increase(hourglass_agent_refusals_total{reason=~"would_equivocate"}[10m]) > 0

@@ -184,6 +184,21 @@ tests:
               description: "Fetch the evidence with `GET /evidence`. See docs/developers/slashing-and-rewards.md for how to use it."
       - {eval_time: 61m, alertname: HourglassEvidenceFound, exp_alerts: []}
 
+  - name: an agent names an equivocating aggregator until an hour after its last conflict
+    interval: 1m
+    input_series:
+      - series: hourglass_agent_aggregator_equivocation_timestamp_seconds{instance="a", aggregator="0x01"}
+        values: "0x70"
+    alert_rule_test:
+      - eval_time: 59m
+        alertname: HourglassAggregatorEquivocates
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, aggregator: "0x01"}
+            exp_annotations:
+              summary: "Aggregator 0x01 keeps signing conflicting proposals for the ticks that it leads."
+              description: "Send `equivocating_aggregators` from the agent's `GET /status` to the AVS, which should revoke the aggregator's bus key and remove it from the allowlist."
+      - {eval_time: 61m, alertname: HourglassAggregatorEquivocates, exp_alerts: []}
+
   - name: a delivery was given up, and an hour later it is no news any more
     interval: 1m
     input_series:

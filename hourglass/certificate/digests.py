@@ -292,6 +292,18 @@ def proposal_digest(
     observations: Sequence[SignedObservation],
 ) -> Digest:
     """Return the EIP-712 digest that an aggregator signs to propose these observations in this round."""
+    return proposal_digest_of_hash(slot, operator_set, inputs, observations_hash(observations))
+
+
+def observations_hash(observations: Sequence[SignedObservation]) -> bytes:
+    """Hash the operators and values of a proposal, in order."""
+    return _hash_words(*(_hash_words(each.operator, keccak(each.value)) for each in observations))
+
+
+def proposal_digest_of_hash(
+    slot: Slot, operator_set: OperatorSetId, inputs: InputsHash, observed: bytes
+) -> Digest:
+    """Return `proposal_digest`, given the `observations_hash`."""
     struct = _hash_words(
         PROPOSAL,
         operator_set.key,
@@ -301,9 +313,7 @@ def proposal_digest(
         slot.tick,
         slot.round,
         inputs,
-        _hash_words(
-            *(_hash_words(observation.operator, keccak(observation.value)) for observation in observations)
-        ),
+        observed,
     )
     return _typed_data_digest(_workflow_domain_separator(slot), struct)
 

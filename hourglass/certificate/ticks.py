@@ -46,6 +46,11 @@ class CertifiedTick:
     For BN254, this is one G1 point. For ECDSA, it is one 65-byte signature per signer, sorted by key address.
     """
 
+    @property
+    def size(self) -> int:
+        """The number of bytes in the value, the bitmap and the signature."""
+        return len(self.value) + len(self.signers) + len(self.signature)
+
 
 @dataclass(frozen=True, slots=True)
 class TickScope:

@@ -13,6 +13,7 @@ from agent.checks import ChainSnapshot, Identity, Rejection
 from agent.condition import ConditionMet
 from agent.duty import Duty, Response
 from agent.handlers import Handlers, Invocation
+from agent.proposal_conflicts import ProposalConflict
 from agent.releases.port import ReleaseId
 from agent.series_checks import build_tick_scope
 from agent.signer.port import SigningHistory
@@ -188,6 +189,9 @@ class ReplayIO:
 
     async def wait_for_leader(self, seconds: float) -> None:
         """Return at once, because a replay handles only the proposal that was certified."""
+
+    def record_conflict(self, conflict: ProposalConflict) -> None:
+        """Do nothing, because a replay handles only one proposal."""
 
     def record_speculation_base(
         self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]

@@ -210,7 +210,7 @@ MUTANTS = (
         "a second proposal in one round is accepted",
         "an aggregator can propose two different results",
         DUTY,
-        "        if self._accepted.get(proposal.slot.round) in (None, _proposal_content(proposal)):",
+        "        if first.repeats(signed):",
         "        if True:",
         test="tests/unit/agent/test_duty.py::test_conflicting_second_proposal_in_a_round_is_refused",
     ),

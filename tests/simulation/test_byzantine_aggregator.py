@@ -2,10 +2,13 @@
 
 import asyncio
 from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import pytest
 from simulation.unequal_network import (
+    SET,
     Chooser,
     certified_ticks,
     first_round_of,
@@ -13,12 +16,20 @@ from simulation.unequal_network import (
     unequal_network,
 )
 
+from agent import node as agent_node
 from hourglass import Context, Workflow, stake_weighted_median
+from hourglass.bls.signatures import default_backend
+from hourglass.certificate.ecdsa import recover_signer
 from hourglass.certificate.phase_certificates import PhaseCertificate
+from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.devtools.bench.distant_network import BLOCK_S
-from hourglass.testing.node_files import new_account
+from hourglass.testing.fakes.bus import MemoryBus
+from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.series import TickValue, decode_series
+from messages.subjects import subject_of
+from messages.wire import encode
 
 STREAM = {"operator_set": 1, "threshold": "66.67%", "timeout": "1d", "interval": "1s", "keep": "latest"}
 SERIES = {"operator_set": 1, "threshold": "66.67%", "timeout": 330, "interval": 6, "updates": 50}
@@ -134,5 +145,65 @@ def test_a_coordination_phase_completes_although_an_aggregator_proposes_twice() 
             attack.cancel()
             (execution,) = network.ledger.latest_block.state.executions.values()
             assert execution.status is ExecutionStatus.COMPLETED
+
+    run_simulated(main, 0)
+
+
+def test_agents_name_an_equivocating_aggregator_with_its_signatures(monkeypatch: pytest.MonkeyPatch) -> None:
+    agents: list[agent_node.AgentNode] = []
+    monkeypatch.setattr(agent_node, "run", partial(agent_node.run, ready=agents.append))
+
+    async def main() -> None:
+        second = new_account()
+        async with unequal_network(
+            tickers(SERIES | {"interval": 62, "timeout": 600, "updates": 8}), second=second
+        ) as network:
+            attack = asyncio.create_task(propose_first(network, second, TWICE))
+            await asyncio.sleep(BLOCK_S + 5 * 62)
+            attack.cancel()
+            (named,) = (await agents[0].status())["equivocating_aggregators"]
+            assert named["aggregator"] == str(second.address)
+            for conflict in named["conflicts"]:
+                signed = {
+                    (bytes.fromhex(proof["digest"][2:]), bytes.fromhex(proof["signature"][2:]))
+                    for proof in conflict["proposals"]
+                }
+                assert [recover_signer(*pair) for pair in signed] == [second.address] * 2
+            families = agents[0].io.metrics.metric_families(agents[0])
+            (samples,) = (family.samples for family in families if "equivocation" in family.name)
+            assert [sample.labels for sample in samples] == [{"aggregator": str(second.address)}]
+
+    run_simulated(main, 0)
+
+
+def test_a_series_closes_although_the_honest_aggregator_cannot_get_the_signatures_of_a_certified_tick() -> (
+    None
+):
+    workflow, keys = Workflow("ticker"), [operator_keys(new_account(), [SET], ()) for _ in range(5)]
+
+    @workflow.continuous(**SERIES | {"updates": 3})
+    async def value(ctx: Context) -> int:
+        if ctx.tick == 1:
+            raise ValueError("this tick is certified out of the honest aggregator's sight")
+        return 5
+
+    async def main() -> None:
+        async with unequal_network([workflow] * 5, second=new_account(), keys=keys) as network:
+            await asyncio.sleep(1)
+            while not (published := certified_ticks(network)):
+                await asyncio.sleep(1)
+            sample, chain = next(iter(published.values())), network.aggregator.chain
+            view = await chain.phase(sample.slot.execution_id, sample.slot.phase_index)
+            table = await chain.operator_table(SET, view.reference_timestamp)
+            hidden = CertifiedTick(1, 0, TickValue(False, bytes(32)).encode(), b"\x1f", b"")
+            digest = TickScope(sample.slot, sample.inputs_hash, table, view.consensus_threshold).digest(
+                hidden
+            )
+            signature = default_backend().g1_sum([own.bls[SET].sign(digest) for own in keys])
+            message = replace(sample, certified=replace(hidden, signature=signature.to_bytes()))
+            await MemoryBus(network.hub).publish(str(subject_of(message)), encode(message))
+            await asyncio.sleep(100)
+            view = await chain.phase(sample.slot.execution_id, sample.slot.phase_index)
+            assert [number[-1] for _, number in decode_series(view.result)] == [0, 5, 5]
 
     run_simulated(main, 0)

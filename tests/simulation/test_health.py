@@ -30,6 +30,7 @@ MAY_BE_EMPTY = (
     "hourglass_aggregator_schedule_dry_timestamp_seconds",
     "hourglass_agent_operator_set_counts",
     "hourglass_agent_streams_missing_ticks",
+    "hourglass_agent_aggregator_equivocation_timestamp_seconds",
     "hourglass_agent_releases",
     "hourglass_agent_release_awaits_review",
     "hourglass_agent_release_processes",

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Any
 
+from agent.signer.signer import OperatorKeys
 from hourglass import Workflow
 from hourglass.bls.signatures import default_backend
 from hourglass.chain.calls import Account, ExecuteWorkflow, RegisterWorkflow
@@ -34,14 +35,17 @@ Chooser = Callable[[int], dict[str, Any] | None]
 
 @asynccontextmanager
 async def unequal_network(
-    served: Sequence[Workflow], stakes: Sequence[int] = (20,) * 5, second: Account | None = None
+    served: Sequence[Workflow],
+    stakes: Sequence[int] = (20,) * 5,
+    second: Account | None = None,
+    keys: Sequence[OperatorKeys] = (),
 ) -> AsyncIterator[DistantNetwork]:
     """Execute the last operator's workflow with one honest aggregator. `second` is listed too, but runs no node."""
     admin, honest = new_account(), new_account()
     backend = AcceptAllBackend(default_backend())
     settings = StateMachineSettings(ChainId(31_337), Address(b"\xaa" * 20), AVS, admin.address, backend)
     ledger = LongLedger(settings, tuple(one.address for one in (honest, second) if one), auto_mine=False)
-    keys = [operator_keys(new_account(), [SET], ()) for _ in stakes]
+    keys = keys or [operator_keys(new_account(), [SET], ()) for _ in stakes]
     ledger.publish_table(SET, operator_table_rows(SET, stakes, keys))
     ledger.send(RegisterWorkflow(served[-1].compile()), admin)
     for _ in range(200):  # aggregators measure the block time

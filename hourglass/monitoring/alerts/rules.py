@@ -356,6 +356,15 @@ RULES = (
         "Fetch the evidence with `GET /evidence`. See docs/developers/slashing-and-rewards.md for how to use it.",
     ),
     Rule(
+        "HourglassAggregatorEquivocates",
+        Now() - MetricSeries("hourglass_agent_aggregator_equivocation_timestamp_seconds") < HOUR_S,
+        0,
+        AlertSeverity.CRITICAL,
+        "Aggregator {{ $labels.aggregator }} keeps signing conflicting proposals for the ticks that it leads.",
+        "Send `equivocating_aggregators` from the agent's `GET /status` to the AVS, which should revoke the "
+        "aggregator's bus key and remove it from the allowlist.",
+    ),
+    Rule(
         "HourglassWouldEquivocate",
         _has_recent_refusals("agent", "would_equivocate", 10 * MINUTE_S),
         0,

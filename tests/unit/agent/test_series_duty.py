@@ -9,6 +9,7 @@ from duty_driver import ME, WAITS, Answering, Operator
 
 from agent.checks import ChainSnapshot, Rejection
 from agent.next_tick import next_tick
+from agent.proposal_conflicts import SignedProposal
 from agent.releases.port import ReleaseId
 from hourglass.certificate.digests import SignedObservation, observation_digest, proposal_digest
 from hourglass.certificate.ecdsa import sign_digest
@@ -86,6 +87,31 @@ def signed(operator: Operator) -> Series:
 
 
 # ── Ticks ─────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def test_a_backups_proposal_is_held_once_and_the_leaders_is_signed_meanwhile() -> None:
+    operator = duty(1, after_s=0, wait_for_leader=WAITS)
+    fallback = tick_proposal(1, {0: 7, 1: 8, 2: 9}, round=1)
+    held = operator.hears(fallback)
+    assert operator.hears(fallback).step is None
+    operator.hears(tick_proposal(1, {0: 7, 1: 8, 3: 9}))
+    held.ends(None)
+    assert [unsigned.slot.round for _, unsigned in operator.did("attest")] == [0, 1]
+    assert len(operator.did("wait_for_leader")) == 1
+
+
+def test_only_a_second_proposal_that_its_aggregator_signed_is_kept_as_a_conflict() -> None:
+    operator, first = duty(1, after_s=0), tick_proposal(1, {0: 7, 1: 8, 2: 9})
+    second = tick_proposal(1, {0: 7, 1: 8, 3: 9})
+    operator.hears(first)
+    # An operator can sign its observation again with another nonce, and the aggregator's signature still holds.
+    resigned = (replace(first.observations[0], signature=b"\1" * 65), *first.observations[1:])
+    assert SignedProposal.of(replace(first, observations=resigned)).repeats(SignedProposal.of(first))
+    operator.hears(replace(second, signature=first.signature))
+    assert (operator.conflicts, operator.refusals) == ([], [])
+    operator.hears(second)
+    (conflict,) = operator.conflicts
+    assert (conflict.first.signature, conflict.second.signature) == (first.signature, second.signature)
 
 
 def test_a_due_tick_is_observed_in_its_own_slot() -> None:
@@ -231,6 +257,29 @@ def test_a_tick_that_was_seen_certified_is_not_verified_again() -> None:
 
 def test_series_proposal_that_omits_a_certified_tick_is_refused() -> None:
     operator = duty()
+    shown(operator, samples.certified_tick(4, 104))
+    proposed(operator, whole(missing=(4,)))
+    assert operator.reason is Reason.TICK_LEFT_OUT
+
+
+def test_a_refusal_forwards_the_omitted_ticks_and_later_certificates_do_not_defeat_the_next_round() -> None:
+    operator, hidden = duty(), samples.certified_tick(4, 104)
+    shown(operator, hidden)
+    proposed(operator, whole(missing=(4, 6)))
+    assert operator.published[-1].omitted == (hidden,)
+    shown(operator, samples.certified_tick(6, 106))
+    proposed(operator, whole(missing=(4, 6)))
+    assert not operator.did("attest")
+    proposed(operator, whole(missing=(6,)))
+    assert signed(operator).missed == (6,)
+
+
+def test_a_forged_end_of_the_series_does_not_make_an_agent_ignore_certificates() -> None:
+    operator = duty()
+    shown(operator, samples.certified_tick(1, 101))
+    operator.outcomes["verify_tick_signatures"] = False
+    proposed(operator, [samples.certified_tick(2, 0, stop=True)], ticks=2)
+    operator.outcomes["verify_tick_signatures"] = True
     shown(operator, samples.certified_tick(4, 104))
     proposed(operator, whole(missing=(4,)))
     assert operator.reason is Reason.TICK_LEFT_OUT

@@ -30,7 +30,9 @@ from aggregator.attempt.events import (
     SubmissionFailed,
     SubmissionMined,
     Submit,
+    TicksVerified,
     TimerFired,
+    VerifyTicks,
 )
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.snapshot import build_attempt_status
@@ -179,6 +181,28 @@ def test_a_tick_that_was_certified_elsewhere_is_recalled_when_somebody_says_that
     # The series that left it out stands in its round; whose turn it is next knows better.
     (wish,) = of(SignSeries, clock(made, 11 * samples.INTERVAL_S + 40, now=131.0))
     assert [one.tick for one in wish.certified] == list(range(1, 13))
+
+
+def test_a_forwarded_certificate_joins_the_series_once_it_is_verified() -> None:
+    made, hidden = over_without_tick_2(), samples.certified_tick(2, 7)
+    useless = samples.certified_tick(1, 7), samples.certified_tick(13, 7), samples.certified_tick(2, 7, (4,))
+    refusal = samples.refusal(0, LEFT_OUT, omitted=(*useless, hidden))
+    (wish,) = of(VerifyTicks, made.receive(RefusalReceived(refusal), 130.0))
+    assert wish.ticks == (hidden,)
+    made.receive(TicksVerified(wish.operator, wish.ticks), 130.1)
+    (series,) = of(SignSeries, clock(made, 11 * samples.INTERVAL_S + 40, now=140.0))
+    assert series.certified[1] == hidden
+
+
+def test_an_operator_whose_forwarded_certificate_is_invalid_causes_one_verification() -> None:
+    made = over_without_tick_2()
+    refusals = [
+        samples.refusal(number, LEFT_OUT, omitted=(samples.certified_tick(2, 7),)) for number in (4, 4, 0)
+    ]
+    checks = [of(VerifyTicks, made.receive(RefusalReceived(refusal), 130.0)) for refusal in refusals]
+    assert [*map(len, checks)] == [1, 0, 1]
+    assert made.tick_tracker is not None
+    assert 2 not in made.tick_tracker.certified
 
 
 def test_who_calls_ticks_left_out_that_never_were_certified_holds_nothing_up() -> None:

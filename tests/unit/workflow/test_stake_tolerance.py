@@ -28,6 +28,7 @@ from hourglass import (
 )
 from hourglass.certificate.stake_tally import missing_stake, quorum_reached
 from hourglass.workflow.identifiers import BasisPoints, StakeWeight
+from hourglass.workflow.series import has_stop_majority
 from hourglass.workflow.stake_tolerance import ManipulationMethod, StakeTolerance, stake_tolerance
 
 ROOT = Path(__file__).parents[3]
@@ -247,3 +248,25 @@ def test_templates_examples_and_guides_use_only_reducers_that_tolerate_byzantine
     assert others == ["examples/price_agreement/broken.py"], (
         "only the example of a Byzantine operator may differ"
     )
+
+
+@pytest.mark.parametrize(
+    ("threshold", "causes", "prevents"), [("66.67%", 33.33, 33.33), ("51%", 25.5, 25.5), ("90%", 45, 10)]
+)
+def test_a_series_states_the_stake_that_decides_a_stop(
+    threshold: str, causes: float, prevents: float
+) -> None:
+    async def watch(ctx: Context) -> int:
+        return 0
+
+    terms = {"operator_set": 1, "threshold": threshold, "timeout": 600, "interval": 6}
+    series = stake_tolerance(Workflow("w").continuous(**terms, updates=5)(watch))
+    stream = stake_tolerance(Workflow("w").continuous(**terms, keep="latest")(watch))
+    assert (
+        series.text
+        == f"{stream.text} Causing an early stop takes {causes}% of all stake, and preventing one {prevents}%."
+    )
+    # The worst proposal is a bare quorum. Here it holds all of the tolerated stake, in basis points.
+    quorum, stop, go_on = round(100 * float(threshold[:-1])), b"\1", b"\0"
+    assert not has_stop_majority([(stop, series.bps - 1), (go_on, quorum - series.bps + 1)])
+    assert has_stop_majority([(b"", series.bps - 1), (stop, quorum - series.bps + 1)])
