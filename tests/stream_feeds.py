@@ -18,6 +18,15 @@ class FeedChain:
     gas: int = 215_000
     failure: ChainError | None = None
     sent: list = field(default_factory=list)
+    allowed: range | None = None
+    """The prices within the bounds of a feed that halts, whose limit on change is 10 %. None for a plain feed."""
+    rejected_at: int = 0
+
+    def store(self, new: TimedPrice) -> None:
+        if self.allowed is None or new.price in self.allowed:
+            self.latest, self.rejected_at = new, 0
+        else:
+            self.rejected_at = new.time
 
     async def head(self):
         return None
@@ -28,7 +37,15 @@ class FeedChain:
             "latestRound": self.latest.time.to_bytes(32, "big"),
             "payloadHash": keccak(self.payload),
         }
-        return answers[load_contract("StreamFeed").decode_call(data)[0]] if self.has_feed else b""
+        view, arguments = load_contract("GuardedStreamFeed").decode_call(data)
+        if self.allowed is not None:
+            numbers = {"rejectedAt": self.rejected_at, "maxChange": 1_000, "allowNonPositive": 0}
+            numbers["withinBounds"] = bool(arguments) and arguments[0] in self.allowed
+            answers |= {name: number.to_bytes(32) for name, number in numbers.items()}
+            answers["stored"] = (
+                bytes(64) if self.rejected_at else answers["latestAnswer"] + answers["latestRound"]
+            )
+        return answers.get(view, b"") if self.has_feed else b""
 
     async def estimate_gas(self, *_):
         return self.gas

@@ -189,6 +189,15 @@ groups:
           summary: "Updates of {{ $value }} stream feeds on chain {{ $labels.chain }} are failing."
           description: "`hourglass status EXECUTION` shows the cause. Check the feed's revert error, its gas limit, and the aggregator's balance on that chain."
 
+      - alert: HourglassFeedHalted
+        expr: >-
+          hourglass_aggregator_feeds{state=~"halted"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} stream feeds on chain {{ $labels.chain }} are halted by a value beyond their bounds."
+          description: "Reads revert until the bounds allow the price. `hourglass status EXECUTION` names the feed. If the price is false, the guardian must run `hourglass guardian stop` before the bounds have widened."
+
       - alert: HourglassScheduleStands
         expr: >-
           hourglass_aggregator_schedules_due{state=~"failing"} > 0

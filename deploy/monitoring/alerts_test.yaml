@@ -247,6 +247,22 @@ tests:
               description: "`hourglass status EXECUTION` shows the cause. Check the feed's revert error, its gas limit, and the aggregator's balance on that chain."
       - {eval_time: 20m, alertname: HourglassFeedStands, exp_alerts: []}
 
+  - name: a value beyond its bounds halts a feed
+    interval: 1m
+    input_series:
+      - series: hourglass_aggregator_feeds{instance="a", chain="8453", state="halted"}
+        values: "0x4 1x10 0x10"
+    alert_rule_test:
+      - {eval_time: 4m, alertname: HourglassFeedHalted, exp_alerts: []}
+      - eval_time: 7m
+        alertname: HourglassFeedHalted
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, chain: "8453", state: halted}
+            exp_annotations:
+              summary: "1 stream feeds on chain 8453 are halted by a value beyond their bounds."
+              description: "Reads revert until the bounds allow the price. `hourglass status EXECUTION` names the feed. If the price is false, the guardian must run `hourglass guardian stop` before the bounds have widened."
+      - {eval_time: 20m, alertname: HourglassFeedHalted, exp_alerts: []}
+
   - name: a schedule cannot start what is due, until its owner has paid
     interval: 1m
     input_series:

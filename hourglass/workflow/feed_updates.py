@@ -38,6 +38,21 @@ def decode_price(signed: StreamValue) -> TimedPrice:
 
 
 @dataclass(frozen=True, slots=True)
+class PriceBound:
+    """The bounds of a feed that halts when it verifies a price beyond them."""
+
+    max_change: int
+    """The largest change in one period, in basis points of the lower price, or 0 for no limit."""
+    allows_non_positive: bool
+
+    def is_outlier(self, new: int, known: int) -> bool:
+        """Return True if `new` has a forbidden sign, or differs from `known` by more than one period's limit."""
+        if new <= 0:
+            return not self.allows_non_positive
+        return bool(self.max_change) and abs(new - known) * FULL_BPS > self.max_change * min(new, known)
+
+
+@dataclass(frozen=True, slots=True)
 class UpdateRule:
     """The rule for updating a price feed. An update is due when the price has moved far enough, or when the feed's
     price is too old.

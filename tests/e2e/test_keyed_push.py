@@ -134,13 +134,14 @@ async def test_chosen_keys_reach_two_chains_through_an_upgrade_and_a_stop(tmp_pa
         (handover,) = (await drill.in_project("release", "publish"))["streams"]
         assert handover["state"] == "replaced"
         execution = handover["replacement"]
-        upgraded = dict.fromkeys(CHOSEN, "110") | {"K0": "100", "WILD": "100"}
+        upgraded = dict.fromkeys(CHOSEN, "110") | {"K0": "100", "WILD": None}
         for index, options in enumerate(drill.chain_options):
             await until_answers(drill, index, dict(upgraded))
             shown = await drill.ask("consumer", adapters[index]["adapter"], *options)
             assert (shown["answer"], shown["policy"]) == ("110", drill.policies[index])
         assert await values(drill, 0, "K0") == unmoved
-        await until_explained(drill, execution, "do not allow the latest value of WILD")
+        await until_explained(drill, execution, "has halted WILD")
+        assert list((await drill.ask("consumer", drill.feeds[0], "--key", "WILD"))["halted keys"]) == ["WILD"]
 
         guard = "Guard", drill.play.network.deployment.guard
         await drill.send(1, drill.guardian, *guard, "stop")

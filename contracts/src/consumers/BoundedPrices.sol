@@ -5,6 +5,8 @@ pragma solidity ^0.8.30;
 /// @notice Change is measured in windows of `changePeriod` seconds of block time. For a window's first price, the
 /// limit compounds for each period since the previous window opened, so a real jump of any size is accepted after a
 /// finite wait. Later prices get one period's limit, and many updates move the price no further than one.
+/// A verified price beyond the bounds shows that the stored one may be wrong. It halts the feed: reads revert until a
+/// later price is within the bounds.
 abstract contract BoundedPrices {
     /// @notice A feed's limits. All zeros accept any positive price.
     /// @param maxAge The maximum age of a submitted price, in seconds, or 0 for no limit.
@@ -30,8 +32,12 @@ abstract contract BoundedPrices {
     error BoundsMalformed();
     /// @notice The price is zero or negative. Check the workflow's sources, or deploy a feed with `allowNonPositive`.
     error PriceNotPositive(int256 price);
-    /// @notice The price moved more than the feed allows. The limit widens with each period, so submit again later.
+    /// @notice The price moved more than the feed allows, and this early build of the feed still serves the old one.
+    /// Replace the feed.
     error ChangeTooLarge(int256 latest, int256 price);
+    /// @notice The latest verified price, of time `rejectedAt`, is beyond the feed's bounds. The limit widens with each
+    /// period, so update the feed again later.
+    error FeedHalted(uint256 rejectedAt);
     /// @notice The value is older than the feed's `maxAge`. Submit a newer value.
     error TooOld(uint256 time);
     /// @notice The latest price is older than the feed's `staleAfter`. Update the feed first.
@@ -56,10 +62,10 @@ abstract contract BoundedPrices {
         (maxChange, changePeriod) = (bounds.maxChange, bounds.changePeriod);
     }
 
-    /// @dev Reverts unless `_tryMove` accepts the price.
-    function _move(Window storage window, int192 latest, int192 price) internal {
-        if (!_hasValidSign(price)) revert PriceNotPositive(price);
-        if (!_tryMove(window, latest, price)) revert ChangeTooLarge(latest, price);
+    /// @dev Returns what `_tryMove` does, and on false the caller must halt. Reverts if there is no price to halt.
+    function _moveOrHalt(Window storage window, int192 latest, int192 price) internal returns (bool hasMoved) {
+        hasMoved = _tryMove(window, latest, price);
+        if (!hasMoved && latest == 0) revert PriceNotPositive(price);
     }
 
     /// @dev Returns true if the price is within bounds, in which case the caller must store it.

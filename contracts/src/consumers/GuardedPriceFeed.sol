@@ -9,16 +9,22 @@ import {LatestRound} from "./LatestRound.sol";
 
 /// @title Chainlink-compatible price feed with a trust policy, a guard and bounds, for any chain
 /// @notice Each round is a certified int256 result, and `updatedAt` is the execution's start time, as in PriceFeed.
-/// All reads revert while the guard is stopped. After a resume, earlier rounds are gone.
+/// All reads revert while the guard is stopped, and while a result beyond the bounds has halted the feed. After a
+/// resume, earlier rounds are gone.
 contract GuardedPriceFeed is GuardedConsumer, BoundedPrices, LatestRound {
     /// @notice The result is not a 32-byte integer that fits in an int192. Return an `int` from the phase.
     error NotAPrice(bytes result);
     /// @notice The feed already has a value from a phase that started later. Execute the workflow again.
     error OldAnswer(uint256 latest, uint256 actual);
 
+    /// @notice Emitted when a result beyond the bounds halts the feed, or keeps it halted.
+    event AnswerRejected(int256 indexed answer, uint256 time);
+
+    /// @dev `rejectedAt` is the time of the latest result that was rejected during this round, or 0.
     struct Round {
         int192 answer;
-        uint64 updatedAt;
+        uint32 updatedAt;
+        uint32 rejectedAt;
     }
 
     /// @notice The number of rounds kept, in a ring buffer.
@@ -53,6 +59,12 @@ contract GuardedPriceFeed is GuardedConsumer, BoundedPrices, LatestRound {
         return (roundId, round.answer, round.updatedAt, round.updatedAt, roundId);
     }
 
+    /// @notice Returns the time of the result that keeps the feed halted, or 0 if the feed is not halted.
+    function rejectedAt() external view returns (uint256) {
+        Round memory last = _rounds[_latest % HISTORY];
+        return last.updatedAt > guard.requireRunning() ? last.rejectedAt : 0;
+    }
+
     function _actOnTrusted(CertifiedResult calldata certified) internal override {
         bytes calldata result = certified.result;
         int256 answer = result.length == 32 ? int256(uint256(bytes32(result))) : int256(0);
@@ -61,11 +73,15 @@ contract GuardedPriceFeed is GuardedConsumer, BoundedPrices, LatestRound {
         uint64 phaseStart = certified.phaseStartedAt;
         if (phaseStart < _latestPhaseStart) revert OldAnswer(_latestPhaseStart, phaseStart);
         // A price from before a stop may be the reason for that stop, so it must not bound its successor.
-        Round memory last = _rounds[_latest % HISTORY];
-        _move(_window, last.updatedAt > guard.requireRunning() ? last.answer : int192(0), int192(answer));
-        uint48 roundId = _latest + 1;
-        (_latest, _latestPhaseStart) = (roundId, uint40(phaseStart));
-        _rounds[roundId % HISTORY] = Round(int192(answer), certified.startedAt);
+        Round storage last = _rounds[_latest % HISTORY];
+        int192 latest = last.updatedAt > guard.requireRunning() ? last.answer : int192(0);
+        _latestPhaseStart = uint40(phaseStart);
+        if (_moveOrHalt(_window, latest, int192(answer))) {
+            _rounds[++_latest % HISTORY] = Round(int192(answer), uint32(certified.startedAt), 0);
+        } else {
+            last.rejectedAt = uint32(certified.startedAt);
+            emit AnswerRejected(answer, certified.startedAt);
+        }
     }
 
     function _round(uint80 roundId) private view returns (Round memory round) {
@@ -74,5 +90,7 @@ contract GuardedPriceFeed is GuardedConsumer, BoundedPrices, LatestRound {
         if (roundId == 0 || roundId > _latest || _latest - roundId >= HISTORY || round.updatedAt <= resumedAt) {
             revert NoRound(roundId);
         }
+        uint32 haltedBy = _rounds[_latest % HISTORY].rejectedAt;
+        if (haltedBy != 0) revert FeedHalted(haltedBy);
     }
 }

@@ -11,12 +11,16 @@ import {BoundedPrices} from "./BoundedPrices.sol";
 
 /// @title Base contract of the pull oracles that have a trust policy, a guard and bounds
 /// @notice Anyone can submit a value. The policy decides which definitions count, so workflow versions play no part.
-/// While the guard is stopped, updates and reads revert. After a resume, only values with a later time are valid.
+/// While the guard is stopped, updates and reads revert. After a resume, only values with a later time are valid,
+/// and an operator table from before the resume counts only while it is the latest.
 abstract contract GuardedStream is BoundedPrices, IPythPrices {
     /// @notice The value's timestamp is too far in the future. Retry later, or have the operators check their clocks.
     error TooEarly(uint256 time);
     /// @notice The value precedes the guard's last resume. Submit a newer value.
     error BeforeResume(uint64 resumedAt, uint256 time);
+    /// @notice The value's operator table precedes the guard's last resume and has been replaced, so it may list ejected
+    /// operators. Start a new execution of the stream.
+    error TableBeforeResume(uint64 resumedAt, uint32 referenceTimestamp);
     /// @notice Without a maximum age, anyone could submit an old value of their choice. Set `maxAge`.
     error NoMaxAge();
     /// @notice The policy belongs to a workflow with another name. Use the stream's own policy.
@@ -78,7 +82,7 @@ abstract contract GuardedStream is BoundedPrices, IPythPrices {
     /// ignored without reverting, so concurrent updates do not fail.
     /// Requirements: the guard is not stopped (GuardStopped); the policy trusts the definition (DefinitionNotTrusted)
     /// and the initiator (InitiatorNotTrusted); the time is valid (TooOld, TooEarly, BeforeResume); a quorum signed the
-    /// value for this stream (errors of StreamProofs, Quorum and the verifier).
+    /// value for this stream (TableBeforeResume, and errors of StreamProofs, Quorum and the verifier).
     function update(bytes calldata proof) external {
         _update(proof, guard.requireRunning());
     }
@@ -122,7 +126,7 @@ abstract contract GuardedStream is BoundedPrices, IPythPrices {
 
     function _update(bytes calldata proof, uint64 resumedAt) internal virtual;
 
-    /// @dev Returns the timestamp of the stored price with this ID, or 0.
+    /// @dev Returns the timestamp of the stored price with this ID, or 0 if there is none or it is halted.
     function _storedTime(bytes32 id) internal view virtual returns (uint256);
 
     /// @dev Checks everything about a proof except its certificate and its age.
@@ -134,6 +138,15 @@ abstract contract GuardedStream is BoundedPrices, IPythPrices {
         if (time > block.timestamp + MAX_CLOCK_LEAD) revert TooEarly(time);
         if (time <= resumedAt) revert BeforeResume(resumedAt, time);
         policy.requireTrustedExecution(definitionHash, proof.initiator);
+    }
+
+    /// @dev A stop may have served to eject operators, so a table from before the resume gets no overlap with its
+    /// successor. Refusing every such table would stop the feed until EigenLayer's next one, for up to a week.
+    function _requireTableSurvivedResume(uint32 referenceTimestamp, uint64 resumedAt) internal view {
+        if (referenceTimestamp > resumedAt) return;
+        if (referenceTimestamp != verifier.latestReferenceTimestamp(OperatorSet(avs, operatorSetId))) {
+            revert TableBeforeResume(resumedAt, referenceTimestamp);
+        }
     }
 
     /// @dev Caps a stored timestamp at the block's, so that readers' age calculations cannot underflow.

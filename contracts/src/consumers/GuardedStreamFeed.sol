@@ -11,7 +11,7 @@ import {LatestRound} from "./LatestRound.sol";
 
 /// @title Pull oracle for one value, with a trust policy, a guard and bounds
 /// @notice The stream must sign its definition hash (`sign_definition=True`). The feed has Chainlink's and Pyth's read
-/// interfaces. A value beyond its bounds reverts with PriceNotPositive or ChangeTooLarge.
+/// interfaces. After a value beyond its bounds, reads revert with FeedHalted until a later value is within them.
 contract GuardedStreamFeed is GuardedStream, LatestRound {
     /// @notice The value is not a 32-byte integer that fits in an int192. Return an `int` from the phase.
     error NotAPrice(bytes value);
@@ -19,6 +19,8 @@ contract GuardedStreamFeed is GuardedStream, LatestRound {
     error PriceTooLarge(int256 answer);
 
     event AnswerUpdated(int256 indexed current, uint256 indexed roundId, uint256 updatedAt);
+    /// @notice Emitted when a value beyond the bounds halts the feed, or keeps it halted.
+    event AnswerRejected(int256 indexed answer, uint256 time);
 
     uint8 public immutable decimals;
     /// @notice The price ID for the Pyth-compatible functions.
@@ -27,6 +29,8 @@ contract GuardedStreamFeed is GuardedStream, LatestRound {
 
     int192 private _answer;
     uint32 private _time;
+    /// @dev The time of the latest value if that was beyond the bounds, or 0.
+    uint32 private _rejectedAt;
     Window private _window;
 
     constructor(
@@ -41,10 +45,27 @@ contract GuardedStreamFeed is GuardedStream, LatestRound {
         (decimals, priceId, description) = (decimals_, priceId_, description_);
     }
 
-    /// @notice Returns the stored value and its time regardless of age, or zeros if there is no valid one. Relayers use
-    /// it to decide when to update. It reverts only while the guard is stopped.
-    function stored() public view returns (int256 answer, uint256 time) {
-        if (_time > guard.requireRunning()) return (_answer, _time);
+    /// @notice Returns the stored value and its time regardless of age, or zeros if there is no valid one or the feed
+    /// is halted. Relayers use it to decide when to update. It reverts only while the guard is stopped.
+    function stored() external view returns (int256 answer, uint256 time) {
+        if (_isValid() && _rejectedAt == 0) return (_answer, _time);
+    }
+
+    /// @notice Returns the time of the value that keeps the feed halted, or 0 if the feed is not halted.
+    function rejectedAt() external view returns (uint256) {
+        return _isValid() ? _rejectedAt : 0;
+    }
+
+    /// @notice Returns whether the bounds allow this price now. Relayers use it to learn when a halt can end.
+    function withinBounds(int192 price) external view returns (bool) {
+        return _mayMove(_window, _isValid() ? _answer : int192(0), price);
+    }
+
+    /// @notice Returns the latest round's ID. While the feed is halted, returns the next ID, which has no data.
+    /// @dev GasDeposits pays for updates that advance this number: the one that halts the feed, and no repetition.
+    function latestRound() external view override returns (uint256 roundId) {
+        if (_rejectedAt != 0 && _isValid()) return uint256(_time) + 1;
+        (roundId,,,,) = latestRoundData();
     }
 
     /// @inheritdoc IAggregatorV3
@@ -57,14 +78,14 @@ contract GuardedStreamFeed is GuardedStream, LatestRound {
     /// @notice Returns the latest round, and reverts with NoRound for any other. A round's ID is the timestamp of its
     /// value.
     function getRoundData(uint80 roundId) public view returns (uint80, int256, uint256, uint256, uint80) {
-        (int256 answer, uint256 time) = stored();
+        (int256 answer, uint256 time) = _served();
         if (time == 0 || roundId != time) revert NoRound(roundId);
         return (roundId, answer, _capped(time), _capped(time), roundId);
     }
 
     /// @inheritdoc GuardedStream
     function getPriceUnsafe(bytes32 id) public view override returns (Price memory) {
-        (int256 answer, uint256 time) = stored();
+        (int256 answer, uint256 time) = _served();
         if (id != priceId || time == 0) revert PriceFeedNotFound();
         if (answer != int64(answer)) revert PriceTooLarge(answer);
         return Price(int64(answer), 0, -int32(uint32(decimals)), _capped(time));
@@ -79,18 +100,39 @@ contract GuardedStreamFeed is GuardedStream, LatestRound {
     function _update(bytes calldata encoded, uint64 resumedAt) internal override {
         DefinitionProofs.Single calldata single = DefinitionProofs.decode(encoded);
         (StreamProofs.Proof calldata proof, bytes32 definitionHash) = (single.proof, single.definitionHash);
-        if (proof.time <= _time) return;
+        if (proof.time <= _time || proof.time <= _rejectedAt) return;
         _requireTrusted(proof, definitionHash, resumedAt);
         if (_isTooOld(proof.time)) revert TooOld(proof.time);
         int256 answer = proof.value.length == 32 ? int256(uint256(bytes32(proof.value))) : int256(0);
         if (proof.value.length != 32 || answer != int192(answer)) revert NotAPrice(proof.value);
-        DefinitionProofs.verify(_source(), proof, DefinitionProofs.SINGLE, definitionHash, _limits());
-        _move(_window, _time > resumedAt ? _answer : int192(0), int192(answer));
-        (_answer, _time) = (int192(answer), uint32(proof.time));
-        emit AnswerUpdated(answer, proof.time, proof.time);
+        uint32 table = DefinitionProofs.verify(_source(), proof, DefinitionProofs.SINGLE, definitionHash, _limits());
+        _requireTableSurvivedResume(table, resumedAt);
+        _store(int192(answer), uint32(proof.time), resumedAt);
+    }
+
+    function _store(int192 answer, uint32 time, uint64 resumedAt) private {
+        if (_moveOrHalt(_window, _time > resumedAt ? _answer : int192(0), answer)) {
+            (_answer, _time, _rejectedAt) = (answer, time, 0);
+            emit AnswerUpdated(answer, time, time);
+        } else {
+            _rejectedAt = time;
+            emit AnswerRejected(answer, time);
+        }
+    }
+
+    /// @dev Returns the value for readers, or zeros if there is none.
+    function _served() private view returns (int256 answer, uint256 time) {
+        if (!_isValid()) return (0, 0);
+        if (_rejectedAt != 0) revert FeedHalted(_rejectedAt);
+        return (_answer, _time);
+    }
+
+    /// @dev Returns true if the feed has stored a value since the guard's last resume.
+    function _isValid() private view returns (bool) {
+        return _time > guard.requireRunning();
     }
 
     function _storedTime(bytes32 id) internal view override returns (uint256) {
-        return id == priceId ? _time : 0;
+        return id == priceId && _rejectedAt == 0 ? _time : 0;
     }
 }

@@ -10,8 +10,8 @@ import {StreamProofs} from "../libraries/StreamProofs.sol";
 import {GuardedStream} from "./GuardedStream.sol";
 
 /// @title Pyth-compatible pull oracle for all keys of a keyed stream, with a trust policy, a guard and bounds
-/// @notice All keys share the feed's decimals and bounds. An update skips a value beyond the bounds and stores the
-/// others, so readers must check a price's age. KeyedFeedAdapter gives one key Chainlink's interface.
+/// @notice All keys share the feed's decimals and bounds. A value beyond the bounds halts only its own key, whose reads
+/// revert until a later value is within them. KeyedFeedAdapter gives one key Chainlink's interface.
 contract KeyedFeed is GuardedStream, IPythFeeds {
     /// @notice The tick interval is zero. Pass the stream's interval in seconds.
     error NoInterval();
@@ -19,10 +19,12 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
     /// Deploy a feed with the new interval, or call `parsePriceFeedUpdates`.
     error OtherInterval(uint32 expected, uint32 actual);
 
-    /// @notice Emitted when an update skips a value because of its sign or the size of its change.
+    /// @notice Emitted when a value is beyond the bounds. If its key has a price, the key is halted.
     event PriceRejected(bytes32 indexed id, uint64 publishTime, int64 price);
 
     /// @notice A key's last two values, in one storage slot. A time of 0 means that there is no such value.
+    /// @dev In storage, a halted key has the rejected value in place of the previous one, so `previousTime` exceeds
+    /// `time`. A slot of its own would add 2,100 gas to every read.
     struct Stored {
         int64 price;
         uint64 confidence;
@@ -44,8 +46,8 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
     /// @notice The stream's tick interval in seconds, which tells `parsePriceFeedUpdatesUnique` which tick is first.
     /// That function refuses the proofs of a definition with another interval.
     uint32 public immutable interval;
-    /// @notice The number of values stored in the current transaction. GasDeposits pays only for updates that advance
-    /// it. A time would not do, because an update of one key is still useful after a newer update of another.
+    /// @notice The number of values stored and keys halted in the current transaction. GasDeposits pays only for
+    /// updates that advance it. A time would not do, because one key's update is useful after another's newer one.
     /// @dev A counter in storage would add 5,000 gas to every update.
     uint256 public transient latestRound;
 
@@ -104,18 +106,29 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
 
     // ── Stored prices ────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Returns the last two values of each key regardless of age, with zeros for those that are missing or
-    /// precede the guard's last resume. It reverts only while the guard is stopped.
+    /// @notice Returns the last two values of each key regardless of age, with zeros for those that are missing, are
+    /// halted or precede the guard's last resume. It reverts only while the guard is stopped.
     function stored(bytes32[] calldata ids) external view returns (Stored[] memory values) {
         uint64 resumedAt = guard.requireRunning();
         values = new Stored[](ids.length);
         for (uint256 i = 0; i < ids.length; ++i) {
-            values[i] = _valid(ids[i], resumedAt);
+            Stored memory value = _valid(ids[i], resumedAt);
+            if (!_isHalted(value)) values[i] = value;
         }
     }
 
-    /// @notice Returns for each key whether the bounds allow this price now. Relayers use it to avoid paying for values
-    /// that an update would skip.
+    /// @notice Returns for each key the time of the value that keeps it halted, or 0 if the key is not halted.
+    function rejectedAt(bytes32[] calldata ids) external view returns (uint256[] memory times) {
+        uint64 resumedAt = guard.requireRunning();
+        times = new uint256[](ids.length);
+        for (uint256 i = 0; i < ids.length; ++i) {
+            Stored memory value = _valid(ids[i], resumedAt);
+            if (_isHalted(value)) times[i] = value.previousTime;
+        }
+    }
+
+    /// @notice Returns for each key whether the bounds allow this price now. Relayers use it to learn when a halt can
+    /// end.
     function withinBounds(bytes32[] calldata ids, int64[] calldata prices) external view returns (bool[] memory are) {
         if (ids.length != prices.length) revert InvalidArgument();
         uint64 resumedAt = guard.requireRunning();
@@ -129,6 +142,7 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
     function getPriceUnsafe(bytes32 id) public view override(GuardedStream, IPythPrices) returns (Price memory) {
         Stored memory value = _valid(id, guard.requireRunning());
         if (value.time == 0) revert PriceFeedNotFound();
+        if (_isHalted(value)) revert FeedHalted(value.previousTime);
         return Price(value.price, value.confidence, _exponent(), _capped(value.time));
     }
 
@@ -149,7 +163,7 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
 
     /// @inheritdoc IPythFeeds
     function priceFeedExists(bytes32 id) external view returns (bool) {
-        return _stored[id].time > guard.requireRunning();
+        return _storedTime(id) > guard.requireRunning();
     }
 
     // ── Averages, which operators do not sign ────────────────────────────────────────────────────────
@@ -199,23 +213,26 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
 
     function _hasNewer(KeyedProofs.Entry[] calldata entries, uint64 time) private view returns (bool) {
         for (uint256 i = 0; i < entries.length; ++i) {
-            if (time > _stored[entries[i].id].time) return true;
+            Stored storage slot = _stored[entries[i].id];
+            (uint32 lastTime, uint32 previousTime) = (slot.time, slot.previousTime);
+            if (time > lastTime && time > previousTime) return true;
         }
         return false;
     }
 
     function _verify(KeyedProofs.Update calldata tick, uint64 resumedAt) private {
         _requireTrusted(tick.proof, tick.definitionHash, resumedAt);
-        KeyedProofs.verify(_source(), tick, _limits());
+        _requireTableSurvivedResume(KeyedProofs.verify(_source(), tick, _limits()), resumedAt);
     }
 
-    /// @dev Stores a verified value if it is newer than the key's latest and within bounds.
+    /// @dev Stores a verified value that is newer than the key's latest, or halts the key if it is beyond the bounds.
     function _store(KeyedProofs.Entry calldata entry, uint32 time, uint64 resumedAt) private {
         (bytes32 id, int64 price, uint64 confidence) = (entry.id, entry.value, entry.confidence);
         Stored storage slot = _stored[id];
-        (int64 lastPrice, uint32 lastTime) = (slot.price, slot.time);
-        if (time <= lastTime) return;
+        (int64 lastPrice, uint32 lastTime, uint32 previousTime) = (slot.price, slot.time, slot.previousTime);
+        if (time <= lastTime || time <= previousTime) return;
         if (!_tryMove(_windows[id], lastTime > resumedAt ? lastPrice : int64(0), price)) {
+            if (lastTime > resumedAt) _halt(slot, price, time);
             emit PriceRejected(id, time, price);
             return;
         }
@@ -227,6 +244,16 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
         }
         ++latestRound;
         emit PriceFeedUpdate(id, time, price, confidence);
+    }
+
+    /// @dev Only the first rejected value advances the round, so a gas deposit pays for no repetition.
+    function _halt(Stored storage slot, int64 price, uint32 time) private {
+        if (slot.previousTime <= slot.time) ++latestRound;
+        (slot.previousPrice, slot.previousTime) = (price, time);
+    }
+
+    function _isHalted(Stored memory value) private pure returns (bool) {
+        return value.previousTime > value.time;
     }
 
     function _parse(bytes[] calldata updateData, bytes32[] memory ids, Query memory query)
@@ -322,6 +349,7 @@ contract KeyedFeed is GuardedStream, IPythFeeds {
     }
 
     function _storedTime(bytes32 id) internal view override returns (uint256) {
-        return _stored[id].time;
+        Stored memory value = _stored[id];
+        return _isHalted(value) ? 0 : value.time;
     }
 }

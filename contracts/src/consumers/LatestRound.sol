@@ -7,8 +7,8 @@ import {IAggregatorV3} from "../interfaces/IAggregatorV3.sol";
 /// @title Derives Chainlink's legacy getters from `latestRoundData`
 /// @notice These getters revert whenever `latestRoundData` does, so that no reader mistakes a missing price for zero.
 abstract contract LatestRound is IAggregatorV3, IAggregator {
-    /// @notice The round does not exist, has been overwritten, or precedes the guard's last resume. Read the latest
-    /// round, or update the feed.
+    /// @notice The round does not exist, has been overwritten, precedes the guard's last resume, or belongs to a halted
+    /// key. Read the latest round, or update the feed.
     error NoRound(uint80 roundId);
 
     /// @inheritdoc IAggregatorV3
@@ -30,7 +30,7 @@ abstract contract LatestRound is IAggregatorV3, IAggregator {
     }
 
     /// @inheritdoc IAggregator
-    function latestRound() external view returns (uint256 roundId) {
+    function latestRound() external view virtual returns (uint256 roundId) {
         (roundId,,,,) = latestRoundData();
     }
 }

@@ -31,18 +31,20 @@ library DefinitionProofs {
     /// @notice Reverts unless a quorum signed the value, its timestamp and the definition hash under an operator table
     /// within `limits`. Validate the limits once with `Quorum.validate`.
     /// @param tag SINGLE or KEYED.
+    /// @return referenceTimestamp The timestamp of the operator table that certified the value.
     function verify(
         StreamProofs.Source memory source,
         StreamProofs.Proof calldata proof,
         uint8 tag,
         bytes32 definitionHash,
         Quorum.Limits memory limits
-    ) internal {
+    ) internal returns (uint32 referenceTimestamp) {
         if (source.threshold == 0 || source.threshold > Quorum.BASIS_POINTS) {
             revert StreamProofs.NotAThreshold(source.threshold);
         }
         if (proof.tick == 0) revert StreamProofs.NotATick();
-        (uint256[] memory weights, uint32 referenceTimestamp) =
+        uint256[] memory weights;
+        (weights, referenceTimestamp) =
             StreamProofs._signedStake(source, proof.certificate, messageHash(source, proof, tag, definitionHash));
         // EigenLayer accepts no table from the future, so a table younger than the overlap cannot have been outlived.
         if (uint256(referenceTimestamp) + source.tableOverlap < block.timestamp) {

@@ -46,7 +46,11 @@ library KeyedProofs {
     }
 
     /// @notice Reverts unless every entry is in the tree (NotInTree) and a quorum signed the tree's root.
-    function verify(StreamProofs.Source memory source, Update calldata update, Quorum.Limits memory limits) internal {
+    /// @return referenceTimestamp The timestamp of the operator table that certified the root.
+    function verify(StreamProofs.Source memory source, Update calldata update, Quorum.Limits memory limits)
+        internal
+        returns (uint32 referenceTimestamp)
+    {
         bytes calldata value = update.proof.value;
         if (value.length != 32) revert NotARoot(value);
         bytes32 root = bytes32(value);
@@ -54,7 +58,7 @@ library KeyedProofs {
         for (uint256 i = 0; i < entries.length; ++i) {
             if (rootOf(entries[i]) != root) revert NotInTree(entries[i].id);
         }
-        DefinitionProofs.verify(source, update.proof, DefinitionProofs.KEYED, update.definitionHash, limits);
+        return DefinitionProofs.verify(source, update.proof, DefinitionProofs.KEYED, update.definitionHash, limits);
     }
 
     /// @notice Returns the root that an entry's path leads to.

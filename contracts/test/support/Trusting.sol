@@ -2,6 +2,7 @@
 pragma solidity ^0.8.30;
 
 import {BoundedPrices} from "../../src/consumers/BoundedPrices.sol";
+import {IBN254CertificateVerifierTypes as Verifier} from "../../src/interfaces/IBN254CertificateVerifier.sol";
 import {ICertificateVerifier, OperatorSet} from "../../src/interfaces/ICertificateVerifier.sol";
 import {IGuard} from "../../src/interfaces/IGuard.sol";
 import {ITrustPolicy} from "../../src/interfaces/ITrustPolicy.sol";
@@ -11,6 +12,7 @@ import {KeyedProofs} from "../../src/libraries/KeyedProofs.sol";
 import {PhaseDigests} from "../../src/libraries/PhaseDigests.sol";
 import {Quorum} from "../../src/libraries/Quorum.sol";
 import {StreamProofs} from "../../src/libraries/StreamProofs.sol";
+import {MultiplesOfG2} from "./MultiplesOfG2.sol";
 import {Streamed} from "./Streamed.sol";
 
 /// @title A guard and a policy over the five operators. The test contract is the workflow's creator and the proposer.
@@ -91,6 +93,24 @@ abstract contract Trusting is Streamed {
     function resume() internal {
         vm.prank(OWNER);
         guard.resume();
+    }
+
+    /// @dev Publishes a table in which operator 0 is the only member.
+    function ejectAllButOne() internal {
+        for (uint256 i = 1; i < MEMBERS; ++i) {
+            table.deregisterOperator(five, operatorAt(i));
+        }
+        uint256[] memory weights = new uint256[](1);
+        weights[0] = MIN_STAKE;
+        table.setWeights(five, operatorAt(0), weights);
+        table.publishTable(five);
+    }
+
+    /// @dev The certificate of the member that `ejectAllButOne` leaves.
+    function certifyAsSurvivor(bytes32 message) internal view returns (Verifier.BN254Certificate memory cert) {
+        (cert.referenceTimestamp, cert.messageHash) = (table.latestReferenceTimestamp(five), message);
+        cert.signature = sign(table.calculateCertificateDigest(cert.referenceTimestamp, message), 1);
+        cert.apk = MultiplesOfG2.times(1);
     }
 
     // ── Feeds ────────────────────────────────────────────────────────────────────────────────────────

@@ -3,6 +3,7 @@ pragma solidity ^0.8.30;
 
 import {ConsumerCalls} from "../../src/ConsumerCalls.sol";
 import {Deliveries} from "../../src/Deliveries.sol";
+import {GuardChecks} from "../../src/GuardChecks.sol";
 import {RemoteDeliveries} from "../../src/RemoteDeliveries.sol";
 import {Reports} from "../../src/Reports.sol";
 import {BoundedPrices} from "../../src/consumers/BoundedPrices.sol";
@@ -213,7 +214,6 @@ contract GuardedConsumersTest is Trusting {
         _bothRefuse(-1, BoundedPrices.PriceNotPositive.selector);
         _bothAccept(100);
         _bothAccept(110);
-        _bothRefuse(111, BoundedPrices.ChangeTooLarge.selector);
         (, int256 previous,,,) = GuardedPriceFeed(there).getRoundData(1);
         vm.assertTrue(previous == 100, "history");
 
@@ -224,19 +224,56 @@ contract GuardedConsumersTest is Trusting {
         _bothRevertOnRead(BoundedPrices.AnswerStale.selector);
     }
 
+    function test_aCrashHaltsBothFeeds_untilTheBoundHasWidened() external {
+        _bothAccept(100);
+        skip(1);
+        bytes32 earlier = _completed(100);
+        skip(1);
+        _bothHalt(50);
+        number -= 1;
+        _assertRefusal(_deliverHere(earlier, 100), ResultConsumer.OldResult.selector);
+        number += 1;
+        skip(7 hours);
+        _bothHalt(50);
+        skip(1 hours);
+        _bothAccept(50);
+        (, int256 previous,,,) = GuardedPriceFeed(here).getRoundData(1);
+        vm.assertTrue(previous == 100 && GuardedPriceFeed(here).rejectedAt() == 0, "a rejected result is no round");
+        _bothHalt(0);
+    }
+
+    function test_anEjectedQuorumDeliversNothingAfterTheResume() external {
+        deliveries.setConsumer(workflowId, phase, here, GAS);
+        bytes32 underTheOldTable = machine.executeWorkflow(workflowId, payload);
+        ++number;
+        stop();
+        skip(1);
+        ejectAllButOne();
+        resume();
+        skip(1);
+        submit(underTheOldTable, phase, abi.encode(666), EVERYBODY);
+        bytes memory outcome = _deliverHere(underTheOldTable, 666);
+        vm.assertEq(bytes32(bytes4(outcome)), GuardChecks.StartedBeforeResume.selector, "an earlier execution");
+        reports.setConsumer(workflowId, phase, ELSEWHERE, there, GAS, 0);
+        outcome = _deliverThere(underTheOldTable, 666);
+        vm.assertEq(bytes32(bytes4(outcome)), RemoteDeliveries.OtherTable.selector, "any report of theirs");
+        bytes32 later = machine.executeWorkflow(workflowId, payload);
+        vm.assertEq(machine.getPhase(later, phase).referenceTimestamp, START + 1, "a later execution's table");
+    }
+
     function test_aFreshPriceEndsTheCompoundedLimit() external {
         BoundedPrices.Bounds memory bounds = BoundedPrices.Bounds(900, 7200, 1000, 300, false);
         here = deployed("GuardedPriceFeed", abi.encode(_subscription(address(deliveries)), bounds, 8, "ETH"));
         vm.assertEq(_deliverHere(_completed(5000), 5000), "", "first");
         skip(1 hours);
         vm.assertEq(_deliverHere(_completed(5000), 5000), "", "heartbeat");
-        _assertRefusal(_deliverHere(_completed(4545), 4545), BoundedPrices.ChangeTooLarge.selector);
-        _assertRefusal(_deliverHere(_completed(5501), 5501), BoundedPrices.ChangeTooLarge.selector);
+        _haltsHere(4545);
+        _haltsHere(5501);
         // Two periods allow 21 %, for one update or for many.
         skip(600);
         vm.assertEq(_deliverHere(_completed(6050), 6050), "", "the whole limit");
-        _assertRefusal(_deliverHere(_completed(6051), 6051), BoundedPrices.ChangeTooLarge.selector);
-        _assertRefusal(_deliverHere(_completed(4999), 4999), BoundedPrices.ChangeTooLarge.selector);
+        _haltsHere(6051);
+        _haltsHere(4999);
     }
 
     function test_theReportingQuorumMustMeetThePolicy() external {
@@ -349,6 +386,19 @@ contract GuardedConsumersTest is Trusting {
         bytes32 executionId = _completed(price);
         vm.assertEq(bytes.concat(_deliverHere(executionId, price), _deliverThere(executionId, price)), "", "refusal");
         vm.assertTrue(LatestRound(here).latestAnswer() == price && LatestRound(there).latestAnswer() == price, "price");
+    }
+
+    function _haltsHere(int256 price) private returns (bytes32 executionId) {
+        executionId = _completed(price);
+        vm.assertEq(_deliverHere(executionId, price), "", "refusal");
+        vm.assertEq(GuardedPriceFeed(here).rejectedAt(), block.timestamp, "halted");
+    }
+
+    function _bothHalt(int256 price) private {
+        vm.assertEq(_deliverThere(_haltsHere(price), price), "", "refusal");
+        _bothRevertOnRead(BoundedPrices.FeedHalted.selector);
+        vm.expectPartialRevert(BoundedPrices.FeedHalted.selector);
+        GuardedPriceFeed(there).getRoundData(1);
     }
 
     function _bothRefuse(int256 price, bytes4 why) private {

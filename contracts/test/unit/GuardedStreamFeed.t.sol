@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
+import {GasDeposits} from "../../src/GasDeposits.sol";
 import {BoundedPrices} from "../../src/consumers/BoundedPrices.sol";
 import {GuardedStream} from "../../src/consumers/GuardedStream.sol";
 import {GuardedStreamFeed} from "../../src/consumers/GuardedStreamFeed.sol";
@@ -122,9 +123,8 @@ contract GuardedStreamFeedTest is Trusting {
         int256 price = 1_000_000;
         for (uint256 i = 0; i < 12; ++i) {
             int256 next = isUp ? price * 105 / 100 : price * 100 / 105;
-            try feed.update(singleProof(block.timestamp - MAX_AGE + 10 * i, next)) {
-                price = next;
-            } catch {}
+            feed.update(singleProof(block.timestamp - MAX_AGE + 10 * i, next));
+            if (feed.rejectedAt() == 0) price = next;
         }
         (int256 high, int256 low) = isUp ? (price, int256(1_000_000)) : (int256(1_000_000), price);
         vm.assertTrue(high > low && high * int256(10 ** periods) <= low * int256(11 ** periods), "10 % per period");
@@ -147,12 +147,115 @@ contract GuardedStreamFeedTest is Trusting {
     function test_rejectedUpdatesDoNotDelayAJump_norDoesTheJumpBlockItsSuccessors() external {
         feed.update(singleProof(START, 1_000));
         skip(2 * PERIOD - 1);
-        _refuses(singleProof(block.timestamp, 1_200), BoundedPrices.ChangeTooLarge.selector);
+        _halts(block.timestamp, 1_200);
         skip(1);
         feed.update(singleProof(block.timestamp, 1_200));
         feed.update(singleProof(block.timestamp + 1, 1_210));
-        _refuses(singleProof(block.timestamp + 2, 1_211), BoundedPrices.ChangeTooLarge.selector);
+        vm.assertTrue(feed.latestAnswer() == 1_210, "the successor");
+        _halts(block.timestamp + 2, 1_211);
     }
+
+    // ── Halts ────────────────────────────────────────────────────────────────────────────────────────
+
+    /// @dev The launch guide's bound of 10 % an hour.
+    function test_aCrashHaltsEveryRead_untilTheBoundHasWidened() external {
+        feed.update(singleProof(START, 100_000));
+        for (uint256 hour = 1; hour < 8; ++hour) {
+            skip(1 hours);
+            vm.assertTrue(!feed.withinBounds(50_000), "still beyond the bound");
+            _halts(block.timestamp, 50_000);
+        }
+        skip(1 hours);
+        vm.assertTrue(feed.withinBounds(50_000), "after eight hours");
+        feed.update(singleProof(block.timestamp, 50_000));
+        vm.assertTrue(feed.latestAnswer() == 50_000 && feed.rejectedAt() == 0, "the true price");
+    }
+
+    function test_aPriceOfZeroHaltsAFeedWithoutABoundOnChange() external {
+        feed = deployFeed(limits(), BoundedPrices.Bounds(MAX_AGE, 0, 0, 0, false));
+        feed.update(singleProof(START, 100));
+        _halts(START + 1, 0);
+    }
+
+    function test_onlyTheNewestValueDecidesAHalt() external {
+        feed.update(singleProof(START, 100));
+        _halts(START + 2, 50);
+        feed.update(singleProof(START + 1, 100));
+        vm.assertEq(feed.rejectedAt(), START + 2, "a price from before the outlier ends no halt");
+
+        uint64[] memory times = new uint64[](1);
+        bytes32[] memory ids = new bytes32[](1);
+        ids[0] = ID;
+        feed.updatePriceFeedsIfNecessary(listOf(singleProof(START + 4, 101)), ids, times);
+        feed.update(singleProof(START + 2, 50));
+        feed.update(singleProof(START + 3, 50));
+        vm.assertTrue(feed.latestAnswer() == 101, "a replayed outlier halts nothing");
+
+        bytes memory withheld = singleProof(START + 5, 50);
+        skip(5 + MAX_AGE + 1);
+        _refuses(withheld, BoundedPrices.TooOld.selector);
+    }
+
+    function test_aGasDepositPaysForAHaltAndItsEnd_butForNoRepetition() external {
+        GasDeposits deposits = GasDeposits(deployed("GasDeposits", ""));
+        deposits.deposit{value: 1 ether}(address(this));
+        deposits.setTerms(1 ether, 10 gwei, new address[](0));
+        deposits.setTarget(address(feed), 1_000_000, 0);
+        feed.update(singleProof(START, 100));
+        int256[4] memory prices = [int256(50), 49, 100, 50];
+        for (uint256 i = 0; i < prices.length; ++i) {
+            bytes memory proof = singleProof(START + 1 + i, prices[i]);
+            vm.prank(named("relayer"));
+            if (i == 1) vm.expectPartialRevert(GasDeposits.FeedNotAdvanced.selector);
+            deposits.updateFeed(address(this), address(feed), proof);
+        }
+    }
+
+    // ── Operator tables and versions ─────────────────────────────────────────────────────────────────
+
+    function test_anEjectedQuorumSetsNoPriceAfterTheResume() external {
+        feed.update(singleProof(START, 100));
+        _halts(START + 1, 1e30);
+        stop();
+        skip(2 days);
+        bytes memory ofTheEjected = singleProof(block.timestamp + 5 days + 1, 1e30);
+        ejectAllButOne();
+        skip(5 days);
+        resume();
+        skip(1);
+        _refuses(ofTheEjected, GuardedStream.TableBeforeResume.selector);
+
+        StreamProofs.Proof memory honest = valueAt(uint64(block.timestamp), 100);
+        honest.certificate = abi.encode(certifyAsSurvivor(messageOf(honest, DefinitionProofs.SINGLE)));
+        feed.update(abi.encode(honest, definition));
+        vm.assertTrue(feed.latestAnswer() == 100, "the resume has ended the halt too");
+    }
+
+    function test_tablesFromAfterAResumeOverlapAgain() external {
+        stop();
+        resume();
+        skip(1);
+        table.publishTable(five);
+        bytes memory proof = singleProof(block.timestamp, 100);
+        skip(1);
+        table.publishTable(five);
+        feed.update(proof);
+        vm.assertTrue(feed.latestAnswer() == 100, "under the previous table");
+    }
+
+    function test_thePreviousVersionCountsUntilThePolicyRetiresIt() external {
+        propose(2);
+        skip(DELAY);
+        definition = hashOf(2);
+        feed.update(singleProof(block.timestamp, 100));
+        definition = hashOf(1);
+        feed.update(singleProof(block.timestamp + 1, 105));
+        vm.assertTrue(feed.latestAnswer() == 105, "during the overlap");
+        skip(RETIREMENT);
+        _refuses(singleProof(block.timestamp, 100), ITrustPolicy.DefinitionNotTrusted.selector);
+    }
+
+    // ── Deployment ───────────────────────────────────────────────────────────────────────────────────
 
     function test_aFeedCannotBeWeakerThanItsPolicy() external {
         vm.expectPartialRevert(ITrustPolicy.StakeTooLow.selector);
@@ -178,6 +281,26 @@ contract GuardedStreamFeedTest is Trusting {
     {
         bytes memory arguments = abi.encode(source, limits_, policy, bounds, 8, ID, "ETH/USD");
         return GuardedStreamFeed(deployed("GuardedStreamFeed", arguments));
+    }
+
+    /// @dev Submits a value as a pull reader does, and checks that no read returns a price afterwards.
+    function _halts(uint256 time, int256 price) private {
+        feed.updatePriceFeeds(listOf(singleProof(time, price)));
+        bytes[7] memory reads = [
+            abi.encodeCall(feed.latestRoundData, ()),
+            abi.encodeCall(feed.latestAnswer, ()),
+            abi.encodeCall(feed.latestTimestamp, ()),
+            abi.encodeCall(feed.getRoundData, (uint80(feed.latestRound() - 1))),
+            abi.encodeCall(feed.getPrice, (ID)),
+            abi.encodeCall(feed.getPriceUnsafe, (ID)),
+            abi.encodeCall(feed.getPriceNoOlderThan, (ID, 1 days))
+        ];
+        for (uint256 i = 0; i < reads.length; ++i) {
+            (, bytes memory reason) = address(feed).staticcall(reads[i]);
+            vm.assertEq(reason, abi.encodeWithSelector(BoundedPrices.FeedHalted.selector, time), "a read");
+        }
+        (int256 answer, uint256 storedAt) = feed.stored();
+        vm.assertTrue(answer == 0 && storedAt == 0 && feed.rejectedAt() == time, "the relayers' views");
     }
 
     function _refuses(bytes memory proof, bytes4 why) private {

@@ -131,7 +131,8 @@ contract KeyedFeedTest is Trusting {
             vm.warp(time);
             int64[] memory values = _values(1, prices[i] % 8 == 0 ? int64(0) : 100 + int64(uint64(prices[i] % 32)));
             bool predicted = feed.withinBounds(one, values)[0];
-            vm.assertTrue(predicted == this.roundsOf(encoded(keyedUpdate(time, values, 1))) > 0, "prediction");
+            feed.update(encoded(keyedUpdate(time, values, 1)));
+            vm.assertTrue(predicted == (feed.stored(one)[0].time == time), "prediction");
         }
     }
 
@@ -167,10 +168,54 @@ contract KeyedFeedTest is Trusting {
         vm.expectEmit(true, false, false, true, address(feed));
         emit IPythPrices.PriceFeedUpdate(idOf(1), NOW + 2, 202, 1);
         feed.update(jump);
-        _assertPrices(100, 202);
+        vm.assertTrue(!feed.priceFeedExists(idOf(0)) && adapter.latestAnswer() == 202, "only the first key halts");
         skip(2 * PERIOD);
         feed.update(keyedProof(block.timestamp, 111, 203));
         _assertPrices(111, 203);
+    }
+
+    /// @dev The bounds of the price-oracle template.
+    function test_aCrashHaltsEveryReadOfItsKey_untilTheBoundHasWidened() external {
+        feed = _feed(limits(), BoundedPrices.Bounds(MAX_AGE, 3_600, 1_000, 300, false));
+        adapter = KeyedFeedAdapter(deployed("KeyedFeedAdapter", abi.encode(feed, idOf(1), "")));
+        feed.update(keyedProof(NOW, 100, 100_000));
+        for (skip(5 minutes); block.timestamp < NOW + 40 minutes; skip(5 minutes)) {
+            feed.updatePriceFeeds(listOf(keyedProof(block.timestamp, 100, 50_000)));
+            _assertSecondKeyHalted(block.timestamp);
+            _parseRefuses(uint64(block.timestamp + 1), 1);
+        }
+        feed.updatePriceFeedsIfNecessary(listOf(keyedProof(block.timestamp, 100, 50_000)), ids, new uint64[](2));
+        _assertPrices(100, 50_000);
+        (, int256 previous,,,) = adapter.getRoundData(uint80(block.timestamp - 1));
+        vm.assertTrue(previous == 100_000, "a rejected value is no round");
+    }
+
+    function test_onlyTheNewestValueDecidesAHalt_andOnlyAChangeAdvancesTheRound() external {
+        feed.update(encoded(keyedUpdate(NOW + 9, valuesOf(100, 0), 1)));
+        feed.update(keyedProof(NOW, 100, 200));
+        vm.assertEq(this.roundsOf(keyedProof(NOW + 1, 100, 100)), 1, "the halt");
+        vm.assertEq(this.roundsOf(keyedProof(NOW + 3, 100, 100)), 0, "a repetition");
+        vm.assertEq(this.roundsOf(keyedProof(NOW + 2, 100, 200)), 0, "a price from before the outlier");
+        _assertSecondKeyHalted(NOW + 3);
+        vm.assertEq(this.roundsOf(keyedProof(NOW + 5, 100, 201)), 1, "the end of the halt");
+        vm.assertEq(this.roundsOf(keyedProof(NOW + 4, 100, 100)), 0, "a replayed outlier");
+        _assertPrices(100, 201);
+    }
+
+    function test_aHaltedKeyKeepsItsBoundForParsing() external {
+        feed.update(keyedProof(NOW, 100, 200));
+        feed.update(keyedProof(NOW + 1, 50, 200));
+        _parseRefuses(NOW + 1, 50);
+        _parseRefuses(NOW + 2, 50);
+    }
+
+    function test_anEjectedQuorumNeitherStoresNorParsesAPriceAfterTheResume() external {
+        bytes memory ofTheEjected = keyedProof(NOW + 2, 666, 666);
+        stop();
+        skip(1);
+        ejectAllButOne();
+        resume();
+        _bothRefuse(ofTheEjected, GuardedStream.TableBeforeResume.selector);
     }
 
     function test_keysAdvanceSeparately() external {
@@ -426,6 +471,25 @@ contract KeyedFeedTest is Trusting {
         bytes[] memory data = listOf(keyedProof(time, price, 200));
         vm.expectRevert(IPythFeeds.PriceFeedNotFoundWithinRange.selector);
         feed.parsePriceFeedUpdatesWithConfig(data, ids, time, time, true, false, true);
+    }
+
+    function _assertSecondKeyHalted(uint256 time) private {
+        bytes[4] memory reads = [
+            abi.encodeCall(feed.getPrice, (idOf(1))),
+            abi.encodeCall(feed.getPriceUnsafe, (idOf(1))),
+            abi.encodeCall(feed.getPriceNoOlderThan, (idOf(1), 1 days)),
+            abi.encodeCall(feed.queryPriceFeed, (idOf(1)))
+        ];
+        for (uint256 i = 0; i < reads.length; ++i) {
+            (, bytes memory reason) = address(feed).staticcall(reads[i]);
+            vm.assertEq(reason, abi.encodeWithSelector(BoundedPrices.FeedHalted.selector, time), "a read");
+        }
+        uint256[] memory times = feed.rejectedAt(ids);
+        vm.assertTrue(times[0] == time && times[1] == 0 && feed.stored(ids)[0].time == 0, "the relayers' views");
+        vm.expectPartialRevert(LatestRound.NoRound.selector);
+        adapter.latestRoundData();
+        vm.expectPartialRevert(LatestRound.NoRound.selector);
+        adapter.getRoundData(NOW);
     }
 
     function _assertPrices(int64 first, int64 second) private view {

@@ -29,7 +29,7 @@ UNTRUSTED_INITIATOR_ERRORS = ("InitiatorNotTrusted", "StartedByStranger")
 """The errors with which consumer contracts reject an execution from an untrusted initiator."""
 BLOCKED = "it will not be delivered"
 UP_TO_DATE = "up to date"
-FEED_STATE_PRIORITY = {"declined": 0, "due": 1, "failing": 2, UP_TO_DATE: 3}
+FEED_STATE_PRIORITY = {"declined": 0, "due": 1, "failing": 2, UP_TO_DATE: 3, "halted": 4}
 """Ranks the states that aggregators can report for a stream feed.
 
 If aggregators disagree, the state with the highest number is shown. A higher state means that the aggregator got

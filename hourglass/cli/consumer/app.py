@@ -63,6 +63,9 @@ async def consumer(
             fields = await _read_consumer(chain, contract, kind)
         if key:
             fields["values"] = await _read_keys(chain, contract, key)
+            if halts := await _read_halts(chain, contract, parse_keys(key)):
+                is_json = output is Format.json
+                fields["halted keys"] = halts if is_json else "\n".join(map("  ".join, halts.items()))
         fields |= await _read_protections(contract, chain)
         if remote is not None:
             fields |= await _read_trusted_quorum(contract, remote)
@@ -153,7 +156,21 @@ async def _read_price_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
     if latest is not None:
         _, answer, _, updated, _ = latest
         fields |= {"answer": _format_decimal(answer, decimals), "updated": format_timestamp(updated)}
+    elif rejected_at := await chain.view_or_none(load_contract("GuardedPriceFeed"), feed, "rejectedAt"):
+        fields["halted"] = _describe_halt(rejected_at)
     return fields
+
+
+def _describe_halt(rejected_at: int) -> str:
+    return f"reads revert, because the value of {format_timestamp(rejected_at)} is beyond the bounds"
+
+
+async def _read_halts(chain: EvmChain, feed: Address, names: dict[bytes, str]) -> dict[str, str]:
+    """Describe each of a keyed feed's keys that is halted, by name."""
+    times = await chain.view_or_none(load_contract("KeyedFeed"), feed, "rejectedAt", list(names))
+    return {
+        name: _describe_halt(time) for name, time in zip(names.values(), times or (), strict=False) if time
+    }
 
 
 async def _read_stream_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
@@ -173,7 +190,8 @@ async def _read_adapter(chain: EvmChain, adapter: Address, feed: Address) -> dic
     price_id = await chain.view_or_none(load_contract("KeyedFeedAdapter"), adapter, "priceId")
     fields = {"contract": "KeyedFeedAdapter", "consumer": str(adapter), "creator": creator, "feed": str(feed)}
     fields["price id"] = "0x" + price_id.hex()
-    return fields | await _read_price_feed(chain, adapter) | await _read_quorum(chain, feed)
+    fields |= await _read_price_feed(chain, adapter) | await _read_halts(chain, feed, {price_id: "halted"})
+    return fields | await _read_quorum(chain, feed)
 
 
 async def _read_keys(chain: EvmChain, feed: Address, keys: list[str]) -> dict[str, dict[str, str] | None]:

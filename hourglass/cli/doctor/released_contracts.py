@@ -21,6 +21,9 @@ REDEPLOY_ADVICE = (
     "readers, and put the new address in `deliver_to`."
 )
 MOVE_SCHEDULES = "Run `hourglass deploy schedules`, and move the schedules: docs/contracts.md#move-schedules."
+MOVE_READERS = (
+    "Then move its readers, its gas deposit and `deliver_to`: docs/contracts.md#move-a-guarded-feed."
+)
 MOVE_VAULT = "Move to a new fee vault: docs/contracts.md#to-a-new-vault."
 
 OLD_STATE_MACHINE = Flaw(
@@ -82,6 +85,14 @@ BLOCKED_BY_NUMBER = Flaw(
     REDEPLOY_ADVICE,
     only_on_destination=True,
 )
+REPLACE_PRICE_FEED = "Run `hourglass deploy price-feed` with the same policy. " + MOVE_READERS
+REPLACE_STREAM_FEED = "Run `hourglass deploy stream-feed` with the same policy. " + MOVE_READERS
+REPLACE_KEYED_FEED = (
+    "Run `hourglass deploy keyed-feed` with the same policy, and `hourglass deploy key-adapter`. "
+    + MOVE_READERS
+)
+OLD_PRICE = "After a move beyond its bounds, the feed serves the price from before that move as current."
+OLD_PRICE_AND_TABLE = f"{OLD_PRICE} After a guard's resume, ejected operators can set any price."
 
 REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("Deliveries", "babd88a9"): (UNCHECKED_STARTERS,),
@@ -100,6 +111,9 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("Freezer", "f1ac5e8d"): (),
     Build("Governor", "babd88a9"): (OLD_RESULTS,),
     Build("Governor", "f1ac5e8d"): (),
+    Build("GuardedPriceFeed", "dbc3f360"): (Flaw(OLD_PRICE, REPLACE_PRICE_FEED),),
+    Build("GuardedStreamFeed", "dbc3f360"): (Flaw(OLD_PRICE_AND_TABLE, REPLACE_STREAM_FEED),),
+    Build("KeyedFeed", "dbc3f360"): (Flaw(OLD_PRICE_AND_TABLE, REPLACE_KEYED_FEED),),
     Build("LoadPricer", "babd88a9"): (MOMENTARY_LOAD,),
     Build("LocalCore", "570094b"): (),
     Build("PriceFeed", "babd88a9"): (OLD_RESULTS,),

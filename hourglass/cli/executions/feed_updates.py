@@ -13,8 +13,10 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.stream_feed import (
     SINGLE,
     build_update_call,
+    describe_halt,
     fit_update,
     prices_in,
+    read_bound,
     read_prices,
 )
 from hourglass.operations.payer import Payer
@@ -47,6 +49,7 @@ class FeedUpdater:
     _stored: dict[bytes, TimedPrice] = field(default_factory=dict)
     _stored_until: int = 0
     """The stream time at which `_stored` expires."""
+    _can_halt: bool | None = None
     _last_error: str = ""
     _other_stream_rejections: int = 0
     _has_updated: bool = False
@@ -89,14 +92,23 @@ class FeedUpdater:
             return None
         try:
             # Read the feed again, because another account may have updated it.
-            found = await read_prices(self.payer.chain, self.feed, new)
+            if self._can_halt is None:
+                self._can_halt = await read_bound(self.payer.chain, self.feed, bool(self.keys)) is not None
+            found = await read_prices(self.payer.chain, self.feed, new, self._can_halt)
             self._stored |= found.stored
             due = self.rule.due_keys(new, self._stored)
             allowed = [id for id in due if id not in found.out_of_bounds]
             while allowed:
                 sent.append(await self._send(proof, allowed))
+                found = found.after(prices_in(sent[-1]))
+                self._stored |= found.stored
                 allowed = allowed[len(prices_in(sent[-1])) :]
-            if skipped := ", ".join(self.keys[id] for id in due if id in found.out_of_bounds):
+            if found.halted:
+                names = [name for id, name in self.keys.items() if id in found.halted]
+                raise ChainError(Reason.CONSUMER_FAILED, describe_halt(names))
+            if skipped := ", ".join(
+                self.keys.get(id, "the stream") for id in due if id in found.out_of_bounds
+            ):
                 raise ChainError(
                     Reason.CONSUMER_FAILED, f"The feed's bounds do not allow the value of {skipped}."
                 )
@@ -128,6 +140,5 @@ class FeedUpdater:
                 self.payer.chain, self.payer.address, self.feed, proof, ids, MAX_UPDATE_GAS
             )
         await self.payer.send(build_update_call(self.feed, proof), "Updating the feed")
-        self._stored |= prices_in(proof)
         self._has_updated = True
         return proof

@@ -262,6 +262,15 @@ RULES = (
         "aggregator's balance on that chain.",
     ),
     Rule(
+        "HourglassFeedHalted",
+        MetricSeries("hourglass_aggregator_feeds", {"state": "halted"}) > 0,
+        MINUTE_S,
+        AlertSeverity.WARNING,
+        "{{ $value }} stream feeds on chain {{ $labels.chain }} are halted by a value beyond their bounds.",
+        "Reads revert until the bounds allow the price. `hourglass status EXECUTION` names the feed. If the price "
+        "is false, the guardian must run `hourglass guardian stop` before the bounds have widened.",
+    ),
+    Rule(
         "HourglassScheduleStands",
         MetricSeries("hourglass_aggregator_schedules_due", {"state": "failing"}) > 0,
         MINUTE_S,

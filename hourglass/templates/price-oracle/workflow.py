@@ -63,7 +63,7 @@ async def is_due(ctx: Context) -> bool:
     try:
         _, feed_price, _, updated_at, _ = await ctx.chain.call(FEED, LATEST)
     except ContractError:
-        return True  # the feed reverts until it has its first price
+        return True  # the feed reverts until it has its first price, and while it is halted
     has_moved = abs(ctx.result(agree) - feed_price) * 10_000 >= MOVED_BPS * feed_price
     return bool(has_moved or ctx.chain.time - updated_at >= HEARTBEAT_S)
 
@@ -92,7 +92,10 @@ async def update(ctx: Context) -> int:
 )
 async def validate(ctx: Context) -> bool:
     """Confirm that the feed reports the agreed price after the delivery."""
-    _, answer, *_ = await ctx.chain.call(FEED, LATEST)
+    try:
+        _, answer, *_ = await ctx.chain.call(FEED, LATEST)
+    except ContractError:
+        return False  # the price was beyond the feed's bounds, and has halted the feed
     return bool(answer == ctx.result(update))
 
 

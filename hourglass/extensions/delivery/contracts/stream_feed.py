@@ -3,7 +3,7 @@
 A feed of single values is treated as a feed with one key, `SINGLE`.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
@@ -16,7 +16,7 @@ from hourglass.chain.port import Chain
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.feed_updates import TimedPrice, decode_price
+from hourglass.workflow.feed_updates import NO_PRICE, PriceBound, TimedPrice, decode_price
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.streams import StreamFormat
 
@@ -24,6 +24,9 @@ SINGLE = b""
 """The ID of the only price in a feed without keys."""
 GUARD_STOPPED_DATA = keccak(b"GuardStopped()")[:4]
 """The revert data of a stopped feed. `call_at_block` does not decode custom errors."""
+MAX_PRICE = 2**191 - 1
+"""The largest price that a feed of single values stores."""
+MAX_NAMED_KEYS = 5
 MIN_GAS_PER_KEY = 10_000
 """A lower bound on the gas that a key adds to an update. It keeps the first estimate within an endpoint's limits."""
 
@@ -44,7 +47,22 @@ class FeedPrices:
     stored: Mapping[bytes, TimedPrice]
     payload_hash: bytes
     out_of_bounds: frozenset[bytes] = frozenset()
-    """The IDs whose offered prices a keyed feed would skip. A feed of single values reverts instead."""
+    """The IDs whose offered prices would change nothing, because of the feed's bounds."""
+    halted: frozenset[bytes] = frozenset()
+    """The IDs whose reads revert, because their latest value was beyond the bounds. They have no stored price."""
+    halting: frozenset[bytes] = frozenset()
+    """The IDs that their offered prices would halt."""
+
+    def after(self, sent: Mapping[bytes, TimedPrice]) -> "FeedPrices":
+        """Return the state that follows an update with some of the offered prices."""
+        halts = self.halting.intersection(sent)
+        return FeedPrices(
+            {**self.stored, **sent, **dict.fromkeys(halts, NO_PRICE)},
+            self.payload_hash,
+            self.out_of_bounds | halts,
+            self.halted.difference(sent) | halts,
+            self.halting - halts,
+        )
 
 
 def prices_in(proof: StreamProof) -> dict[bytes, TimedPrice]:
@@ -54,27 +72,88 @@ def prices_in(proof: StreamProof) -> dict[bytes, TimedPrice]:
     return {one.id: TimedPrice(one.value, proof.signed.time) for one in proof.keyed}
 
 
-async def read_prices(chain: Chain, feed: Address, offered: Mapping[bytes, TimedPrice]) -> FeedPrices:
-    """Read the feed's prices for the IDs in `offered`, at the head block. Raises ChainError like `read_feed`."""
+async def read_bound(chain: Chain, feed: Address, is_keyed: bool) -> PriceBound | None:
+    """Return the feed's immutable bounds, or None if no price can halt it. Raises ChainError like `read_feed`.
+
+    Unguarded feeds have no bounds, and the first builds of guarded feeds ignore a price beyond them.
+    """
+    name = "KeyedFeed" if is_keyed else "GuardedStreamFeed"
+    read = await _reader_at_head(chain, feed, name)
+    try:
+        with _explaining_failure(chain, feed, name):
+            await (read("rejectedAt", []) if is_keyed else read("rejectedAt"))
+    except ChainError as error:
+        if error.reason is Reason.CONTRACT_MISSING:
+            return None
+        raise
+    with _explaining_failure(chain, feed, name):
+        return PriceBound(*await gather_or_cancel((read("maxChange"), read("allowNonPositive"))))
+
+
+async def read_prices(
+    chain: Chain, feed: Address, offered: Mapping[bytes, TimedPrice], can_halt: bool = False
+) -> FeedPrices:
+    """Read the feed's prices for the IDs in `offered`, at the head block. Raises ChainError like `read_feed`.
+
+    `can_halt` is True if `read_bound` has returned bounds.
+    """
     if SINGLE in offered:
+        if can_halt:
+            return await _read_guarded_price(chain, feed, offered[SINGLE])
         found = await read_feed(chain, feed)
         return FeedPrices({SINGLE: found.latest}, found.payload_hash)
-    contract, head, ids = load_contract("KeyedFeed"), await chain.head(), list(offered)
+    read, ids = await _reader_at_head(chain, feed, "KeyedFeed"), list(offered)
+    with _explaining_failure(chain, feed, "KeyedFeed"):
+        prices = [new.price for new in offered.values()]
+        values, allowed, payload_hash = await gather_or_cancel(
+            (read("stored", ids), read("withinBounds", ids, prices), read("payloadHash"))
+        )
+        stored = {id: TimedPrice(price, time) for id, (price, _, time, *_) in zip(ids, values, strict=True)}
+        beyond = frozenset(id for id, is_allowed in zip(ids, allowed, strict=True) if not is_allowed)
+        if not can_halt:
+            return FeedPrices(stored, payload_hash, beyond)
+        empty = [id for id in ids if not stored[id].time]
+        rejected_at = dict(zip(empty, await read("rejectedAt", empty), strict=True)) if empty else {}
+    return _with_halts(FeedPrices(stored, payload_hash, beyond), offered, rejected_at)
+
+
+async def _read_guarded_price(chain: Chain, feed: Address, offered: TimedPrice) -> FeedPrices:
+    read = await _reader_at_head(chain, feed, "GuardedStreamFeed")
+    with _explaining_failure(chain, feed, "GuardedStreamFeed"):
+        # The feed reverts for a larger number, which the update's gas estimate reports.
+        price = max(-MAX_PRICE, min(offered.price, MAX_PRICE))
+        (answer, time), is_allowed, payload_hash = await gather_or_cancel(
+            (read("stored"), read("withinBounds", price), read("payloadHash"))
+        )
+        rejected_at = 0 if time else await read("rejectedAt")
+    found = FeedPrices(
+        {SINGLE: TimedPrice(answer, time)}, payload_hash, frozenset(() if is_allowed else [SINGLE])
+    )
+    return _with_halts(found, {SINGLE: offered}, {SINGLE: rejected_at})
+
+
+def _with_halts(
+    found: FeedPrices, offered: Mapping[bytes, TimedPrice], rejected_at: Mapping[bytes, int]
+) -> FeedPrices:
+    """Apply a halting feed's rules: a price beyond the bounds halts a stored one, and only a later price ends that."""
+    halting = frozenset(id for id in found.out_of_bounds if found.stored[id].time)
+    halted = frozenset(id for id, time in rejected_at.items() if time)
+    outdated = {id for id in halted if offered[id].time <= rejected_at[id]}
+    return replace(
+        found, out_of_bounds=(found.out_of_bounds - halting) | outdated, halted=halted, halting=halting
+    )
+
+
+async def _reader_at_head(chain: Chain, feed: Address, name: str) -> Callable[..., Awaitable[Any]]:
+    """Return a function that calls a view of the feed at the head block, and returns its value or values."""
+    contract, head = load_contract(name), await chain.head()
 
     async def read(view: str, *arguments: Any) -> Any:
         raw = await chain.call_at_block(feed, contract.encode_call(view, *arguments), head)
-        return contract.decode_result(view, raw)[0]
+        values = contract.decode_result(view, raw)
+        return values[0] if len(values) == 1 else values
 
-    with _explaining_failure(chain, feed, "KeyedFeed"):
-        prices = [new.price for new in offered.values()]
-        stored, allowed, payload_hash = await gather_or_cancel(
-            (read("stored", ids), read("withinBounds", ids, prices), read("payloadHash"))
-        )
-        return FeedPrices(
-            {id: TimedPrice(price, time) for id, (price, _, time, *_) in zip(ids, stored, strict=True)},
-            payload_hash,
-            frozenset(id for id, is_allowed in zip(ids, allowed, strict=True) if not is_allowed),
-        )
+    return read
 
 
 async def read_feed(chain: Chain, feed: Address) -> FeedState:
@@ -82,20 +161,15 @@ async def read_feed(chain: Chain, feed: Address) -> FeedState:
 
     Raises `ChainError(CONTRACT_MISSING)` if the address is not a stream feed, and `ChainError(GUARD_STOPPED)`.
     """
-    contract, head = load_contract("GuardedStreamFeed"), await chain.head()
-
-    async def read(*views: str) -> list[Any]:
-        raw = await gather_or_cancel(
-            chain.call_at_block(feed, contract.encode_call(view), head) for view in views
-        )
-        return [value for result in map(contract.decode_result, views, raw) for value in result]
-
+    read = await _reader_at_head(chain, feed, "GuardedStreamFeed")
     with _explaining_failure(chain, feed, "StreamFeed"):
         try:
-            price, time, payload_hash = await read("latestAnswer", "latestRound", "payloadHash")
+            price, time, payload_hash = await gather_or_cancel(
+                map(read, ("latestAnswer", "latestRound", "payloadHash"))
+            )
         except RevertedError:
             # A guarded feed's Chainlink getters revert while it has no valid, recent value.
-            price, time, payload_hash = await read("stored", "payloadHash")
+            (price, time), payload_hash = await gather_or_cancel(map(read, ("stored", "payloadHash")))
     return FeedState(TimedPrice(price, time), payload_hash)
 
 
@@ -110,6 +184,17 @@ def _explaining_failure(chain: Chain, feed: Address, contract: str) -> Iterator[
             ) from error
         detail = f"Chain {chain.chain_id} has no {contract} at {feed}."
         raise ChainError(Reason.CONTRACT_MISSING, detail) from error
+
+
+def describe_halt(names: Sequence[str]) -> str:
+    """Explain that a feed is halted. `names` has the halted keys of a keyed feed."""
+    subject = f"The feed has halted {abridge_keys(names)}" if names else "The feed is halted"
+    return f"{subject}: a certified value is beyond its bounds, so reads revert until a later value is within them."
+
+
+def abridge_keys(names: Sequence[str]) -> str:
+    """Return the first few names as a list for a message."""
+    return ", ".join(names[:MAX_NAMED_KEYS]) + (", …" if len(names) > MAX_NAMED_KEYS else "")
 
 
 async def fit_update(

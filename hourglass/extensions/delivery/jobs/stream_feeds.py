@@ -4,13 +4,16 @@ An update is due when the value has deviated enough or the feed's value is too o
 feed again and calls its `update`. In a keyed stream the rule applies to each chosen key, and one transaction carries as
 many due keys as fit in the gas limit.
 
+A value beyond a guarded feed's bounds is sent once, which halts the feed. The next update is the first value that the
+bounds allow.
+
 A single stream can cause an update in every block for days. A node therefore sends an update only if the creator's gas
 deposit reimburses it, or if the node's `feeds_of` allowlist has the creator.
 """
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import structlog
@@ -35,14 +38,18 @@ from hourglass.extensions.delivery.contracts.reimbursement import (
 )
 from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet
 from hourglass.extensions.delivery.contracts.stream_feed import (
+    FeedPrices,
+    abridge_keys,
     build_update_call,
+    describe_halt,
     fit_update,
     prices_in,
+    read_bound,
     read_prices,
 )
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.feed_updates import NO_PRICE, TimedPrice
+from hourglass.workflow.feed_updates import NO_PRICE, PriceBound, TimedPrice
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
 from hourglass.workflow.streams import StreamFormat
 
@@ -50,8 +57,7 @@ FEED_REFRESH_INTERVAL_S = 60.0
 """Interval at which a feed is read again, because another account or a reorg may have changed its value."""
 MAX_VALUE_AGE_S = 60.0
 """Maximum age, in seconds, of a certified value that the job still sends. Feed contracts reject old values."""
-MAX_NAMED_KEYS = 5
-STATES = ("up to date", "due", "failing", "declined")
+STATES = ("up to date", "due", "failing", "declined", "halted")
 
 log = structlog.get_logger(__name__)
 
@@ -72,10 +78,15 @@ class TrackedFeed:
     the timer after which a backup aggregator takes over.
     """
     consumer: Consumer | None = None
-    stored: Mapping[bytes, TimedPrice] | None = None
-    """The prices that were last read from the feed contract. None if this node does not update this feed."""
-    out_of_bounds: frozenset[bytes] = frozenset()
-    """The keys whose prices the feed's bounds did not allow when it was last read."""
+    found: FeedPrices | None = None
+    """The feed contract's state when it was last read or updated. None if this node does not update this feed."""
+    bound: PriceBound | None = None
+    """The bounds of the contract at `bound_of`, or None if no price can halt it."""
+    bound_of: Address | None = None
+    outliers: dict[bytes, int] = field(default_factory=dict)
+    """For each key, the time of the latest value that could halt the feed. The key is due until the feed is past that
+    value, even if the price has returned, so that a third party cannot submit it later.
+    """
     read_at: float = float("-inf")
     offer: Offer = field(default_factory=lambda: Offer("The gas deposit has not been read."))
     """The terms of the creator's gas deposit when the feed was last read."""
@@ -94,11 +105,26 @@ class TrackedFeed:
         self.previous_until = self.certified_at + VALUE_GRACE_S
         self.value, self.certified_at = value, now
         self.expire_previous(now)
+        if self.bound is not None and self.stored is not None:
+            for id, new in self.prices.items():
+                known = self.stored.get(id, NO_PRICE)
+                if known.time and self.bound.is_outlier(new.price, known.price):
+                    self.outliers[id] = new.time
 
     def expire_previous(self, now: float) -> None:
         """Forget the previous tick if it is too old to send."""
         if now > self.previous_until:
             self.previous = None
+
+    @property
+    def stored(self) -> Mapping[bytes, TimedPrice] | None:
+        """The feed's prices, or None if this node does not update this feed."""
+        return None if self.found is None else self.found.stored
+
+    @property
+    def out_of_bounds(self) -> frozenset[bytes]:
+        """The keys whose prices would have changed nothing when the feed was last read."""
+        return frozenset() if self.found is None else self.found.out_of_bounds
 
     @property
     def prices(self) -> dict[bytes, TimedPrice]:
@@ -108,11 +134,23 @@ class TrackedFeed:
 
     def due_keys(self, known: Mapping[bytes, TimedPrice] | None) -> list[bytes]:
         """Return the IDs to update in a feed that holds `known`, the oldest first."""
-        rule = self.value.rule
-        return [] if rule is None or known is None else rule.due_keys(self.prices, known)
+        return [] if known is None else self._due_among(self.prices, known)
+
+    def _due_among(
+        self, prices: Mapping[bytes, TimedPrice], known: Mapping[bytes, TimedPrice]
+    ) -> list[bytes]:
+        """Return the due IDs. Those with an outlier come first, because readers may be getting a wrong price."""
+        if (rule := self.value.rule) is None:
+            return []
+        urgent = (
+            id
+            for id, new in prices.items()
+            if 0 < known.get(id, NO_PRICE).time < self.outliers.get(id, 0) <= new.time
+        )
+        return list(dict.fromkeys((*urgent, *rule.due_keys(prices, known))))
 
     def sendable_keys(self) -> list[bytes]:
-        """Return the due IDs that the feed's bounds allow, the oldest first."""
+        """Return the due IDs whose update would change the feed, the oldest first."""
         return [id for id in self.due_keys(self.stored) if id not in self.out_of_bounds]
 
     def choose_tick(self, due: list[bytes]) -> tuple[ProvenStreamValue, list[bytes]]:
@@ -121,7 +159,7 @@ class TrackedFeed:
         if tree is None or rule is None:
             return self.value, due
         value = self.value if self.previous is None or due[0] in tree.keys.positions else self.previous
-        useful = set(rule.due_keys(prices_in(_chosen_proof(value)), self.stored or {}))
+        useful = set(self._due_among(prices_in(_chosen_proof(value)), self.stored or {}))
         return value, [id for id in due if id in useful]
 
     def can_wait_for_deposit(self, now: float) -> bool:
@@ -135,27 +173,37 @@ class TrackedFeed:
 
     @property
     def key_problem(self) -> str:
-        """A description of the chosen keys that cannot be updated, or ""."""
+        """A description of the values that are halted or cannot be updated, or ""."""
         tree, rule = self.value.proof.tree, self.value.rule
-        if tree is None or rule is None or self.stored is None:
+        if rule is None or self.found is None:
             return ""
-        keys = tree.keys
-        beyond = (id for id in self.due_keys(self.stored) if id in self.out_of_bounds)
-        if skipped := [keys.names[keys.positions[id]] for id in beyond if id in keys.positions]:
-            more = ", …" if len(skipped) > MAX_NAMED_KEYS else ""
-            return f"The feed's bounds do not allow the latest value of {', '.join(skipped[:MAX_NAMED_KEYS])}{more}."
-        if (missing := len(rule.keys) - len(rule.select(keys.ids))) > 0:
+        if self.found.halted:
+            return describe_halt(self._names(sorted(self.found.halted)))
+        beyond = [id for id in self.due_keys(self.stored) if id in self.out_of_bounds]
+        if tree is None:
+            return "The feed's bounds do not allow the latest value." if beyond else ""
+        if skipped := self._names(beyond):
+            return f"The feed's bounds do not allow the latest value of {abridge_keys(skipped)}."
+        if (missing := len(rule.keys) - len(rule.select(tree.keys.ids))) > 0:
             return (
                 f"The latest tick lacks {missing} of the {len(rule.keys)} keys in `deliver_when`. Compare them with "
                 "the output of `hourglass stream`."
             )
         return ""
 
+    def _names(self, ids: Iterable[bytes]) -> list[str]:
+        """Return the names of those keys that the latest tick has."""
+        if (tree := self.value.proof.tree) is None:
+            return []
+        return [tree.keys.names[tree.keys.positions[id]] for id in ids if id in tree.keys.positions]
+
     @property
     def state(self) -> str:
         """The feed's state for status reports and metrics: one of `STATES`."""
         if self.progress.state is WorkState.DECLINED:
             return "declined"
+        if self.found is not None and self.found.halted and not self.progress.error:
+            return "halted"
         if self.progress.error or self.key_problem:
             return "failing"
         return "due" if self.needs_update else "up to date"
@@ -285,15 +333,23 @@ class StreamFeedWork(Work[TrackedFeed]):
                 tracked.paid_from = self.now + tracked.offer.wait_s
                 declined = _unpaid_text(tracked, tracked.offer.refusal)
         if tracked.consumer is not None and not declined:
-            found = await read_prices(self.chain, tracked.consumer.account, tracked.prices)
+            found = await self._read_prices(tracked, tracked.consumer.account)
             if found.payload_hash == payload_hash:
                 # Only the offered keys were read. The others would seem due when they return.
                 earlier = tracked.stored if tracked.consumer == last_consumer else None
-                known, tracked.out_of_bounds = {**(earlier or {}), **found.stored}, found.out_of_bounds
+                known = replace(found, stored={**(earlier or {}), **found.stored})
             else:
                 declined = "The feed accepts only values from executions with a different payload."
-        tracked.stored, tracked.read_at = known, self.now
+        tracked.found, tracked.read_at = known, self.now
         return declined
+
+    async def _read_prices(self, tracked: TrackedFeed, feed: Address) -> FeedPrices:
+        """Read the feed's prices, and its bounds unless they are known."""
+        if tracked.bound_of != feed:
+            tracked.bound = await read_bound(self.chain, feed, tracked.value.is_keyed)
+        found = await read_prices(self.chain, feed, tracked.prices, can_halt=tracked.bound is not None)
+        tracked.bound_of = feed
+        return found
 
     async def _send_feed_update(self, tracked: TrackedFeed, feed: Consumer, due: list[bytes]) -> str:
         """Send the latest values of as many due keys as fit in one transaction.
@@ -326,7 +382,7 @@ class StreamFeedWork(Work[TrackedFeed]):
                 return _unpaid_text(tracked, refusal)
             receipt = await self.send(call)
         sent = prices_in(proof)
-        tracked.stored = {**(tracked.stored or {}), **sent}
+        tracked.found = tracked.found and tracked.found.after(sent)
         log.info("updated a feed", gas_used=receipt.gas_used, values=len(sent), **self.log_fields(tracked))
         return ""
 

@@ -102,6 +102,18 @@ async def test_rejected_updates_do_not_end_a_command_that_has_updated_the_feed()
     assert await updates.update_if_due(proof(2, 9))
 
 
+async def test_a_crash_is_sent_once_and_reported(capsys: pytest.CaptureFixture[str]) -> None:
+    chain = FeedChain(latest=TimedPrice(100, 1), allowed=range(91, 111))
+    updates = FeedUpdater(cast("Any", SimpleNamespace(chain=chain, send=chain.send)), FEED, RULE)
+    assert await updates.update_if_due(proof(50, 2))
+    chain.store(TimedPrice(50, 2))
+    assert not await updates.update_if_due(proof(50, 3))
+    assert capsys.readouterr().err.count("halted") == 1
+    chain.allowed = range(50, 200)
+    assert await updates.update_if_due(proof(50, 4))
+    assert len(chain.sent) == 2
+
+
 async def test_feed_is_refilled_after_a_guard_resume() -> None:
     chain = FeedChain()
     updates = FeedUpdater(cast("Any", SimpleNamespace(chain=chain, send=chain.send)), FEED, RULE)

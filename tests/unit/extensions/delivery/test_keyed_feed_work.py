@@ -18,9 +18,10 @@ from hourglass import Consumer, Context, Workflow, key_id, moved_by
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
-from hourglass.errors import DefinitionError
+from hourglass.errors import DefinitionError, RevertedError
 from hourglass.extensions.delivery.contracts.reimbursement import FORWARDING_GAS, Offer
 from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order
 from hourglass.workflow.identifiers import Address
@@ -53,6 +54,8 @@ class Scene:
     stored: dict[str, tuple[int, int]] = field(default_factory=dict)
     updates: list[tuple[int, str]] = field(default_factory=list)
     """The sender's turn and the keys of each transaction."""
+    rejected_at: dict[str, int] | None = None
+    """The halted keys, or None for the feed's first build, which skips a value beyond the bounds."""
     second: int = 0
     deposit_interval_s: int = 0
     paid_at: int = 0
@@ -84,13 +87,20 @@ class Scene:
     async def call_at_block(self, _feed: Address, data: bytes, _block: None) -> bytes:
         view, arguments = load_contract("KeyedFeed").decode_call(data)
         if view == "stored":
-            known = (self.stored.get(NAMES[id], (0, 0)) for id in arguments[0])
+            served = self.stored | dict.fromkeys(self.rejected_at or (), (0, 0))
+            known = (served.get(NAMES[id], (0, 0)) for id in arguments[0])
             return encode(
                 ["(int64,uint64,uint32,int64,uint32)[]"], [[(price, 0, time, 0, 0) for price, time in known]]
             )
         if view == "withinBounds":
             return encode(["bool[]"], [[price <= HIGHEST_PRICE for price in arguments[1]]])
-        return keccak(b"")
+        if view == "payloadHash":
+            return keccak(b"")
+        if self.rejected_at is None:
+            raise RevertedError(Reason.CALL_REFUSED, "", "no such function")
+        if view == "rejectedAt":
+            return encode(["uint256[]"], [[self.rejected_at.get(NAMES[id], 0) for id in arguments[0]]])
+        return encode(["uint16"], [1_000 if view == "maxChange" else 0])
 
     def _work(self, turn: int) -> StreamFeedWork:
         async def consumer_of(*_: object) -> Consumer:
@@ -101,7 +111,13 @@ class Scene:
             assert all(one.root == proof.signed.value for one in proof.keyed)
             due_at = self.paid_at + self.deposit_interval_s if self.stored else 0
             self.paid_at = max(due_at, proof.signed.time)
-            self.stored |= {NAMES[one.id]: (one.value, proof.signed.time) for one in proof.keyed}
+            halts = {} if self.rejected_at is None else self.rejected_at
+            for entry in proof.keyed:
+                if entry.value > HIGHEST_PRICE:
+                    halts[NAMES[entry.id]] = proof.signed.time
+                else:
+                    self.stored[NAMES[entry.id]] = entry.value, proof.signed.time
+                    halts.pop(NAMES[entry.id], None)
             self.updates.append((turn, "".join(sorted(NAMES[one.id] for one in proof.keyed))))
             return SimpleNamespace(gas_used=0)
 
@@ -239,6 +255,21 @@ def test_a_key_that_cannot_be_updated_is_reported_and_holds_up_no_other(
     assert scene.updates == [(0, "b")]
     assert status["state"] == "failing"
     assert words in status["error"]
+
+
+def test_a_key_beyond_the_bounds_is_halted_once_and_holds_up_no_other() -> None:
+    scene, wild = Scene(rejected_at={}), CALM | {"a": HIGHEST_PRICE + 1}
+
+    async def story() -> None:
+        await scene.settle()
+        await scene.stream(wild, 10)
+        await scene.stream(wild | {"b": 1_050}, 10)
+        (status,) = scene.works[0].status(samples.EXECUTION)
+        assert (status["state"], "has halted a:" in status["error"]) == ("halted", True)
+        await scene.stream(CALM | {"b": 1_050}, 10)
+
+    assert scene.play(story)["state"] == "up to date"
+    assert (scene.updates, scene.rejected_at) == ([(0, "a"), (0, "b"), (0, "a")], {})
 
 
 @pytest.mark.parametrize("parity", [0, 1])

@@ -78,8 +78,9 @@ class Scene:
             self.reimbursed.append(isinstance(call, ReimbursedFeedUpdate))
             contract = load_contract("GasDeposits" if self.reimbursed[-1] else "StreamFeed")
             proof = contract.decode_call(call.data)[1][-1]
-            self.chain.latest = decode_price(StreamProof.decode(proof).signed)
-            self.updates.append((turn, self.chain.latest.time))
+            new = decode_price(StreamProof.decode(proof).signed)
+            self.chain.store(new)
+            self.updates.append((turn, new.time))
             return receipt
 
         return StreamFeedWork(
@@ -127,6 +128,42 @@ def test_the_feed_gets_the_first_price_one_that_has_moved_and_one_when_its_own_i
     play(scene, lambda: scene.stream(*[100_000] * 9, 100_499, *[100_500] * 120))
     assert scene.updates == [(0, 1), (0, 11), (0, 111)]
     assert scene.told["state"] == "up to date"
+
+
+@pytest.mark.parametrize("interval_s", [None, 60])
+def test_a_crash_is_pushed_once_and_the_halt_ends_when_the_bound_allows(interval_s: int | None) -> None:
+    scene = Scene(FeedChain(allowed=range(91, 111)), interval_s=interval_s)
+    scene.creator = CREATOR if interval_s is None else STRANGER
+
+    async def story() -> None:
+        await scene.stream(*[100] * 80, *[50] * 194)
+        assert (scene.updates, scene.chain.rejected_at) == ([(0, 1), (0, 81)], 81)
+        assert (scene.told["state"], "is halted" in scene.told["error"]) == ("halted", True)
+        (family,) = feed_metric_families(scene.works[:1])
+        assert [sample.labels["state"] for sample in family.samples if sample.value] == ["halted"]
+        scene.chain.allowed = range(50, 200)
+        await scene.stream(*[50] * 20)
+
+    play(scene, story)
+    assert (len(scene.updates), scene.chain.latest.price, scene.chain.rejected_at) == (3, 50, 0)
+    assert scene.chain.latest.time == 275
+    assert scene.told["state"] == "up to date"
+
+
+@pytest.mark.parametrize(("outlier", "updates"), [(50, 2), (0, 2), (105, 1)])
+@pytest.mark.parametrize("is_submitted", [False, True])
+def test_an_outlier_that_was_not_pushed_is_superseded(outlier: int, updates: int, is_submitted: bool) -> None:
+    """The outlier falls into the deposit's interval, and the price has returned when that ends."""
+    scene = Scene(FeedChain(allowed=range(91, 111)), creator=STRANGER, interval_s=20)
+
+    async def story() -> None:
+        await scene.stream(*[100] * 9, outlier)
+        if is_submitted and outlier not in range(91, 111):
+            scene.chain.rejected_at = scene.second
+        await scene.stream(*[100] * 15)
+
+    play(scene, story)
+    assert (len(scene.updates), scene.chain.rejected_at) == (updates, 0)
 
 
 @pytest.mark.parametrize(("gas", "state"), [(950_000, "up to date"), (950_001, "failing")])
