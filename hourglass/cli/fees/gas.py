@@ -33,6 +33,8 @@ DEFAULT_MAX_GAS = 1_000_000
 DEFAULT_FEED_INTERVAL_S = 60
 DELIVERIES = "deliveries"
 """The TARGET argument that stands for a destination chain's RemoteDeliveries contract."""
+AGGREGATORS, ANYONE = "aggregators", "anyone"
+"""The values of `--relayer` that are not addresses."""
 
 
 @app.command()
@@ -74,7 +76,8 @@ async def limit(
     relayer: Annotated[
         list[str] | None,
         typer.Option(
-            help="Pay only this account; may be repeated. Use `anyone`, the initial setting, to pay all."
+            help="Pay only this account; may be repeated. `aggregators`, the initial setting, stands for the "
+            "network's current aggregators. `anyone` lets third parties spend the limit too."
         ),
     ] = None,
     chain: ChainOption = None,
@@ -82,15 +85,16 @@ async def limit(
 ) -> None:
     """Set the most that your gas deposit pays per day (UTC). Options that you omit keep their current values."""
     wei = parse_ether_to_wei(per_day)
-    relayers = [] if relayer == ["anyone"] else [parse_address_argument(text) for text in relayer or ()]
-    if len(relayers) > MAX_RELAYERS:
-        raise invalid_config_error(f"--relayer is given {len(relayers)} times: list at most {MAX_RELAYERS}.")
+    relayers = await _choose_relayers(context, relayer) if relayer else None
     if math.isnan(max_gas_price or 0):
         raise invalid_config_error("--max-gas-price is not a number: pass a price in gwei, such as 20.")
     payer = await _payer(context, chain)
     before = await (await _deposits(payer.chain)).account(payer.address)
     price = to_wei(max_gas_price or 0, GWEI_DECIMALS) or before.max_gas_price
-    terms = wei, price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI, relayers if relayer else before.relayers
+    if relayers is None:
+        # Terms that exist always have a gas price.
+        relayers = before.relayers if before.max_gas_price else await _choose_relayers(context, [AGGREGATORS])
+    terms = wei, price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI, relayers
     await _send(payer, "setTerms", *terms)
     await _show(payer.chain, payer.address, output)
 
@@ -186,6 +190,21 @@ async def withdraw(
     await _show(payer.chain, payer.address, output)
 
 
+async def _choose_relayers(context: Context, given: list[str]) -> tuple[Address, ...]:
+    """Return the accounts that `--relayer` names, or none to allow any. Raises ConfigError or ChainError."""
+    if given == [ANYONE]:
+        return ()
+    accounts = [parse_address_argument(text) for text in given if text != AGGREGATORS]
+    if AGGREGATORS in given:
+        accounts += await (await context.chain()).aggregators()
+    relayers = tuple(dict.fromkeys(accounts))
+    if len(relayers) > MAX_RELAYERS:
+        raise invalid_config_error(
+            f"A gas deposit pays at most {MAX_RELAYERS} relayers, not {len(relayers)}: choose them with --relayer."
+        )
+    return relayers
+
+
 async def _payer(context: Context, chain: int | None) -> Payer:
     return await context.payer(None if chain == context.network.chain.chain_id else chain)
 
@@ -211,7 +230,7 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
         "daily limit": ETHER.format_amount(account.per_day),
         "available today": ETHER.format_amount(account.available),
         "max gas price": format_gwei(account.max_gas_price),
-        "relayers": ", ".join(map(str, account.relayers)) or "anyone",
+        "relayers": ", ".join(map(str, account.relayers)) or ANYONE,
         "covers": [
             f"{address}: up to {target.max_gas:,} gas, at least {target.interval_s} s apart"
             for address, target in targets.items()
@@ -223,3 +242,8 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
     steps = {"deposit": account.balance, "limit": account.per_day, "cover": len(targets)}
     if missing := [f"`hourglass gas {command}`" for command, is_done in steps.items() if not is_done]:
         print_note(f"→ This deposit pays for nothing until you run {' and '.join(missing)}.")
+    if account.per_day and not account.relayers:
+        print_note(
+            "! Any account can spend the daily limit on updates that you do not need. To prevent this, run "
+            f"`hourglass gas limit` with `--relayer {AGGREGATORS}`."
+        )

@@ -117,6 +117,18 @@ async def test_a_default_feed_rejects_a_drained_set_and_an_expired_table(ticker:
     assert (await read_feed(ticker.world.chain, feed)).latest.price == 8
 
 
+async def test_a_new_gas_deposit_pays_only_the_aggregators(ticker: Ticker) -> None:
+    aggregators = ", ".join(map(str, await ticker.world.chain.aggregators()))
+    keeper = str(Address(b"\7" * 20))
+    for options, relayers in (
+        ((), aggregators),
+        (("--relayer", "anyone"), "anyone"),
+        ((), "anyone"),
+        (("--relayer", "aggregators", "--relayer", keeper), f"{keeper}, {aggregators}"),
+    ):
+        assert (await ticker.command("gas", "limit", "0.1", *options))["relayers"] == relayers
+
+
 async def test_options_set_the_limits_and_impossible_ones_are_rejected(ticker: Ticker) -> None:
     shown = await ticker.command(
         "consumer", str(await ticker.deploy("--min-stake", "3", "--max-table-age", "2d"))
