@@ -176,7 +176,10 @@ class Reason(Enum):
     STREAM_TABLE_REJECTED = (
         "stream_table_rejected", Fault.WORLD,
         "A chain rejects the proofs of a stream.",
-        "The chain has disabled or never received the operator table of every execution that runs the stream.",
+        (
+            "The chain has disabled or never received the operator table of every execution that runs the stream, or "
+            "has replaced a table from before its guard's resume."
+        ),
         (
             "Aggregators start a replacement once the chain accepts a newer table. If they do not, the workflow's "
             "creator should run `hourglass schedule renewals`."

@@ -110,7 +110,7 @@ export function createVerifier(client: Client, source: TrustedSource): Verifier 
   return {
     source,
     async verify(proof, maxAge) {
-      const [{ table, validUntil }, chainLead] = await Promise.all([tables(proof.referenceTimestamp), clock()]);
+      const [{ table, validUntil, newest }, chainLead] = await Promise.all([tables(proof.referenceTimestamp), clock()]);
       // Either the device's clock or the latest block may be behind, so each limit uses the lenient one.
       const [earliest, latest] = [Math.min(0, chainLead), Math.max(0, chainLead)];
       const [now, time] = [Date.now() / 1000, Number(proof.header.time)];
@@ -122,6 +122,11 @@ export function createVerifier(client: Client, source: TrustedSource): Verifier 
         ensure(proof.tag !== 2, "untrusted", "A trust policy needs a stream with sign_definition=True.");
         const resumedAt = await policies(source.policy, proof.definitionHash, proof.header.initiator);
         ensure(time > resumedAt, "untrusted", `The value precedes the guard's resume at ${resumedAt}.`);
+        ensure(
+          proof.referenceTimestamp > resumedAt || proof.referenceTimestamp === newest,
+          "bad_table",
+          `The value's operator table precedes the guard's resume, and was replaced at ${newest}.`,
+        );
       }
     },
   };
@@ -167,7 +172,7 @@ async function readTable(client: Client, source: TrustedSource, referenceTimesta
     ]);
     table = { curve: "ecdsa", referenceTimestamp, totalWeights, operators, domainSeparator };
   }
-  return { table, validUntil: referenceTimestamp + Math.min(staleness || Infinity, source.maxTableAge) };
+  return { table, newest, validUntil: referenceTimestamp + Math.min(staleness || Infinity, source.maxTableAge) };
 }
 
 /** Rejects unless the policy admits the definition and the initiator. Returns the time of the guard's last resume. */

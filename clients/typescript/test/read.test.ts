@@ -90,6 +90,10 @@ test("the verifier applies the chain's limits on tables, definitions and time", 
     [verifierWith({ listsStarters: true }), /does not list/],
     [verifierWith({ stopped: true }), /has stopped/],
     [verifierWith({ resumedAt: good.time }), /precedes/],
+    [
+      verifierWith({ resumedAt: table.referenceTimestamp, latestReferenceTimestamp: table.referenceTimestamp + 1 }),
+      /table precedes the guard's resume/,
+    ],
     [verifierWith({}, {}, good.time + 61), /more than 60 s old/],
   ] as const) {
     await assert.rejects(verifier.verify(decoded, 60), reason);

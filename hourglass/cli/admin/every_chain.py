@@ -18,7 +18,7 @@ from hourglass.cli.common.output import Format, print_error, print_rows
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import create_payer
 from hourglass.errors import HourglassError
-from hourglass.extensions.delivery.contracts.guards import read_guard_address
+from hourglass.extensions.delivery.contracts.guards import find_guard, read_guard_address
 from hourglass.operations.payer import Payer
 from hourglass.secrets.redaction import redact
 from hourglass.workflow.identifiers import Address
@@ -53,8 +53,7 @@ class Site:
 
     async def guard(self) -> DeployedContract | None:
         """Return the guard that the network file names, or else the guard of the chain's deliveries contract."""
-        named = self._config.guard
-        address = await self.deliveries_guard() if named is None else Address.parse(named)
+        address = await find_guard(self.chain, self._config)
         return None if address is None else DeployedContract(self.chain, address, load_contract("Guard"))
 
     async def deliveries_guard(self) -> Address | None:

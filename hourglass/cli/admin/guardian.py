@@ -54,7 +54,8 @@ async def resume(context: AccountContext, chain: ChainsOption = None, output: Ou
     """Resume deliveries and feeds, as the guard's owner.
 
     If the owner is a timelock, the first run schedules the call, and a run after the delay executes it. Values and
-    executions from before the resumption stay unusable. Exits with 1 if a chain fails.
+    executions from before the resumption stay unusable. If you ejected operators, resume only once each chain has an
+    operator table without them. Exits with 1 if a chain fails.
     """
     _ = context.account
 

@@ -28,6 +28,7 @@ from hourglass.cli.common.output import Format, Output
 from hourglass.cli.common.signals import ShutdownRequest, print_ready, run_node
 from hourglass.cli.nodes.node_start import prepare_node
 from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.delivery.contracts.guards import find_guard
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
@@ -111,12 +112,13 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
         committed_at = (
             None if config.judge is None else Judge(chain, Address.parse(config.judge)).committed_at
         )
+        guard = await find_guard(chain, config.chain)
         contracts = Contracts(
             mailbox=mailbox,
             initiators=initiators,
             committed_at=committed_at,
             get_execution_number=None if deliveries is None else deliveries.get_execution_number,
-            table_checks={chain.chain_id: partial(TableChecker().accepts, chain)}
+            table_checks={chain.chain_id: partial(TableChecker().accepts, chain, guard=guard)}
             | {other.deliveries.chain_id: other.deliveries.accepts_table for other in other_chains},
         )
         extensions = aggregator_extensions(

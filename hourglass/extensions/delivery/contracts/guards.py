@@ -4,6 +4,8 @@ from dataclasses import dataclass
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
@@ -30,6 +32,17 @@ async def read_guard_address(chain: EvmChain, guarded: Address) -> Address | Non
     """Return the guard of a deliveries contract or a feed, or None if it has none. Raises ChainError."""
     guard: Address | None = await chain.view_or_none(load_contract("GuardedDeliveries"), guarded, "guard")
     return None if guard == ZERO_ADDRESS else guard
+
+
+async def find_guard(chain: EvmChain, config: ChainConfig | OtherChainConfig) -> Address | None:
+    """Return the guard that a chain's settings name, or else that of its deliveries contract. Raises ChainError."""
+    if config.guard is not None:
+        return Address.parse(config.guard)
+    return (
+        None
+        if config.deliveries is None
+        else await read_guard_address(chain, Address.parse(config.deliveries))
+    )
 
 
 async def read_guard(chain: EvmChain, guarded: Address) -> GuardState | None:

@@ -95,7 +95,7 @@ class EvmRemoteDeliveries(DeployedContract):
         """Check a table against the verifier that the contract uses. This method is a `TableCheck`."""
         terms = await self.read_config()
         with self._label_errors_with_chain():
-            return await self._tables.accepts(self.chain, table, terms.verifier)
+            return await self._tables.accepts(self.chain, table, terms.verifier, terms.guard)
 
     async def is_delivered(
         self,
