@@ -1,5 +1,6 @@
 """`hourglass consumer`: shows a consumer contract's state and any remaining setup steps."""
 
+from collections.abc import Mapping
 from decimal import Decimal
 from typing import Annotated, Any
 
@@ -165,7 +166,7 @@ def _describe_halt(rejected_at: int) -> str:
     return f"reads revert, because the value of {format_timestamp(rejected_at)} is beyond the bounds"
 
 
-async def _read_halts(chain: EvmChain, feed: Address, names: dict[bytes, str]) -> dict[str, str]:
+async def _read_halts(chain: EvmChain, feed: Address, names: Mapping[bytes, str]) -> dict[str, str]:
     """Describe each of a keyed feed's keys that is halted, by name."""
     times = await chain.view_or_none(load_contract("KeyedFeed"), feed, "rejectedAt", list(names))
     return {

@@ -106,10 +106,10 @@ class TrackedFeed:
         self.value, self.certified_at = value, now
         self.expire_previous(now)
         if self.bound is not None and self.stored is not None:
-            for id, new in self.prices.items():
+            for id, latest in self.prices.items():
                 known = self.stored.get(id, NO_PRICE)
-                if known.time and self.bound.is_outlier(new.price, known.price):
-                    self.outliers[id] = new.time
+                if known.time and self.bound.is_outlier(latest.price, known.price):
+                    self.outliers[id] = latest.time
 
     def expire_previous(self, now: float) -> None:
         """Forget the previous tick if it is too old to send."""
