@@ -1,4 +1,7 @@
-"""A prediction market's resolver: research, a day for objections, payout."""
+"""A prediction market's resolver: research, a day for objections, payout.
+
+The `Market` contract must inherit from GuardedConsumer, and accept both phases that deliver to it.
+"""
 
 from dataclasses import dataclass
 from typing import Any

@@ -82,6 +82,7 @@ class Start(Protocol):
         secured: bool = False,
         collector: str | None = None,
         block_s: int | None = None,
+        price_feed: str | None = None,
     ) -> LocalNetworkDriver:
         """Every operator serves `spec`, those in `specs` another one; all are in all sets, unless `weights` says
         otherwise, operator by operator."""

@@ -8,13 +8,13 @@ still reach a quorum, and this operator is reported as dissenting.
 from pathlib import Path
 from types import ModuleType
 
-from hourglass import Workflow
+from hourglass import Context, Workflow
 
 honest = ModuleType("honest")
 exec(Path(__file__).with_name("workflow.py").read_text("utf-8"), honest.__dict__)
 
 
-async def wrong_price() -> int:
+async def wrong_price(ctx: Context) -> int:
     """Return a made-up price."""
     return 424_242
 

@@ -1,7 +1,7 @@
 """A price oracle that uses all five phase types.
 
-Operators monitor a price for an hour, agree on it, and publish it if it is above 5,000. Each operator sets
-`PRICE_FEED_URL` to an HTTP endpoint that returns JSON such as `{"price": 4998.12}`.
+Operators monitor a price for an hour, agree on it, and publish it if it is above 5,000. The source returns JSON such as
+`{"price": 4998.12}`, and `hourglass dev` mocks it.
 
 `oracle` has realistic timing. `quick` is the same workflow with one tick per second, for demos. No contract
 reads the longer results, so only their hashes are stored on-chain.
@@ -11,7 +11,6 @@ import asyncio
 import json
 import os
 import urllib.request
-from decimal import Decimal
 
 from hourglass import Context, Workflow, price_above, stake_weighted_median
 
@@ -20,21 +19,21 @@ TWO_THIRDS = 6_667
 
 def price_oracle(name: str, interval_s: int, timeout_s: int) -> Workflow:
     """Build the workflow, with a monitoring tick every `interval_s` seconds."""
-    workflow = Workflow(name)
+    workflow = Workflow(name, hosts=["a.prices.example"])
 
     @workflow.continuous(
         operator_set=1, threshold="none", timeout=timeout_s, interval=interval_s, updates=12,
         name="Price Monitoring", stored="hash",
     )  # fmt: skip
     async def monitor(ctx: Context) -> int:
-        return await price()
+        return await price(ctx)
 
     @workflow.coordination(
         after=[monitor], operator_set=2, threshold=TWO_THIRDS, timeout=600, reduce=stake_weighted_median,
         name="Deviation Coordination",
     )  # fmt: skip
     async def agree(ctx: Context) -> int:
-        return await price()
+        return await price(ctx)
 
     @workflow.conditional(
         after=[agree], operator_set=3, threshold="none", timeout=300, when=price_above(5_000),
@@ -72,11 +71,14 @@ def announcement(update: str, summary: str) -> str:
     return f"{update} ({summary})"
 
 
-async def price() -> int:
-    """Fetch the current price from this operator's source, in whole dollars."""
-    with await asyncio.to_thread(urllib.request.urlopen, os.environ["PRICE_FEED_URL"], timeout=5) as response:
-        quote = json.load(response, parse_float=Decimal, parse_int=Decimal)
-    return int(quote["price"])
+async def price(ctx: Context) -> int:
+    """Fetch the current price, in whole dollars."""
+    # The Compose network's source is a private host, which `ctx.http` refuses. A release gets no variables.
+    if url := os.environ.get("PRICE_FEED_URL"):
+        with await asyncio.to_thread(urllib.request.urlopen, url, timeout=5) as own:
+            return int(json.load(own)["price"])
+    response = await ctx.http.get("https://a.prices.example/ETH-USD", timeout=5)
+    return int(response.raise_for_status().json()["price"])
 
 
 oracle = price_oracle("price-oracle", interval_s=300, timeout_s=3_600)

@@ -10,7 +10,9 @@ from local_network_driver import WEIGHTS, WORKFLOWS, LocalNetworkDriver, Start, 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.testing.deployment import OperatorSetRef
+from hourglass.testing.handler_access import HandlerAccess
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.testing.price_feed import PRICE_HOSTS
 
 
 @pytest.fixture
@@ -29,6 +31,7 @@ async def start() -> AsyncIterator[Start]:
             secured: bool = False,
             collector: str | None = None,
             block_s: int | None = None,
+            price_feed: str | None = None,
         ) -> LocalNetworkDriver:
             plan = NetworkPlan(
                 tuple(
@@ -37,6 +40,11 @@ async def start() -> AsyncIterator[Start]:
                         dict(weights[number - 1]) if weights else weight,
                         ((specs or {}).get(number, spec),),
                         environments[number - 1] if environments else {},
+                        access=HandlerAccess(
+                            mock_hosts={PRICE_HOSTS[0]: f"{price_feed}/operator-{number}"}
+                            if price_feed
+                            else {}
+                        ),
                     )
                     for number, weight in enumerate(WEIGHTS, start=1)
                 ),

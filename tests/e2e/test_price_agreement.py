@@ -17,8 +17,7 @@ BROKEN = f"{EXAMPLES}/price_agreement/broken.py:oracle"
 
 async def test_operators_agree_on_a_price_and_the_contract_holds_the_update(start: Start) -> None:
     async with serve_prices(FEED_SEED) as feed:
-        environments = [{"PRICE_FEED_URL": f"{feed}/operator-{n}"} for n in range(1, 6)]
-        play = await start(WORKFLOW, specs={5: BROKEN}, environments=environments)
+        play = await start(WORKFLOW, specs={5: BROKEN}, price_feed=feed)
         execution = await play.execute(WORKFLOW, b"ETH/USD")
         assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
 
