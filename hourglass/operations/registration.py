@@ -18,6 +18,7 @@ from hourglass.extensions.delivery.contracts.reports import EvmReports
 from hourglass.operations.fees import check_fee_limit, prepare_fee_payment
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.admission import admit
+from hourglass.operations.review.timing_checks import check_timeouts
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
@@ -87,6 +88,10 @@ async def register(
     registration = encode_calldata(chain.machine, RegisterWorkflow(definition, trigger_sources))
     check_addresses_match_chain(registration + consumers, chain.chain_id)
     await require_hash_storage(chain, definition)
+    # A release was reviewed before it was announced.
+    if not release_of(definition):
+        confirmations = payer.network.chain.confirmations
+        payer.progress.findings(await check_timeouts(chain, definition, confirmations), definition)
     # All checks precede the proposal, which starts the retirement of the current definition.
     latest = await _replaceable_version(payer, definition, drop_release)
     if policy_timeout_s is not None:

@@ -26,11 +26,10 @@ from hourglass.secrets.files import read_plaintext_secret
 from hourglass.settings.loading import check_settings, load_settings, read_raw_settings
 from hourglass.settings.raw_settings import RawSettings
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.timing_warnings import MIN_CONFIRMATIONS
 
 HEADER = "# Written by `hourglass avs join`, which keeps your changes to the settings.\n"
 AGENT_CONTRACTS = {"state_machine", "deliveries", "schedules", "reports", "releases"}
-MIN_CONFIRMATIONS = 2
-"""The least number of confirmations on a public chain. A reorg costs the operator, so an invitation cannot lower it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,6 +150,7 @@ class OperatorFolder:
             "chain": {
                 "chain_id": source.chain_id,
                 **source.contracts.model_dump(include=AGENT_CONTRACTS, exclude_none=True),
+                # A reorg costs the operator, so on a public chain an invitation cannot lower the minimum.
                 "confirmations": max(
                     invitation.confirmations, MIN_CONFIRMATIONS * (source.chain_id in BUILT_IN)
                 ),

@@ -113,7 +113,10 @@ async def _review_on_network(
     async with EvmChain.connect(network.chain, monotonic=True) as chain:
         definition = await definition_on_network(chain, network.chain, creator, definition)
         deliveries, missing = await _check_deliveries(chain, definition, network)
-        network_review = await PlannedRegistration(chain, definition, triggers, creator, deliveries).review()
+        planned = PlannedRegistration(
+            chain, definition, triggers, creator, deliveries, network.chain.confirmations
+        )
+        network_review = await planned.review()
         contracts = await review_contracts(chain, definition, creator, deliveries)
         others = (*missing, *contracts, *await _check_hash_storage(chain, definition))
         others += await _check_destination_chains(chain, definition, network)

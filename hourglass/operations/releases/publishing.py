@@ -207,7 +207,7 @@ async def _review(
     await reports_client_or_none(definition, chain, config)
     deliveries_address = None if deliveries is None else deliveries.address
     review = await PlannedRegistration(
-        chain, definition, triggers, payer.address, deliveries_address
+        chain, definition, triggers, payer.address, deliveries_address, config.confirmations
     ).review()
     contracts = await review_contracts(chain, definition, payer.address, deliveries_address)
     payer.progress.findings(

@@ -19,6 +19,7 @@ from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 from hourglass.operations.review.approver_checks import check_approvers
+from hourglass.operations.review.timing_checks import check_timeouts
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
@@ -78,9 +79,11 @@ class PlannedRegistration:
     creator: Address | None
     deliveries: Address | None = None
     """The address of the Deliveries contract, if one is needed."""
+    confirmations: int = 0
+    """The network file's `chain.confirmations`."""
 
     async def review(self) -> RegistrationReview:
-        """Check operator sets, approvers and roles, and simulate the registration. Raises ChainError."""
+        """Check operator sets, approvers, timeouts and roles, and simulate the registration. Raises ChainError."""
         sets, phases = await operator_sets_of(self.chain, self.definition), self.definition.phases
         known = {
             operator_set: await operator_set_state(self.chain, operator_set)
@@ -93,6 +96,7 @@ class PlannedRegistration:
             )
         ]
         findings += await check_approvers(self.chain, self.definition)
+        findings += await check_timeouts(self.chain, self.definition, self.confirmations)
         prices = await read_storage_prices_or_default(self.chain.rpc)
         vault, costs = await FeeVault.find(self.chain), Costs()
         if self.creator is None:

@@ -47,7 +47,7 @@ is_thief = result_above(investigate, MAX_OTHER_PERCENT)
     skip_if_unmet=True,
     operator_set=1,
     threshold="66.67%",
-    timeout=30,
+    timeout=60,
     deliver_to=FREEZER,
 )
 async def freeze(ctx: Context) -> bytes:
@@ -62,7 +62,7 @@ async def freeze(ctx: Context) -> bytes:
     skip_if_unmet=True,
     operator_set=1,
     threshold="66.67%",
-    timeout=60,
+    timeout=120,
 )
 async def check(ctx: Context) -> bool:
     """Confirm that the account is frozen after the delivery."""

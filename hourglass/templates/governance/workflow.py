@@ -41,7 +41,7 @@ async def passed(ctx: Context) -> bool:
     skip_if_unmet=True,
     operator_set=1,
     threshold="66.67%",
-    timeout=30,
+    timeout=60,
     deliver_to=Consumer(GOVERNOR, gas_limit=2_000_000),  # must cover the proposal's call
 )
 async def execute(ctx: Context) -> int:
@@ -55,7 +55,7 @@ async def execute(ctx: Context) -> int:
     skip_if_unmet=True,
     operator_set=1,
     threshold="66.67%",
-    timeout=60,
+    timeout=120,
 )
 async def check(ctx: Context) -> bool:
     """Confirm that the governor emitted `Executed` for the proposal."""

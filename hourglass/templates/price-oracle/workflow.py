@@ -88,7 +88,7 @@ async def update(ctx: Context) -> int:
     skip_if_unmet=True,
     operator_set=1,
     threshold="66.67%",
-    timeout=60,
+    timeout=120,
 )
 async def validate(ctx: Context) -> bool:
     """Confirm that the feed reports the agreed price after the delivery."""

@@ -26,7 +26,7 @@ async def watch(ctx: Context) -> int:
     return shortfall
 
 
-@guard.immediate(after=[watch], operator_set=1, threshold="66.67%", timeout=30)
+@guard.immediate(after=[watch], operator_set=1, threshold="66.67%", timeout=60)
 async def alert(ctx: Context) -> bool:
     """Return True if operators certified a shortfall at any tick of `watch`.
 
@@ -41,7 +41,7 @@ async def alert(ctx: Context) -> bool:
     skip_if_unmet=True,
     operator_set=1,
     threshold="66.67%",
-    timeout=30,
+    timeout=60,
     deliver_to=GUARD,
 )
 async def pause(ctx: Context) -> bool:
@@ -55,7 +55,7 @@ async def pause(ctx: Context) -> bool:
     skip_if_unmet=True,
     operator_set=1,
     threshold="66.67%",
-    timeout=60,
+    timeout=120,
 )
 async def check(ctx: Context) -> bool:
     """Confirm that the vault is paused after the delivery."""

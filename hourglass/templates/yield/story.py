@@ -1,5 +1,7 @@
 """The demo scenario that `hourglass dev` runs on the local network."""
 
+import asyncio
+
 from hourglass import contract_address
 from hourglass.testing.story import LocalChain
 
@@ -18,5 +20,7 @@ async def prepare(chain: LocalChain) -> None:
 async def play(chain: LocalChain) -> None:
     """Wait until the treasury has moved its funds to the vault with the higher yield."""
     chain.say("A treasury has 1,000 coins in the vault Bold. The vault Steady earns four times as much.")
+    await asyncio.sleep(2)
+    await chain.rpc.request("evm_increaseTime", 26)  # shorten the wait by two samples
     coins = await chain.until(STEADY, HELD, TREASURY)
     chain.say(f"[bold]{coins:,} coins are in Steady now.[/bold]")

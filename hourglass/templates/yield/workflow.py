@@ -28,9 +28,9 @@ def add_watch_phase(name: str) -> Phase[Series[int]]:
     """Add a phase that samples the share price of the named vault."""
 
     # Yield accrues slowly, so on a real network sample hourly, with a timeout of several hours.
-    # Samples must be at least one block apart.
+    # Samples must be at least one block apart. On Ethereum, operators miss those of the first 24 s.
     @keeper.continuous(
-        operator_set=1, threshold="66.67%", timeout=60, interval=13, updates=2, name=f"watch {name}"
+        operator_set=1, threshold="66.67%", timeout=90, interval=13, updates=4, name=f"watch {name}"
     )
     async def watch(ctx: Context) -> int:
         try:
@@ -68,7 +68,7 @@ is_better = result_at_least(evaluate, 0)
     skip_if_unmet=True,
     operator_set=1,
     threshold="66.67%",
-    timeout=30,
+    timeout=60,
     deliver_to=Consumer(TREASURY, gas_limit=3_000_000),  # some vaults use a lot of gas
 )
 async def move(ctx: Context) -> list[int]:
@@ -83,7 +83,7 @@ async def move(ctx: Context) -> list[int]:
     skip_if_unmet=True,
     operator_set=1,
     threshold="66.67%",
-    timeout=60,
+    timeout=120,
 )
 async def verify(ctx: Context) -> int:
     """Return the amount that the treasury moved, from its latest `Moved` event."""

@@ -24,11 +24,11 @@ async def moves(steady: Callable[[int], int], bold: Callable[[int], int]) -> lis
     }
     async with memory_network(keeper, consumers={TREASURY: calls.append}, chain=chain) as network:
         execution = await network.execute()
-        for tick in range(1, 3):
+        for tick in (1, 4):  # operators miss the ticks in between
             for watch in watches:
                 await network.certified(execution, watch.index, Tick(tick))
             now[0] += 1
-            network.ledger.advance(13)
+            network.ledger.advance(39 if tick == 1 else 13)
         await network.ended(execution)
     return [call.value for call in calls]
 

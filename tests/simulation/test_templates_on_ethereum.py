@@ -1,0 +1,269 @@
+"""Every template and example completes with Ethereum's block time and the confirmations that `avs join` sets.
+
+Production nodes with default timing run on virtual time, without speculative execution.
+"""
+
+import asyncio
+import sys
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+import httpx
+import pytest
+
+from agent import node as agent_node
+from agent.handlers import Handlers
+from agent.node_io import Connections
+from agent.signer.signer import Signer
+from aggregator import node as aggregator_node
+from hourglass import Context, Workflow, delivered
+from hourglass.certificate.digests import definition_hash
+from hourglass.chain.calls import ExecuteWorkflow
+from hourglass.chain.registration import register
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.devtools.bench.distant_network import BLOCK_S, DistantChain
+from hourglass.devtools.bench.long_chain import LongLedger
+from hourglass.extensions.delivery.contracts.consumers import set_consumers
+from hourglass.extensions.registry import aggregator_extensions
+from hourglass.operations.project.templates import TEMPLATES
+from hourglass.project.workflow_files import load_file, load_workflow
+from hourglass.testing.consumers import build_mock_consumers
+from hourglass.testing.contract_answers import build_mock_contracts
+from hourglass.testing.direct_performer import DirectPerformer
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
+from hourglass.testing.fakes.chain.initiators import MemoryInitiators
+from hourglass.testing.fakes.chain.rules import StateMachineSettings
+from hourglass.testing.fakes.journal import MemoryJournal
+from hourglass.testing.memory_settings import (
+    agent_settings,
+    aggregator_settings,
+    memory_chain_settings,
+    operator_table_rows,
+)
+from hourglass.testing.mock_http import mock_egress
+from hourglass.testing.node_files import new_account, operator_keys
+from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.abi_signatures import parse_event_signature
+from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId, PhaseIndex, to_address
+from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
+from hourglass.workflow.timing_warnings import MIN_CONFIRMATIONS, find_timing_warnings
+from hourglass.workflow.value_codecs import payload_bytes
+
+EXAMPLES = Path(__file__).parents[2] / "examples"
+AVS, THIEF = Address(b"\xbb" * 20), "0x" + "7e" * 20
+API_RESPONSE = {"price": 5_001, "outcome": "yes", "confidence": 0.9, "sources": ["a"]}
+
+
+@dataclass(frozen=True)
+class Scenario:
+    """A workflow, and a world in which none of its phases is skipped."""
+
+    workflow: Workflow
+    contracts: Mapping[Any, Any] = field(default_factory=dict)
+    payload: Any = b""
+    event: tuple[Any, ...] = ()
+    """The emitter, signature and arguments of the event that starts the execution."""
+
+
+def now_s() -> int:
+    return int(asyncio.get_running_loop().time())
+
+
+def price_oracle(module: ModuleType) -> Scenario:
+    return Scenario(module.oracle, {module.FEED: {module.DECIMALS: 8, module.LATEST: (1, 1, 0, 0, 1)}})
+
+
+def security_monitor(module: ModuleType) -> Scenario:
+    vault = {"owed()(uint256)": 10**20, "balance": 0, "paused()(bool)": False}
+    return Scenario(module.guard, {module.VAULT: vault})
+
+
+def governance(module: ModuleType) -> Scenario:
+    governor = {module.VOTES: lambda _, side: 70 if side else 30, module.PERIOD: 86_400}
+    proposal = module.GOVERNOR, module.PROPOSED, 1, 1, 0, b""
+    return Scenario(module.governance, {module.GOVERNOR: governor}, event=proposal)
+
+
+def yield_keeper(module: ModuleType) -> Scenario:
+    steady, bold = module.VAULTS.values()
+    contracts = {
+        steady: {module.SHARE_PRICE: module.SHARE},
+        bold: {module.SHARE_PRICE: lambda _: module.SHARE + now_s() // BLOCK_S * 10**12},
+        module.TREASURY: {"main()(uint256)": 0, "Moved(address indexed,uint256)": [(bold, 1_000)]},
+    }
+    return Scenario(module.keeper, contracts)
+
+
+def fraud_desk(module: ModuleType) -> Scenario:
+    token = {
+        module.TRANSFER: [("0x" + victim * 20, THIEF, 100) for victim in ("a1", "a2", "a3")],
+        "balanceOf(address)(uint256)": 100,
+        "isFrozen(address)(bool)": True,
+    }
+    transfer = module.TOKEN, module.TRANSFER, THIEF, module.MIXER, 200
+    return Scenario(module.desk, {module.TOKEN: token}, event=transfer)
+
+
+def resolver(module: ModuleType) -> Scenario:
+    market = {
+        "windowEnds(uint256)(uint256)": 1,
+        "disputed(uint256)(bool)": False,
+        "ruled(uint256)(bool)": False,
+        "outcome(uint256)(uint256)": 1,
+    }
+    return Scenario(module.resolver, {module.MARKET: market}, module.Question(7, "Rain?"))
+
+
+SCENARIOS: dict[Path, Callable[[ModuleType], Scenario]] = {
+    TEMPLATES / "blank/workflow.py": lambda module: Scenario(module.service),
+    TEMPLATES / "price-oracle/workflow.py": price_oracle,
+    TEMPLATES / "security-monitor/workflow.py": security_monitor,
+    TEMPLATES / "governance/workflow.py": governance,
+    TEMPLATES / "yield/workflow.py": yield_keeper,
+    TEMPLATES / "fraud-desk/workflow.py": fraud_desk,
+    EXAMPLES / "price_agreement/workflow.py": lambda module: Scenario(module.oracle),
+    # The hourly oracle has the same phases, and would take twenty times as long to simulate.
+    EXAMPLES / "price_oracle/workflow.py": lambda module: Scenario(module.price_oracle("oracle", 5, 90)),
+    EXAMPLES / "resolver.py": resolver,
+}
+SHIPPED = sorted({*TEMPLATES.glob("*/workflow.py"), *EXAMPLES.glob("*/workflow.py"), *EXAMPLES.glob("*.py")})
+
+
+def short_name(path: Path) -> str:
+    return f"{path.parent.name}/{path.name}"
+
+
+def prepare_payload(ledger: LongLedger, scenario: Scenario) -> bytes:
+    if not scenario.event:
+        return payload_bytes(scenario.payload)
+    emitter, signature, *arguments = scenario.event
+    topics, data = parse_event_signature(signature).encode_log(arguments)
+    ledger.emit_log(to_address(emitter), topics, data)
+    (log,) = ledger.latest_block.logs
+    return encode_event_payload(StartingEvent(log.emitter, log.tx_hash, 0, log.topics, data))
+
+
+async def execute_on_ethereum(scenario: Scenario) -> dict[str, PhaseStatus]:
+    """Run one execution with one operator, and return each phase's final status."""
+    workflow, definition = scenario.workflow, scenario.workflow.compile()
+    admin, submitter = new_account(), new_account()
+    settings = StateMachineSettings(ChainId(31_337), Address(b"\xaa" * 20), AVS, admin.address)
+    ledger = LongLedger(settings, (submitter.address,), supports_batches=False)
+    sets = sorted({OperatorSetId(AVS, phase.operator_set_id) for phase in definition.phases})
+    keys = operator_keys(new_account(), sets, ())
+    for operator_set in sets:
+        ledger.publish_table(operator_set, operator_table_rows(operator_set, [1], [keys]))
+    ledger.contracts = contracts = build_mock_contracts(scenario.contracts)
+    for contract in contracts.values():
+        for log in contract.logs:
+            ledger.emit_log(contract.address, log.topics, log.data)
+    ledger.code.update(build_mock_consumers(workflow, {}))
+    sender = TransactionSender(MemoryChain(ledger), admin)
+    workflow_id = (await register(sender, definition)).event.workflow_id
+    await set_consumers(sender, MemoryDeliveries(MemoryChain(ledger)), workflow_id, definition)
+    payload = prepare_payload(ledger, scenario)
+    ledger.auto_mine = False
+    for _ in range(10):  # aggregators measure the block time
+        ledger.mine(BLOCK_S)
+    ledger.send(ExecuteWorkflow(workflow_id, payload), admin)
+
+    epoch = ledger.head.timestamp - asyncio.get_running_loop().time()
+    chain, hub = DistantChain(ledger, latency_s=0.08, epoch=epoch), MemoryHub()
+    chain_settings = memory_chain_settings(chain.chain_id, chain.state_machine)
+    config = agent_settings(chain_settings | {"confirmations": MIN_CONFIRMATIONS}, sets)
+    signer, deliveries = Signer(MemoryJournal(), keys), MemoryDeliveries(chain)
+    signer.record_heartbeat(ledger.head.timestamp)
+    secrets = dict.fromkeys(workflow.permissions.secrets, "key-1234")
+    egress = mock_egress(workflow.permissions, lambda _: httpx.Response(200, json=API_RESPONSE), secrets)
+    performer = DirectPerformer({definition_hash(definition): workflow}, egress=egress)
+    handlers = Handlers(performer, config.handler_timeout_s)
+    connections = Connections(chain, MemoryBus(hub), signer, handlers, initiators=MemoryInitiators(chain))
+    aggregator = aggregator_node.run(
+        aggregator_settings(chain_settings),
+        chain,
+        MemoryBus(hub),
+        submitter,
+        lambda _: None,
+        aggregator_node.Contracts(get_execution_number=deliveries.get_execution_number),
+        extensions=aggregator_extensions(deliveries=deliveries),
+    )
+    async with asyncio.TaskGroup() as group:
+        nodes = [group.create_task(node) for node in (aggregator, agent_node.run(config, connections))]
+        for _ in range(60):
+            await asyncio.sleep(BLOCK_S)
+            ledger.mine(BLOCK_S)
+            (execution,) = ledger.latest_block.state.executions.values()
+            if execution.status is not ExecutionStatus.RUNNING:
+                break
+        for node in nodes:
+            node.cancel()
+    return {
+        phase.name: execution.phase(PhaseIndex(index)).status for index, phase in enumerate(definition.phases)
+    }
+
+
+@pytest.mark.parametrize("path", SHIPPED, ids=short_name)
+def test_every_phase_of_a_shipped_workflow_completes(path: Path) -> None:
+    scenario = SCENARIOS[path](load_file(path))
+    statuses = run_simulated(lambda: execute_on_ethereum(scenario), 0)
+    assert statuses == dict.fromkeys(statuses, PhaseStatus.COMPLETED)
+
+
+@pytest.mark.parametrize(
+    "path",
+    [*SHIPPED, TEMPLATES / "price-oracle/stream.py", TEMPLATES / "price-oracle/markets.py"],
+    ids=short_name,
+)
+def test_no_shipped_workflow_gets_a_timing_warning(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delitem(
+        sys.modules, "workflow", raising=False
+    )  # the streams import their own template's module
+    # The example's `quick` variant is for local networks only.
+    spec = f"{path}:oracle" if path.parent.name == "price_oracle" else str(path)
+    assert find_timing_warnings(load_workflow(spec).compile(), BLOCK_S, MIN_CONFIRMATIONS) == []
+
+
+@pytest.mark.parametrize(
+    ("first_s", "second_s", "late"), [(36, 36, []), (35, 36, ["deliver"]), (36, 35, ["verify"])]
+)
+def test_exactly_the_phases_that_run_out_of_time_get_a_warning(
+    first_s: int, second_s: int, late: list[str]
+) -> None:
+    workflow = Workflow("tight")
+
+    @workflow.immediate(operator_set=1, threshold="66.67%", timeout=first_s, deliver_to=THIEF)
+    async def deliver(ctx: Context) -> int:
+        return 1
+
+    @workflow.conditional(
+        after=[deliver], when=delivered(deliver), operator_set=1, threshold="66.67%", timeout=second_s
+    )
+    async def verify(ctx: Context) -> int:
+        return 2
+
+    warnings = find_timing_warnings(workflow.compile(), BLOCK_S, MIN_CONFIRMATIONS)
+    statuses = run_simulated(lambda: execute_on_ethereum(Scenario(workflow)), 0)
+    assert [name for name, status in statuses.items() if status is PhaseStatus.TIMED_OUT] == late
+    assert [list(statuses)[warning.phase or 0] for warning in warnings] == late
+
+
+@pytest.mark.parametrize(
+    ("updates", "timeout_s", "problem"), [(2, 60, "miss 1 of its 2 ticks"), (4, 50, "takes 51 s")]
+)
+def test_a_series_that_is_too_short_or_ends_too_late_gets_a_warning(
+    updates: int, timeout_s: int, problem: str
+) -> None:
+    workflow = Workflow("series")
+
+    @workflow.continuous(operator_set=1, threshold="66.67%", timeout=timeout_s, interval=13, updates=updates)
+    async def sample(ctx: Context) -> int:
+        return 1
+
+    (warning,) = find_timing_warnings(workflow.compile(), BLOCK_S, MIN_CONFIRMATIONS)
+    assert problem in warning.text
