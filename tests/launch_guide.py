@@ -139,6 +139,9 @@ class Reader:
         elif words[0] == "cp":
             (source,) = self.cwd.glob(words[1])
             shutil.copy(source, self.cwd / words[2])
+        elif line.startswith("hourglass avs rehearse"):
+            # With Ethereum's block time, the guide's transactions would take a quarter of an hour.
+            await self.start([*words[:-1], "--block-time=0"], _lookup(READY, line))
         elif words[-1] == "&":
             await self.start(words[:-1], _lookup(READY, line))
         elif self.has_safe and words[-1] == "owner.key":

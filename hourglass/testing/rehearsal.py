@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from math import ceil
 from typing import Any
 
 from hourglass.avs.deployment import KEYS, MANAGER, PERMISSIONS, TABLE_REGISTRY
@@ -19,7 +20,9 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 STRATEGY = Address(keccak(b"hourglass local strategy")[-ADDRESS_BYTES:])
 """A strategy's address. The stand-ins accept any address as a strategy."""
 BN254_TABLES = "TransportedTables"
-BLOCK_INTERVAL_S = 1.0
+IDLE_BLOCK_S = 1.0
+"""The time between empty blocks, if transactions are mined at once."""
+BASE_BLOCK_S = 2.0
 REFRESH_INTERVAL_S = 12 * 3_600
 """The age at which an unchanged table is transported again. It is half of the shortest staleness limit."""
 SetKey = tuple[Address, int]
@@ -33,6 +36,7 @@ class Rehearsal:
     addresses: EigenLayerAddresses
     """The stand-ins on the stake chain. The verifiers have the same addresses on the destination chain."""
     _transported: dict[SetKey, tuple[Any, int]] = field(default_factory=dict)
+    _mines_at_once: bool = True
 
     def chain_settings(self, chain: Anvil) -> dict[str, Any]:
         """Return a chain's entry for an AVS file."""
@@ -40,16 +44,29 @@ class Rehearsal:
         eigenlayer = self.addresses.model_dump(include=names)
         return {"chain_id": chain.chain_id, "rpc_url": chain.rpc_url, "eigenlayer": eigenlayer}
 
-    async def keep_running(self, announce: Callable[[str], None]) -> None:
-        """Mine a block every second, and transport each table that has changed, until cancelled."""
+    async def keep_running(self, announce: Callable[[str], None], block_s: float) -> None:
+        """Mine blocks, and transport each table that has changed, until cancelled.
+
+        `block_s` is the stake chain's block time, and the destination chain is at least as fast as Base. With 0, both
+        chains mine each transaction at once.
+        """
+        self._mines_at_once, stake_s = not block_s, block_s or IDLE_BLOCK_S
+        await self._set_automine(self._mines_at_once)
+        destination_blocks = ceil(stake_s / BASE_BLOCK_S)
+        step_s, clock = stake_s / destination_blocks, asyncio.get_running_loop().time
         while True:
-            await asyncio.sleep(BLOCK_INTERVAL_S)
-            await asyncio.gather(*(chain.mine() for chain in self.chains))
+            for _ in range(destination_blocks):
+                await asyncio.sleep(step_s - clock() % step_s)
+                await self.chains[1].mine()
+            await self.chains[0].mine()
             try:
                 for avs, number in await self.transport_tables():
                     announce(f"Transported the table of operator set {number} of {avs}.")
             except ChainError as error:
                 announce(f"A table was not transported, and will be tried again: {error}")
+
+    async def _set_automine(self, enabled: bool) -> None:
+        await asyncio.gather(*(chain.set_automine(enabled) for chain in self.chains))
 
     async def transport_tables(self) -> list[SetKey]:
         """Send each changed or aging table to both chains, and return its operator set. Raises ChainError."""
@@ -67,10 +84,15 @@ class Rehearsal:
                 last == (table, staleness_s) and int(head["timestamp"], 16) < sent_at + REFRESH_INTERVAL_S
             ):
                 continue
-            if is_ecdsa:
-                timestamp = await self._publish_ecdsa(key, table, staleness_s)
-            else:
-                timestamp = await self._publish_bn254(key, table, staleness_s, int(block, 16))
+            # A table gets blocks of its own, because it needs the same timestamp on both chains.
+            await self._set_automine(True)
+            try:
+                if is_ecdsa:
+                    timestamp = await self._publish_ecdsa(key, table, staleness_s)
+                else:
+                    timestamp = await self._publish_bn254(key, table, staleness_s, int(block, 16))
+            finally:
+                await self._set_automine(self._mines_at_once)
             self._transported[key] = (table, staleness_s), timestamp
             updated.append(key)
         return updated

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from hourglass.cli.avs.init import Draft
+from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.screen import out, print_note
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.settings.usage_errors import invalid_config_error
@@ -22,18 +23,27 @@ def rehearse(
     folder: Annotated[
         Path, typer.Argument(help="A new or empty folder for the AVS file and the keys.")
     ] = Path("rehearsal"),
+    block_time: Annotated[
+        float,
+        duration_option(
+            max=60,
+            help="The source chain's block time in seconds, by default Ethereum's. 0 mines each transaction at once, "
+            "which is faster but hides timeouts that are too short.",
+        ),
+    ] = 12,
 ) -> None:
     """Run two local chains with only stand-ins for EigenLayer, until Ctrl-C, to rehearse a launch.
 
     Writes an AVS file for these chains, and funded keys for a deployer, an owner, a guardian, an aggregator and five
-    operators. Every operator has 100 ether of stake to allocate, and operator tables follow changes within seconds.
+    operators. Every operator has 100 ether of stake to allocate, and operator tables follow changes within a block.
+    The chains have the block times of Ethereum and Base, and agents wait for the same confirmations as there.
     """
     if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
         raise invalid_config_error(f"{folder} is not an empty folder: delete it, or name another folder.")
-    asyncio.run(run_until_signal(_run(folder)))
+    asyncio.run(run_until_signal(_run(folder, block_time)))
 
 
-async def _run(folder: Path) -> None:
+async def _run(folder: Path, block_s: float) -> None:
     from hourglass.testing.rehearsal import start_rehearsal
 
     print_note("Starting two local chains …")
@@ -46,7 +56,7 @@ async def _run(folder: Path) -> None:
             f"The chains are running. In another terminal, run `hourglass avs plan` in {folder}.",
             soft_wrap=True,
         )
-        await rehearsal.keep_running(print_note)
+        await rehearsal.keep_running(print_note, block_s)
 
 
 def write_rehearsal_files(folder: Path, rehearsal: "Rehearsal") -> Path:
@@ -60,7 +70,7 @@ def write_rehearsal_files(folder: Path, rehearsal: "Rehearsal") -> Path:
     addresses = {name: str(account.address) for name, account in accounts.items()}
     source, destination = map(rehearsal.chain_settings, rehearsal.chains)
     draft = Draft(
-        source | {"confirmations": 0},
+        source,
         destination,
         str(STRATEGY),
         addresses["owner"],
