@@ -2,13 +2,19 @@
 
 workflows: [workflow.py]
 
-# A consumer with a trust policy accepts a new version only after a delay in which the AVS's guardian can veto it.
-policies: {}
-#  Policy: {workflow: service-name, operator_sets: [1], threshold: 66.67%, delay: 2d}
+# Consumers accept only the versions that their policy admits: those that meet these rules, after a delay in which the AVS's guardian can
+# veto. On a real network, set `required_stake` on every phase and add a `min_stake` to match. Local networks skip the delay.
+policies:
+  Policy: {workflow: service-name, operator_sets: [1], threshold: 66.67%, delay: 2d}
+
+# On a real network, name a multisig for each chain ID, as in {1: "0x…"}. It becomes $owner. Locally, $owner is the creator.
+owners: {}
 
 # Each entry is `name: [Solidity contract, constructor arguments...]`. Look up an address with `contract_address("Till")`.
 contracts: {}
-#  Till: [Till, [$deliveries, $creator, service-name, $Policy, 0, $no_payload, 3600]] # a contract that inherits from GuardedConsumer
+  # A consumer's first argument pins what it accepts: deliveries, creator, workflow, policy, the phase's index from 0, the payload,
+  # and the seconds from the phase's start in which its result must arrive.
+  # Till: [Till, [$deliveries, $creator, service-name, $Policy, 0, $no_payload, 3600]]
 
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release
