@@ -75,6 +75,10 @@ class Contract:
             case "constructor":
                 self.constructor = inputs
 
+    def has_function(self, name: str) -> bool:
+        """Return True if the ABI has a function with this name."""
+        return name in self._functions
+
     def encode_call(self, function: str, *arguments: Any) -> bytes:
         """Return the calldata for calling `function` with the given arguments."""
         function_abi = self._functions[function]

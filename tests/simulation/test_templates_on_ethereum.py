@@ -5,7 +5,7 @@ Production nodes with default timing run on virtual time, without speculative ex
 
 import asyncio
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import ModuleType
@@ -135,6 +135,16 @@ SCENARIOS: dict[Path, Callable[[ModuleType], Scenario]] = {
 SHIPPED = sorted({*TEMPLATES.glob("*/workflow.py"), *EXAMPLES.glob("*/workflow.py"), *EXAMPLES.glob("*.py")})
 
 
+@pytest.fixture(autouse=True)
+def isolated_imports(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Keep one project's `workflow` module from being imported by another project."""
+    others = [folder for folder in sys.path if not Path(folder, "workflow.py").exists()]
+    monkeypatch.setattr(sys, "path", others)
+    monkeypatch.delitem(sys.modules, "workflow", raising=False)
+    yield
+    sys.modules.pop("workflow", None)
+
+
 def short_name(path: Path) -> str:
     return f"{path.parent.name}/{path.name}"
 
@@ -220,10 +230,7 @@ def test_every_phase_of_a_shipped_workflow_completes(path: Path) -> None:
     [*SHIPPED, TEMPLATES / "price-oracle/stream.py", TEMPLATES / "price-oracle/markets.py"],
     ids=short_name,
 )
-def test_no_shipped_workflow_gets_a_timing_warning(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delitem(
-        sys.modules, "workflow", raising=False
-    )  # the streams import their own template's module
+def test_no_shipped_workflow_gets_a_timing_warning(path: Path) -> None:
     # The example's `quick` variant is for local networks only.
     spec = f"{path}:oracle" if path.parent.name == "price_oracle" else str(path)
     assert find_timing_warnings(load_workflow(spec).compile(), BLOCK_S, MIN_CONFIRMATIONS) == []

@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 
 from hourglass.errors import ConfigError
+from hourglass.operations.feeds.unguarded import is_unguarded_consumer
+from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.contracts import creation_code
 from hourglass.operations.project.policies import policy_code, with_project_references
 from hourglass.operations.project.settings import load_project
@@ -62,6 +64,18 @@ def test_its_consumer_pins_the_phase_that_delivers_to_it(template: str, tmp_path
     definition = load_workflow(project.specs(tmp_path / "my-service")[0]).compile()
     assert list(definition.consumers) == [int(phase)]
     assert project.policies[policy.removeprefix("$")].workflow == definition.name
+
+
+@pytest.mark.parametrize("template", templates())
+def test_its_workflow_has_a_policy_and_a_sandbox_and_every_consumer_is_guarded(
+    template: str, tmp_path: Path
+) -> None:
+    write_project(folder := tmp_path / "my-service", template)
+    project = load_project(folder)
+    assert project.policies["Policy"].workflow == "my-service"
+    assert project.dev.sandbox
+    contracts = {name: compiled_contract(folder, name).contract for name, *_ in project.contracts.values()}
+    assert [name for name, contract in contracts.items() if is_unguarded_consumer(contract)] == []
 
 
 def test_a_real_network_needs_a_guard_and_an_owner_for_the_policy(tmp_path: Path) -> None:

@@ -14,6 +14,7 @@ from hourglass.cli.avs.outputs import network_settings
 from hourglass.cli.avs.role_checks import check_contract_roles, check_delays, check_eigenlayer_roles
 from hourglass.cli.avs.stake_checks import StakeChecks
 from hourglass.cli.avs.starter_checks import check_listed_schedules
+from hourglass.cli.avs.workflow_checks import check_confirmations, check_consumers
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.doctor.account import LOW_BALANCE_WEI
 from hourglass.cli.doctor.contracts import CHECK_NAME, check_contracts
@@ -50,8 +51,9 @@ async def run_checks(
                 ("value at risk", about, stake.check_value_at_risk()),
             ]
         checks += [
-            ("confirmations", "", _check_confirmations(deployment)),
             ("starters", "", check_listed_schedules(source, network)),
+            ("confirmations", "", check_confirmations(deployment, source)),
+            ("consumers", "", check_consumers(deployment, source, network.chain)),
             ("funds", "", _check_funds(deployment, source)),
             (CHECK_NAME, "", check_contracts(source, network.chain, network.chains)),
         ]
@@ -129,14 +131,6 @@ async def _check_admission(deployment: AvsDeployment) -> AsyncIterator[CheckResu
         )
     else:
         yield passes("Only admitted operators can join.")
-
-
-async def _check_confirmations(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
-    if confirmations := deployment.config.chain.confirmations:
-        yield passes(f"The invitation asks agents to wait for {confirmations} confirmations.")
-    else:
-        seen = "The invitation asks for no confirmations, so agents may sign for blocks that a reorg removes."
-        yield warns(seen, advice="Set `chain.confirmations`, and tell the operators.")
 
 
 async def _check_funds(deployment: AvsDeployment, source: EvmChain) -> AsyncIterator[CheckResult]:

@@ -60,7 +60,7 @@ class StakeChecks:
         if self._uses is None:
             uses = [
                 Use(f"workflow {workflow.definition.name}", phase.consensus_threshold, phase.required_stake)
-                for workflow in await _latest_workflows(self.source)
+                for workflow in await read_latest_workflows(self.source)
                 for index, phase in enumerate(workflow.definition.phases)
                 if phase.consensus_threshold and workflow.operator_set(PhaseIndex(index)) == self.key
             ]
@@ -187,7 +187,8 @@ async def _read_deliveries(site: Site, function: str) -> int:
     return await site.chain.view_or_none(contract, site.addresses["deliveries"], function) or 0
 
 
-async def _latest_workflows(chain: EvmChain) -> list[RegisteredWorkflow]:
+async def read_latest_workflows(chain: EvmChain) -> list[RegisteredWorkflow]:
+    """Return the latest version of every registered workflow."""
     logs = await logs_since_start(
         chain, chain.state_machine, (chain.machine.event_topic("WorkflowRegistered"),)
     )

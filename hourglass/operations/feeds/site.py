@@ -4,9 +4,11 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
+from hourglass.chain.codec import load_contract
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
+from hourglass.operations.feeds.unguarded import warn_if_unguarded
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
@@ -48,6 +50,7 @@ class Site:
 
     async def deploy(self, name: str, code: bytes) -> DeployedContract:
         """Deploy a contract on the target chain, unless it already exists. Raises ConfigError or ChainError."""
+        warn_if_unguarded(self.target.progress, self.target.chain.chain_id, name, load_contract(name))
         address, gas_used = await self.target.deploy(name, code)
         return DeployedContract(name, address, self.target.chain.chain_id, gas_used)
 

@@ -12,6 +12,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
+from hourglass.operations.feeds.unguarded import warn_if_unguarded
 from hourglass.operations.payer import ReportingSender
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.policies import policy_code, require_separate_owner, with_project_references
@@ -98,7 +99,9 @@ class _Deployer:
                     contract, *arguments = contracts[name]
                     await self._check_subscription(arguments, known)
                     code = creation_code(folder, str(contract), arguments, {**references, **known})
-                    for library in compiled_contract(folder, str(contract)).libraries:
+                    compiled = compiled_contract(folder, str(contract))
+                    warn_if_unguarded(sender.progress, chain.chain_id, name, compiled.contract)
+                    for library in compiled.libraries:
                         gas_used += await deploy_if_missing(chain, sender, library)
                 gas_used += await deploy_if_missing(chain, sender, code, create2_salt(name))
                 known[name] = compute_create2_address(code, create2_salt(name))

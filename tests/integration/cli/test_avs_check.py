@@ -14,11 +14,14 @@ from typer.testing import CliRunner
 
 from hourglass.avs.control import Strength, find_control
 from hourglass.avs.deployment import MACHINE, TIMELOCK
+from hourglass.certificate.digests import workflow_id
 from hourglass.chain.codec import load_contract
 from hourglass.cli.app import app
+from hourglass.cli.avs.files import load_avs
 from hourglass.cli.avs.stake_checks import grade_concentration, grade_expiry, grade_value
-from hourglass.testing.deployment import DeploymentScript
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+from hourglass.testing.deployment import SETUP_GAS, DeploymentScript
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId
+from hourglass.workflow.timing_warnings import MIN_CONFIRMATIONS
 
 DAY_S = 86_400
 OTHER = Address(b"\x11" * 20)
@@ -54,7 +57,7 @@ def registration(required_stake: int) -> tuple[Any, ...]:
 async def test_a_sound_avs_gets_an_a_until_it_decays(launch: Launch) -> None:
     first = await RealSafe.deploy(launch.source)
     safes = {31_337: first, 31_338: await RealSafe.deploy(launch.rehearsal.chains[1], first.owners)}
-    safe, chain = str(first.address), launch.settings()["chain"] | {"confirmations": 2}
+    safe, chain = str(first.address), launch.settings()["chain"]
     launch.edit(owner=safe, guardian=safe, creators=[safe], timelock_delay_s=DAY_S, chain=chain)
     assert (await check(launch))["grade"] == "F"
     batches = (await launch.apply())["batches"]
@@ -108,14 +111,22 @@ async def test_a_careless_avs_gets_a_d(launch: Launch) -> None:
         open_registration=True,
         creators=[launch.address("deployer")],
         guardian=str(OTHER),
-        chain=settings["chain"] | {"max_table_age_s": 0},
+        chain=settings["chain"] | {"max_table_age_s": 0, "confirmations": 0},
         operator_sets=[settings["operator_sets"][0] | {"max_staleness_s": 0, "min_stake": "51 ether"}],
     )
     await join(launch, "operator-1", Address.parse((await launch.apply("owner"))["avs"]))
     await launch.rehearsal.transport_tables()
     async with launch.open() as found:
-        machine = found.source.addresses["state_machine"]
-    await launch.send(launch.account("deployer"), MACHINE, machine, *registration(0))
+        machine, deliveries = (found.source.addresses[name] for name in ("state_machine", "deliveries"))
+    creator = launch.account("deployer")
+    await launch.send(creator, MACHINE, machine, *registration(0))
+    script = await DeploymentScript.for_account(launch.source, creator)
+    feed = script.deploy("PriceFeed", deliveries, creator.address, "price", 2, "ETH / USD")
+    workflow = workflow_id(ChainId(31_337), machine, creator.address, "price", 1)
+    script.call("Deliveries", deliveries, SETUP_GAS, "setConsumer", workflow, 0, feed, 300_000)
+    await script.run()
+    for _ in range(6):
+        await launch.source.increase_time(30)
     answer = await check(launch)
     assert answer["grade"] == "D"
     assert_found(
@@ -131,8 +142,24 @@ async def test_a_careless_avs_gets_a_d(launch: Launch) -> None:
         ("fails tables", "less than `min_stake`"),
         ("fails concentration", "sign any result alone"),
         ("warns confirmations", "no confirmations"),
+        ("warns confirmations", "takes 90 s to be mined, but its timeout is 60 s"),
+        ("warns consumers", "has no trust policy"),
         ("warns funds", f"guardian {OTHER}"),
     )
+
+
+async def test_a_rehearsal_waits_for_blocks_and_confirmations_and_still_transports_tables(
+    launch: Launch,
+) -> None:
+    await join(launch, "operator-1", Address.parse((await launch.apply("owner"))["avs"]))
+    assert load_avs(launch.file)[0].chain.confirmations == MIN_CONFIRMATIONS
+    announced = asyncio.Queue[str]()
+    running = asyncio.create_task(launch.rehearsal.keep_running(announced.put_nowait, block_s=1))
+    try:
+        assert (await announced.get()).startswith("Transported")
+    finally:
+        running.cancel()
+    assert [await chain.request("anvil_getAutomine") for chain in launch.rehearsal.chains] == [False, False]
 
 
 async def test_the_weakest_way_to_act_as_an_account_counts(launch: Launch) -> None:
@@ -176,7 +203,7 @@ def test_limits_are_graded_at_their_boundaries() -> None:
 async def launch_with_members(launch: Launch, **settings: Any) -> tuple[RealSafe, Address]:
     """Launch on one chain with four operators and a workflow. Return the owner and the state machine."""
     safe = await RealSafe.deploy(launch.source)
-    owner, chain = str(safe.address), launch.settings()["chain"] | {"confirmations": 2}
+    owner, chain = str(safe.address), launch.settings()["chain"]
     launch.edit(owner=owner, guardian=owner, creators=[owner], timelock_delay_s=DAY_S, chain=chain)
     launch.edit(chains=[], fees=None, **settings)
     avs = Address.parse((await launch.settle(safe))["avs"])

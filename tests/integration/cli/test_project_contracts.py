@@ -11,10 +11,15 @@ from hourglass.bls.signatures import SecretKey
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.local.contracts import deploy_locally
+from hourglass.client.progress import ClientProgress
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.operations.feeds.consumers import ConsumerDeployer
+from hourglass.operations.feeds.site import Site
+from hourglass.operations.feeds.unguarded import is_unguarded_consumer
+from hourglass.operations.network_config import network_of
+from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.contracts import deploy_contracts
 from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import contract_address, read_addresses, write_addresses
@@ -51,7 +56,7 @@ async def test_what_has_an_address_stays_and_the_rest_is_deployed_once(tmp_path:
             rpc_url=anvil.rpc_url, chain_id=CHAIN_ID, state_machine=str(deployed.state_machine)
         )
         async with EvmChain.connect(config) as chain:
-            sender = TransactionSender.from_config(chain, deployed.admin, config)
+            sender = ReportingSender.from_config(chain, deployed.admin, config)
             with pytest.raises(ConfigError, match=r"write its address on chain 17000 into .*addresses"):
                 await deploy_contracts(folder, chain, sender, deployed.deliveries)
 
@@ -83,6 +88,35 @@ async def test_what_has_an_address_stays_and_the_rest_is_deployed_once(tmp_path:
             assert [one.gas_used for one in again] == [0, 0, 0]
 
 
+@pytest.mark.parametrize(("chain_id", "warned"), [(CHAIN_ID, ["Feed", "PriceFeed"]), (31_337, [])])
+async def test_an_unguarded_consumer_is_deployed_with_a_warning_on_a_public_chain(
+    tmp_path: Path, chain_id: int, warned: list[str]
+) -> None:
+    (tmp_path / "hourglass.yaml").write_text(TWO_CHAINS)
+    async with Anvil.start(chain_id=chain_id) as anvil:
+        deployed, notes = await deploy_local(anvil, [], [anvil.accounts[1].address]), list[str]()
+        config = ChainConfig(
+            rpc_url=anvil.rpc_url, chain_id=chain_id, state_machine=str(deployed.state_machine)
+        )
+        async with EvmChain.connect(config) as chain:
+            network = network_of(chain, deployed.deliveries)
+            sender = ReportingSender.for_network(chain, network, deployed.admin, ClientProgress(notes.append))
+            (listed,) = await deploy_contracts(tmp_path, chain, sender, deployed.deliveries)
+            payer = Payer(network, chain, sender)
+            deployer = await ConsumerDeployer.unguarded(Site(payer, payer), payer.address, "prices", None)
+            single = (await deployer.deploy_price_feed(2, "", None)).deployed
+    assert listed.gas_used
+    assert single.gas_used
+    assert [note.split()[1] for note in notes if "has no trust policy" in note] == warned
+
+
+@pytest.mark.parametrize("name", ["PriceFeed", "FixedCall", "StreamFeed"])
+def test_only_the_unguarded_variant_of_a_consumer_counts_as_unguarded(name: str) -> None:
+    assert is_unguarded_consumer(load_contract(name))
+    for other in (f"Guarded{name}", "KeyedFeed", "TrustPolicy"):
+        assert not is_unguarded_consumer(load_contract(other))
+
+
 async def test_a_contract_s_library_is_deployed_before_it(tmp_path: Path) -> None:
     """As compiled by Foundry: a contract whose code is its library's address, and a library that answers 42."""
     library, place = "600a600c600039600a6000f3602a60005260206000f3", "__$" + "0" * 34 + "$__"
@@ -98,7 +132,7 @@ async def test_a_contract_s_library_is_deployed_before_it(tmp_path: Path) -> Non
             rpc_url=anvil.rpc_url, chain_id=CHAIN_ID, state_machine=str(deployed.state_machine)
         )
         async with EvmChain.connect(config) as chain:
-            sender = TransactionSender.from_config(chain, deployed.admin, config)
+            sender = ReportingSender.from_config(chain, deployed.admin, config)
             first, second = await deploy_contracts(tmp_path, chain, sender, None)
             assert first.address != second.address
             for one in (first, second):
