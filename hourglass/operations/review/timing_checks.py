@@ -4,14 +4,18 @@ import asyncio
 
 from hourglass.chain.block_time import MEDIAN_BLOCKS, estimate_block_time_s
 from hourglass.chain.client import EvmChain
+from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding
 from hourglass.workflow.identifiers import BlockNumber
 from hourglass.workflow.timing_warnings import MIN_CONFIRMATIONS, find_timing_warnings
 
+MIN_LOCAL_BLOCK_S = 10
+"""A local chain with shorter gaps between its blocks is assumed to mine on demand, so it has no block time."""
+
 
 async def read_block_time_s(chain: EvmChain) -> float:
-    """Return the typical block time, or 0 if it is below a second. Raises ChainError.
+    """Return the typical block time, or 0 if it is unknown. Raises ChainError.
 
     A mean would be distorted by a halt, or by a jump of a local chain's clock.
     """
@@ -31,7 +35,6 @@ async def check_timeouts(
     An author cannot see the operators' settings, so the check assumes at least the confirmations of `avs join`.
     """
     block_s = await read_block_time_s(chain)
-    # Local chains mine on demand, and their agents wait for no confirmations.
-    if block_s <= 1:
+    if chain.chain_id == LOCAL_CHAIN and block_s < MIN_LOCAL_BLOCK_S:
         return []
     return find_timing_warnings(definition, block_s, max(confirmations, MIN_CONFIRMATIONS))
