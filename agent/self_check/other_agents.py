@@ -46,8 +46,8 @@ class DuplicateAgentDetector:
         found_duplicate, backoff_s = False, RETRY_S
         clock = asyncio.get_running_loop().time
         first: Listeners | None = None
-        first_seen_at = 0.0
-        was_seen = False
+        first_seen_at: float | None = None
+        was_absent = False
         while True:
             try:
                 listeners = await count()
@@ -58,20 +58,24 @@ class DuplicateAgentDetector:
                 await asyncio.sleep(backoff_s)
                 backoff_s = min(2 * backoff_s, RETRY_CEILING_S)
                 continue
-            is_seen = listeners.count > 0
-            if is_seen and first is None:
-                first, first_seen_at = listeners, clock()
+            first, is_seen = first or listeners, listeners.count > 0
+            if is_seen and first_seen_at is None:
+                first_seen_at = clock()
                 log.info("waiting for an earlier subscription with this bus key to end")
-            has_acknowledged = first is not None and listeners.acknowledged != first.acknowledged
-            if has_acknowledged or (is_seen and clock() - first_seen_at >= STALE_SUBSCRIBER_S):
+            has_stayed = (
+                is_seen and first_seen_at is not None and clock() - first_seen_at >= STALE_SUBSCRIBER_S
+            )
+            if has_stayed or listeners.acknowledged != first.acknowledged:
                 found_duplicate = True
                 self._set_duplicate_detected(True)
             # A running agent is not counted between two of its pull requests, so its absence must be seen twice.
-            if not is_seen and not was_seen:
+            if not is_seen and was_absent:
                 self._set_duplicate_detected(False)
                 return found_duplicate
-            was_seen = is_seen
-            await asyncio.sleep(RETRY_CEILING_S if found_duplicate and is_seen else RETRY_S)
+            was_absent = not is_seen
+            # That gap is one round trip, so an ordinary start counts again at once.
+            if first_seen_at is not None:
+                await asyncio.sleep(RETRY_CEILING_S if found_duplicate and is_seen else RETRY_S)
 
     async def poll(self, count: CountSubscribers) -> None:
         """Count the subscribers while this agent is subscribed. Raises BusError."""

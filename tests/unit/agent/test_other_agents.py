@@ -64,6 +64,18 @@ async def test_subscriber_that_acknowledges_a_request_is_a_second_agent_however_
     assert await DuplicateAgentDetector().wait_until_sole_subscriber(count)
 
 
+@pytest.mark.parametrize("still_subscribed", [1, 0])
+async def test_second_agent_is_found_if_the_first_count_falls_between_its_pull_requests(
+    still_subscribed: int,
+) -> None:
+    polls = [Listeners(0, 7), Listeners(still_subscribed, 8), Listeners(0, 8), Listeners(0, 8)]
+
+    async def count() -> Listeners:
+        return polls.pop(0)
+
+    assert await DuplicateAgentDetector().wait_until_sole_subscriber(count)
+
+
 async def test_a_server_that_counts_a_lost_connection_for_a_moment_alarms_nobody() -> None:
     first, counts = DuplicateAgentDetector(), iter([1, 2, 1, 2, 2])
 
