@@ -5,6 +5,7 @@ workflow's creator sets the consumers' values without a proposal, a delay or a v
 """
 
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from hourglass.chain.account_code import is_contract_account
 from hourglass.chain.client import EvmChain
@@ -13,7 +14,12 @@ from hourglass.extensions.delivery.contracts.trust_policy import policy_at, poli
 from hourglass.operations.progress import Progress
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
-from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, PHASE_COMPLETED_TOPIC, upstream_trust_of
+from hourglass.workflow.starting_event import (
+    LOGGED_TOPIC_COUNT,
+    PHASE_COMPLETED_TOPIC,
+    WILDCARD_TOPIC,
+    upstream_trust_of,
+)
 
 AFTER_ADVICE = (
     "Give the upstream workflow a trust policy, name it with `after(…, policy=…)` or in the project's `policies`, and "
@@ -21,13 +27,22 @@ AFTER_ADVICE = (
 )
 
 
+class _EventTerms(NamedTuple):
+    """`EventSchedule.Terms`."""
+
+    creator: Address
+    workflow: str
+    emitter: Address
+    topics: tuple[bytes, ...]
+
+
 async def objection_to_starter(source: EvmChain, starter: Address) -> str:
     """Return the reason why no policy should list this source-chain account, with a remedy, or "".
 
     Raises ChainError.
     """
-    if awaited := await _read_awaited_event(source, starter):
-        return await _objection_to_event(source, starter, *awaited)
+    if terms := await _read_event_terms(source, starter):
+        return await _objection_to_event(source, starter, terms.emitter, terms.topics)
     creator = await source.view_or_none(load_contract("WorkflowStarter"), starter, "workflowCreator")
     if creator is not None and await policy_of(source, starter) is None:
         return (
@@ -38,17 +53,23 @@ async def objection_to_starter(source: EvmChain, starter: Address) -> str:
 
 
 async def warning_about_starter(source: EvmChain, starter: Address) -> str:
-    """Return a warning if the starter's upstream policy is owned by the upstream creator's own key, or ""."""
-    _, topics = await _read_awaited_event(source, starter) or (None, ())
-    trust = upstream_trust_of(topics)
-    if trust is None or (policy := await policy_at(source, trust.policy)) is None:
+    """Return a warning, with a remedy, if one party may be able to bypass the starter's upstream policy, or ""."""
+    terms = await _read_event_terms(source, starter)
+    if terms is None or (trust := upstream_trust_of(terms.topics)) is None:
         return ""
-    owner = await policy.read_one("owner")
-    if owner != topics[LOGGED_TOPIC_COUNT][-ADDRESS_BYTES:] or await is_contract_account(source, owner):
+    if terms.emitter != source.state_machine:
+        return (
+            f"Schedule {starter} follows {terms.emitter}, which is not this network's state machine. That contract "
+            "reports both the result and its version, so whoever controls it can bypass the upstream policy. List the "
+            "schedule only if you trust that contract."
+        )
+    owner = await source.view_or_none(load_contract("TrustPolicy"), trust.policy, "owner")
+    creators = terms.creator, terms.topics[LOGGED_TOPIC_COUNT][-ADDRESS_BYTES:]
+    if owner not in creators or await is_contract_account(source, owner):
         return ""
     return (
-        f"The upstream policy {trust.policy} of schedule {starter} is owned by the upstream creator's key {owner}, "
-        "which can therefore list any starter and override every veto."
+        f"The upstream policy {trust.policy} of schedule {starter} is owned by the creator's key {owner}, which can "
+        "therefore list any starter and override every veto. Transfer that policy to a multisig."
     )
 
 
@@ -61,20 +82,25 @@ async def require_safe_starters(source: EvmChain, starters: Iterable[Address], p
             progress.note(f"! {warning}")
 
 
-async def _read_awaited_event(source: EvmChain, account: Address) -> tuple[Address, tuple[bytes, ...]] | None:
-    """Return an event schedule's emitter and topics, or None for any other account."""
+async def _read_event_terms(source: EvmChain, account: Address) -> _EventTerms | None:
+    """Return an event schedule's terms, or None for any other account."""
     contract = load_contract("EventSchedule")
     # A timed schedule has `terms` too, with other fields.
     if await source.view_or_none(contract, account, "since") is None:
         return None
     terms = await source.view_or_none(contract, account, "terms")
-    return None if terms is None else (terms[2], tuple(terms[3]))
+    return None if terms is None else _EventTerms(terms[0], terms[1], terms[2], tuple(terms[3]))
 
 
 async def _objection_to_event(
     source: EvmChain, schedule: Address, emitter: Address, topics: tuple[bytes, ...]
 ) -> str:
     if (trust := upstream_trust_of(topics)) is not None:
+        if WILDCARD_TOPIC in topics[LOGGED_TOPIC_COUNT:]:
+            return (
+                f"Schedule {schedule} does not name one upstream creator, workflow, phase and payload rule, so its "
+                "caller chooses them. Create the schedule with `hourglass schedule create`."
+            )
         if await policy_at(source, trust.policy) is not None:
             return ""
         return f"Schedule {schedule} names {trust.policy}, which is not a trust policy. {AFTER_ADVICE}"

@@ -24,7 +24,7 @@ from hourglass.operations.policies.starters import allow_in_policies, find_workf
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.operations.schedules.funding import warn_about_funding
 from hourglass.operations.schedules.renewals import cover_scheduled_streams, require_renewals
-from hourglass.operations.schedules.upstream import choose_upstream_trust
+from hourglass.operations.schedules.upstream import choose_upstream_trust, find_overlapping_schedules
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
@@ -216,11 +216,12 @@ class ScheduleCreator:
                 f"Policy {trust.policy} lists no starters, so only executions of {rule.workflow} with an empty "
                 "payload count. To follow another payload, pass `payload=` to `after`."
             )
-        if earlier := await self._find_event_schedule(rule.event(self.creator, event.emitter), existing):
-            notes.append(
-                f"! Schedule {earlier} follows the same phase without a policy. Run `hourglass schedule pause "
-                f"{earlier}`, and remove it from each policy with `hourglass policy allow-starter --remove`."
-            )
+        notes += [
+            f"! Schedule {earlier} follows the same phase with other checks, so one result can start two executions. "
+            f"Run `hourglass schedule pause {earlier}`, and remove it from each policy with `hourglass policy "
+            "allow-starter --remove`."
+            for earlier in find_overlapping_schedules(event, existing)
+        ]
         return replace(plan, notes=tuple(notes))
 
     async def _has_policy_with_starters(self) -> bool:

@@ -1,14 +1,24 @@
 """Chooses the trust policy that a new `after` schedule applies to its upstream workflow."""
 
+from collections.abc import Iterable, Iterator
+
 from hourglass.chain.upstream_policy import lists_starters
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.finding import find_project_policies
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.starting_event import AwaitedResult, UpstreamTrust
+from hourglass.workflow.starting_event import (
+    EXTENDED_TOPIC_COUNT,
+    LOGGED_TOPIC_COUNT,
+    AwaitedResult,
+    ResultEvent,
+    UpstreamTrust,
+    upstream_trust_of,
+)
 
 
 async def choose_upstream_trust(payer: Payer, rule: AwaitedResult, is_guarded: bool) -> UpstreamTrust | None:
@@ -40,6 +50,19 @@ async def choose_upstream_trust(payer: Payer, rule: AwaitedResult, is_guarded: b
     if rule.payload is None and await lists_starters(payer.chain, policy):
         return UpstreamTrust(policy, None)
     return UpstreamTrust(policy, keccak(rule.payload or b""))
+
+
+def find_overlapping_schedules(event: ResultEvent, known: Iterable[ScheduleOverview]) -> Iterator[Address]:
+    """Yield the schedules that start for some of the same results as `event`, but with other upstream checks."""
+    origin, trust = slice(LOGGED_TOPIC_COUNT, EXTENDED_TOPIC_COUNT), upstream_trust_of(event.topics)
+    for overview in known:
+        other = overview.awaits
+        if other is None or (other.emitter, other.topics[origin]) != (event.emitter, event.topics[origin]):
+            continue
+        other_trust = upstream_trust_of(other.topics)
+        pinned = {each.payload_hash for each in (trust, other_trust) if each and each.payload_hash}
+        if other_trust != trust and len(pinned) < 2:
+            yield overview.schedule
 
 
 async def _require_policy_for(payer: Payer, address: Address, workflow: str) -> None:

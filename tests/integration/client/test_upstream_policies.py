@@ -1,7 +1,7 @@
 """A guarded workflow's `after` schedule names an upstream policy, and no command lists a schedule without one."""
 
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -19,11 +19,20 @@ from hourglass.client import Client
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.extensions.schedules.contracts.client import open_schedules
+from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.causes import objection_to_starter
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.starting_event import StartingEvent, UpstreamTrust, upstream_trust_of
+from hourglass.workflow.starting_event import (
+    WILDCARD_TOPIC,
+    AwaitedResult,
+    ResultEvent,
+    StartingEvent,
+    UpstreamTrust,
+    upstream_trust_of,
+)
 
 
 def workflow(name: str, timeout: int = 600) -> Workflow:
@@ -61,6 +70,20 @@ class Creator:
     async def schedule(self, desk: Workflow) -> Address:
         (created,) = await self.client.create_schedules(desk, deposit="0.5")
         return created.address
+
+    def guarded_event(self, policy: Address) -> ResultEvent:
+        trust = UpstreamTrust(policy, keccak(b""))
+        return AwaitedResult("oracle", "price").event(
+            self.payer.address, self.payer.chain.state_machine, trust
+        )
+
+    async def schedule_directly(self, event: ResultEvent) -> Address:
+        """Create a schedule for `desk` through the contract, as any account can."""
+        schedules = await open_schedules(self.payer.chain, self.payer.network.chain)
+        call = schedules.build_create_event_schedule_call(
+            self.payer.address, "desk", event, SpendingLimits(1, 1), 0
+        )
+        return await schedules.created_schedule_address((await self.payer.send(call)).tx_hash)
 
     async def topics(self, schedule: Address) -> tuple[bytes, ...]:
         return tuple((await self.payer.chain.view(load_contract("EventSchedule"), schedule, "terms"))[0][3])
@@ -138,6 +161,56 @@ async def test_the_check_warns_if_the_upstream_creators_key_owns_the_upstream_po
     own = await creator.client.deploy_policy(workflow("oracle"), owner=creator.payer.address, delay="2d")
     await creator.schedule(desk_after(policy=own.address))
     assert await creator.verdicts() == [CheckStatus.WARNS]
+
+
+@pytest.mark.parametrize("position", [3, 5], ids=["creator", "phase"])
+async def test_a_schedule_with_a_policy_must_name_the_upstream_creator_and_phase(
+    creator: Creator, position: int
+) -> None:
+    event = creator.guarded_event(creator.upstream_policy)
+    assert not await objection_to_starter(creator.payer.chain, await creator.schedule_directly(event))
+    topics = *event.topics[:position], WILDCARD_TOPIC, *event.topics[position + 1 :]
+    schedule = await creator.schedule_directly(replace(event, topics=topics))
+    assert await objection_to_starter(creator.payer.chain, schedule)
+
+
+async def test_the_check_warns_if_another_contract_vouches_for_the_upstream_version(creator: Creator) -> None:
+    policy, event = await creator.guard_desk(), creator.guarded_event(creator.upstream_policy)
+    schedule = await creator.schedule_directly(replace(event, emitter=creator.multisig))
+    await creator.call("TrustPolicy", policy, "allowStarter", str(schedule), True)
+    assert await creator.verdicts() == [CheckStatus.WARNS]
+
+
+async def test_the_check_warns_if_the_downstream_creators_key_owns_the_upstream_policy(
+    creator: Creator,
+) -> None:
+    await creator.guard_desk()
+    own = await creator.client.deploy_policy(workflow("oracle"), owner=creator.payer.address, delay="2d")
+    await creator.schedule(desk_after(policy=own.address, creator=creator.multisig))
+    assert await creator.verdicts() == [CheckStatus.WARNS]
+
+
+async def test_a_schedule_that_no_policy_lists_cannot_disturb_the_check(creator: Creator) -> None:
+    broken, return_all_ones = Address(b"\x77" * 20), "0x5f195f5260205ff3"
+    await creator.payer.chain.rpc.request("anvil_setCode", str(broken), return_all_ones)
+    await creator.guard_desk()
+    await creator.schedule_directly(creator.guarded_event(broken))
+    assert await creator.verdicts() == [CheckStatus.PASSES]
+
+
+async def test_a_new_schedule_warns_of_an_earlier_one_that_starts_for_the_same_results(
+    creator: Creator, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    me, notes = creator.payer.address, []
+    policy = (await creator.client.deploy_policy(workflow("oracle"), owner=me, delay="2d")).address
+    monkeypatch.setattr(type(creator.payer.progress), "note", lambda _, text: notes.append(text))
+    earlier = await creator.schedule(desk_after(policy=policy))
+    await creator.schedule(desk_after(policy=policy, payload=b"ETH"))
+    assert not any("schedule pause" in note for note in notes)
+    # The default payload is now "any", so the unchanged workflow gets another schedule.
+    await creator.call("TrustPolicy", policy, "allowStarter", str(me), True)
+    assert await creator.schedule(desk_after(policy=policy)) != earlier
+    assert any(f"schedule pause {earlier}" in note for note in notes)
 
 
 async def test_other_starters_that_pass_on_any_version_of_a_workflow_cannot_be_listed(
