@@ -4,6 +4,8 @@ An agent publishes only under its operator's address and operator sets, and rece
 operators' responses, which it could otherwise copy to earn fees without doing the work.
 """
 
+from enum import Enum, auto
+
 from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES, Bucket
 from hourglass.bus.permissions import Access
 from hourglass.workflow.identifiers import Address, OperatorSetId
@@ -19,6 +21,16 @@ from messages.subjects import (
 )
 
 STREAM_NAMES = tuple(stream.name for stream in STREAMS)
+
+
+class StreamRights(Enum):
+    """What an aggregator may do to the streams that all nodes share. NATS cannot limit the settings that it chooses."""
+
+    NONE = auto()
+    CREATE = auto()
+    """Create a missing stream. Some node must, because a standalone server loses the response stream at a restart."""
+    ADMINISTER = auto()
+    """Also reconfigure and replace the streams, which lets the aggregator stop the whole bus."""
 
 
 def agent_access(operator: Address, operator_sets: tuple[OperatorSetId, ...]) -> Access:
@@ -38,17 +50,19 @@ def agent_access(operator: Address, operator_sets: tuple[OperatorSetId, ...]) ->
     )
 
 
-def aggregator_access(aggregator: Address, operator_sets: tuple[OperatorSetId, ...]) -> Access:
-    """Return the bus permissions of an aggregator.
-
-    An aggregator may send requests to the given operator sets, receive all responses, and recreate lost streams.
-    """
+def aggregator_access(
+    aggregator: Address, operator_sets: tuple[OperatorSetId, ...], rights: StreamRights
+) -> Access:
+    """Return the bus permissions of an aggregator, which sends requests to these sets and receives all responses."""
+    is_admin = rights is StreamRights.ADMINISTER
     return Access(
         publishes=requests_filter(operator_sets),
+        sends_large_messages=True,
         consumers=((RESPONSES.name, aggregator_consumer_name(aggregator)),),
         inspects=STREAM_NAMES,
-        creates=STREAM_NAMES,
-        deletes=tuple(stream.name for stream in STREAMS if stream.in_memory),
+        creates=() if rights is StreamRights.NONE else STREAM_NAMES,
+        updates=STREAM_NAMES if is_admin else (),
+        deletes=tuple(stream.name for stream in STREAMS if stream.in_memory and is_admin),
     )
 
 

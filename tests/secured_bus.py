@@ -20,7 +20,7 @@ from hourglass.bus.server_files import server_folder
 from hourglass.bus.topology import Leaf, Server, Topology
 from hourglass.testing.nats_server import NatsServer, free_port
 from hourglass.workflow.identifiers import Address, OperatorSetId
-from messages.node_permissions import agent_access, aggregator_access, observer_access
+from messages.node_permissions import StreamRights, agent_access, aggregator_access, observer_access
 from messages.subjects import (
     agent_consumer_name,
     aggregator_consumer_name,
@@ -42,8 +42,8 @@ def agent(operator: Address, public_key: str | None = None) -> BusMember:
     return BusMember(agent_consumer_name(operator), agent_access(operator, (SET,)), public_key)
 
 
-def aggregator(address: Address = AGGREGATOR) -> BusMember:
-    return BusMember(aggregator_consumer_name(address), aggregator_access(address, (SET,)))
+def aggregator(address: Address = AGGREGATOR, rights: StreamRights = StreamRights.ADMINISTER) -> BusMember:
+    return BusMember(aggregator_consumer_name(address), aggregator_access(address, (SET,), rights))
 
 
 def observer() -> BusMember:

@@ -13,6 +13,7 @@ from hourglass.bus.secured_bus import NODES, BusMember, write_bus_config
 from hourglass.bus.topology import MONITOR_PORT, Leaf, Server, Topology
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import (
+    StreamRights,
     agent_access,
     aggregator_access,
     author_access,
@@ -91,7 +92,9 @@ def _members() -> tuple[BusMember, ...]:
     plans: dict[str, Access] = {
         agent_consumer_name(operator): agent_access(operator, OPERATOR_SETS) for operator in (ALICE, BOB)
     }
-    plans[aggregator_consumer_name(AGGREGATOR)] = aggregator_access(AGGREGATOR, OPERATOR_SETS)
+    plans[aggregator_consumer_name(AGGREGATOR)] = aggregator_access(
+        AGGREGATOR, OPERATOR_SETS, StreamRights.ADMINISTER
+    )
     plans[author_name(AUTHOR)] = author_access(AUTHOR)
     plans[bucket_admin_name(AUTHOR)] = bucket_admin_access(AUTHOR)
     return tuple(BusMember(name, plan) for name, plan in plans.items())

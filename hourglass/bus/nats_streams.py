@@ -45,7 +45,7 @@ COMPARED_SETTINGS = (
 """The stream settings that are compared to decide whether a stream needs an update."""
 UNLIMITED = -1
 CREATE_DENIED_BACKOFF_S = 30.0
-"""How long a node without permission to create streams waits before it tries again."""
+"""How long a node without permission to create or update a stream waits before it tries again."""
 DELETE_DENIED_BACKOFF_S = 600.0
 """How long a node without permission to delete a stream waits before it tries again."""
 TTLS_BACKOFF_S = 600.0
@@ -62,10 +62,8 @@ class NatsStreams:
     replicas: int | None
     """Replica count per stream. None means three in a cluster, otherwise one."""
     wanted: dict[str, StreamSpec] = field(default_factory=dict)
-    _read_only_until: float = 0.0
-    """The event loop time until which the node makes no attempt to create or update streams. Set when the server denies
-    permission.
-    """
+    _denied_until: dict[str, float] = field(default_factory=dict)
+    """For each API subject that the server has denied, the event loop time until which the node does not use it."""
     _skip_migration_until: float = 0.0
     """Event loop time until which the node does not try to move streams from disk to memory."""
     _skip_ttls_until: float = 0.0
@@ -136,7 +134,7 @@ class NatsStreams:
         async def add(config: StreamConfig) -> None:
             while True:
                 try:
-                    created = await jetstream.add_stream(config)
+                    await jetstream.add_stream(config)
                     break
                 except nats.js.errors.APIError as error:
                     if error.err_code == NO_CLUSTER and self.replicas is None and config.num_replicas != 1:
@@ -152,25 +150,26 @@ class NatsStreams:
                         and (config.num_replicas or 1) > majority
                     ):
                         # A restarted server cannot place a replica on a peer that it has not seen since the restart.
-                        config = config.evolve(num_replicas=(config.num_replicas or 1) - 1)
+                        config = config.evolve(
+                            num_replicas=(config.num_replicas or 1) - 1, allow_msg_ttl=None
+                        )
                     elif (
                         error.err_code == INSUFFICIENT_DISK
                         and (half := (config.max_bytes or 0) // 2) >= MIN_STREAM_BYTES
                     ):
-                        config = config.evolve(max_bytes=half)
+                        config = config.evolve(max_bytes=half, allow_msg_ttl=None)
                     else:
                         raise
             if config.max_bytes != spec.max_bytes:
                 # Leave half of the available space for the other stream.
-                config = config.evolve(max_bytes=(config.max_bytes or 0) // 2)
-                await jetstream.update_stream(config)
-                _warn_low_disk(spec, config)
-            elif config.num_replicas == self._wanted_replicas(created):
-                await self._allow_ttls(jetstream, created.config)
+                smaller = config.evolve(max_bytes=(config.max_bytes or 0) // 2)
+                subject = stream_update_subject(spec.name)
+                is_updated = await self._apply_if_permitted(subject, jetstream.update_stream, smaller)
+                _warn_low_disk(spec, smaller if is_updated else config)
 
-        if not await self._apply_if_permitted(
-            stream_create_subject(spec.name), add, _build_stream_config(spec, self.replicas or REPLICAS)
-        ):
+        # A node may lack the permission to allow TTLs later. `_allow_ttls` explains why a reduced stream has none.
+        complete = _build_stream_config(spec, self.replicas or REPLICAS).evolve(allow_msg_ttl=True)
+        if not await self._apply_if_permitted(stream_create_subject(spec.name), add, complete):
             detail = f"The stream {spec.name} does not exist yet. An aggregator creates it."
             raise BusError(Reason.BUS_UNREACHABLE, detail) from None
 
@@ -226,7 +225,7 @@ class NatsStreams:
     ) -> bool:
         """Apply a stream change. Return False if this node lacks the permission."""
         now = asyncio.get_running_loop().time()
-        if now < self._read_only_until:
+        if now < self._denied_until.get(subject, 0.0):
             return False
         try:
             async with self.refusals.raise_on_rejection(subject):
@@ -235,7 +234,7 @@ class NatsStreams:
             if self.refusals.connection_error is not None:
                 raise
             log.info("streams are left to others", detail=error.detail)
-            self._read_only_until = now + CREATE_DENIED_BACKOFF_S
+            self._denied_until[subject] = now + CREATE_DENIED_BACKOFF_S
             return False
         return True
 

@@ -23,6 +23,8 @@ class Access:
 
     publishes: tuple[str, ...] = ()
     """The subjects on which the node may publish."""
+    sends_large_messages: bool = False
+    """True if the node's messages may exceed the size limit for an agent's responses."""
     consumers: tuple[tuple[str, str], ...] = ()
     """The node's durable consumers, as (stream, name) pairs."""
     reads: tuple[str, ...] = ()
@@ -30,7 +32,9 @@ class Access:
     inspects: tuple[str, ...] = ()
     """The streams whose info the node may read."""
     creates: tuple[str, ...] = ()
-    """The streams that the node may create and update. No node may purge a stream."""
+    """The streams that the node may create while they are missing."""
+    updates: tuple[str, ...] = ()
+    """The streams whose settings the node may change, which gives it full control of them."""
     deletes: tuple[str, ...] = ()
     """The streams that the node may delete, which is the only way to move a stream from disk to memory."""
     lists: tuple[str, ...] = ()
@@ -54,8 +58,8 @@ class Permissions:
 def permissions_for(access: Access, inbox: str) -> Permissions:
     """Return the minimal permissions for `access`, with replies restricted to `inbox`."""
     api_subjects = [stream_info_subject(stream) for stream in access.inspects]
-    for stream in access.creates:
-        api_subjects += [stream_create_subject(stream), stream_update_subject(stream)]
+    api_subjects += [stream_create_subject(stream) for stream in access.creates]
+    api_subjects += [stream_update_subject(stream) for stream in access.updates]
     api_subjects += [stream_delete_subject(stream) for stream in access.deletes]
     reader = ephemeral_consumer_name(inbox)
     for stream in access.reads:

@@ -195,12 +195,13 @@ def _write_server_files(
 
 
 def _build_server_user(member: BusMember, key: str) -> User:
-    # A node that may create streams controls them fully, so the guest account would not restrict it.
+    # A node that may update streams controls them fully, so the guest account would not restrict it.
     access = member.access
     return User(
         key,
         permissions_for(access, node_inbox_prefix(key)),
-        is_guest=not access.creates,
+        is_guest=not access.updates,
+        sends_large_messages=access.sends_large_messages,
         bucket=access.bucket,
         configures_bucket=access.configures_bucket,
     )

@@ -1,9 +1,9 @@
 """Renders the users, accounts and permissions of a secured NATS server.
 
 A permission restricts the subject on which a node publishes, but not the reply subject. The server publishes replies
-with its own privileges, so an empty reply sent to the right subject would delete a stream. Only nodes that create
-streams are therefore in the main account. All other nodes are in a guest account, which imports only the subjects that
-they may publish on.
+with its own privileges, so an empty reply sent to the right subject would delete a stream. Only nodes that
+administer the streams are therefore in the main account. All other nodes are in a guest account, which imports only the
+subjects that they may publish on. Aggregators have a second guest account, because their messages are larger.
 
 Permissions are not enough for a site's leaf node, because NATS (up to at least 2.12) relies on the leaf node to enforce
 them. Each site therefore has its own account.
@@ -57,7 +57,20 @@ accounts {{
 {imports}
     ]
   }}
-{sites}{authors}}}
+{aggregators}{sites}{authors}}}
+"""
+AGGREGATOR_ACCOUNT = """\
+
+  # Replies to the aggregators that do not administer the streams stay inside this account.
+  AGGREGATORS {{
+    users: [
+{users}
+    ]
+    mappings {{ "{asked}>": "{passed}>" }}
+    imports: [
+{imports}
+    ]
+  }}
 """
 SITE = """\
 
@@ -91,7 +104,7 @@ AUTHOR = """\
     ]
   }}
 """
-GUESTS = "GUESTS"
+GUESTS, AGGREGATORS = "GUESTS", "AGGREGATORS"
 ACCOUNT = re.compile(r'^  "?([\w-]+)"? \{$', re.MULTILINE)
 LEAF = """\
 # Written by `hourglass bus init`: change the operator set, not this file.
@@ -111,7 +124,8 @@ class User:
     public_key: str
     permissions: Permissions
     is_guest: bool = True
-    """True if the node does not create streams, and therefore belongs to the guest account."""
+    """True if the node does not administer the streams, and therefore belongs to a guest account."""
+    sends_large_messages: bool = False
     bucket: Bucket | None = None
     """An author's bucket. An author belongs to the bucket's account instead of the guest account."""
     configures_bucket: bool = False
@@ -138,8 +152,16 @@ def render_cluster_users(users: Mapping[str, User], sites: Mapping[str, Site], r
     users = {name: user for name, user in users.items() if user.bucket is None}
     downloads = tuple(get_message(bucket.stream) for bucket in authors)
     bucket_imports = [_render_import(get_message(bucket.stream), bucket.name) for bucket in authors]
+    hosts = {name: user for name, user in users.items() if not user.is_guest}
+    aggregators = {
+        name: _with_forwarded_subjects(user, ())
+        for name, user in users.items()
+        if user.is_guest and user.sends_large_messages
+    }
     guests = {
-        name: _with_forwarded_subjects(user, downloads) for name, user in users.items() if user.is_guest
+        name: _with_forwarded_subjects(user, downloads)
+        for name, user in users.items()
+        if name not in hosts and name not in aggregators
     }
     subjects_by_account = {GUESTS: _unique_subjects(users[name].permissions.publish for name in guests)}
     subjects_by_account |= {
@@ -147,6 +169,9 @@ def render_cluster_users(users: Mapping[str, User], sites: Mapping[str, Site], r
         for name, site in sites.items()
     }
     readers = tuple(subjects_by_account)
+    subjects_by_account[AGGREGATORS] = _unique_subjects(
+        users[name].permissions.publish for name in aggregators
+    )
     subjects_by_account |= {
         bucket.name: _unique_subjects(user.permissions.publish for user in owners.values())
         for bucket, owners in authors.items()
@@ -158,12 +183,13 @@ def render_cluster_users(users: Mapping[str, User], sites: Mapping[str, Site], r
         for subject in _unique_subjects(subjects_by_account.values())
     }
     return CLUSTER.format(
-        hosts=_render_users({name: user for name, user in users.items() if name not in guests}, "      "),
+        hosts=_render_users(hosts, "      "),
         exports="\n".join(_render_export(*entry) for entry in accounts_by_subject.items()),
         guests=_render_users(guests, "      "),
         asked=JS_API_PREFIX,
         passed=FORWARDED_JS_API_PREFIX,
         imports="\n".join([*map(_render_import, subjects_by_account[GUESTS]), *bucket_imports]),
+        aggregators=_aggregator_account(aggregators, subjects_by_account[AGGREGATORS]),
         sites="".join(
             SITE.format(
                 name=quote(name),
@@ -176,6 +202,18 @@ def render_cluster_users(users: Mapping[str, User], sites: Mapping[str, Site], r
             _author_account(bucket, owners, subjects_by_account[bucket.name], readers, replicas)
             for bucket, owners in authors.items()
         ),
+    )
+
+
+def _aggregator_account(users: Mapping[str, User], imported: tuple[str, ...]) -> str:
+    """Render the aggregators' guest account. It is omitted without users, because a new account needs a restart."""
+    if not users:
+        return ""
+    return AGGREGATOR_ACCOUNT.format(
+        users=_render_users(users, "      "),
+        asked=JS_API_PREFIX,
+        passed=FORWARDED_JS_API_PREFIX,
+        imports="\n".join(map(_render_import, imported)),
     )
 
 

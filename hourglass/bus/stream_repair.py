@@ -5,8 +5,9 @@ has an empty log for every in-memory stream and its consumers. If two of three s
 file-backed streams recover, but in-memory streams stay leaderless until the third server is back. A new stream needs
 only two servers.
 
-The bus is not a source of truth, so the node that consumes such a stream deletes and recreates it. Because this drops
-the stored messages, the node first waits long enough for an election, and never acts while all servers are up.
+The bus is not a source of truth, so a node that consumes such a stream deletes and recreates it, if the bus lets it.
+Because this drops the stored messages, the node first waits long enough for an election, and never acts while all
+servers are up.
 """
 
 import asyncio
@@ -19,6 +20,7 @@ from hourglass.bus.nats_consumer import DurableConsumer
 from hourglass.bus.nats_streams import REPLICAS
 from hourglass.bus.permissions import stream_delete_subject
 from hourglass.common.logger import Logger
+from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
 POLL_S = 1.0
@@ -167,4 +169,12 @@ async def _replace_stream(consumer: DurableConsumer) -> None:
         log.warning(
             "the stream was not deleted", reason=reason_for_error(error).code, error=describe_error(error)
         )
+    except BusError as error:
+        log.warning(
+            "the stream was not deleted",
+            reason=error.reason.code,
+            error=error.detail,
+            advice="Only an aggregator named with `hourglass bus init --stream-admin` may replace the stream.",
+        )
+        return
     await bus.try_recreate_streams()

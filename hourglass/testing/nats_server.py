@@ -25,7 +25,7 @@ from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.runtime.process_group import child_process_group, stop_process
 from hourglass.workflow.identifiers import Address, OperatorSetId
-from messages.node_permissions import agent_access, aggregator_access, observer_access
+from messages.node_permissions import StreamRights, agent_access, aggregator_access, observer_access
 from messages.subjects import agent_consumer_name, aggregator_consumer_name
 
 START_TIMEOUT_S = 60.0
@@ -233,7 +233,7 @@ def authorize_nodes(
         for operator, operator_sets in operators.items()
     }
     plans |= {
-        aggregator_consumer_name(aggregator): aggregator_access(aggregator, sets)
+        aggregator_consumer_name(aggregator): aggregator_access(aggregator, sets, StreamRights.ADMINISTER)
         for aggregator in aggregators
     }
     plans[CLI_BUS_USER] = observer_access(author)

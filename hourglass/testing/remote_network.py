@@ -28,7 +28,7 @@ from hourglass.testing.deployment import Deployment, OperatorSetRef, deploy_loca
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.node_files import NodeFolder, OperatorSecrets, new_account
 from hourglass.workflow.identifiers import Address
-from messages.node_permissions import agent_access, aggregator_access, observer_access
+from messages.node_permissions import StreamRights, agent_access, aggregator_access, observer_access
 from messages.subjects import agent_consumer_name, aggregator_consumer_name
 
 NODE_CONFIG_DIR = Path("/etc/hourglass")
@@ -116,7 +116,7 @@ def _write_bus(plan: RemoteNetworkPlan, network: RemoteNetwork) -> None:
         agent_consumer_name(operator): agent_access(operator, sets) for operator in network.operators.values()
     }
     plans |= {
-        aggregator_consumer_name(aggregator): aggregator_access(aggregator, sets)
+        aggregator_consumer_name(aggregator): aggregator_access(aggregator, sets, StreamRights.ADMINISTER)
         for aggregator in network.aggregators.values()
     }
     members = [BusMember(name, access) for name, access in plans.items()]

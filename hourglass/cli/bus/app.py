@@ -19,6 +19,7 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.key_files import write_private_file
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import show_progress
+from hourglass.cli.common.screen import print_note
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 
 app = typer.Typer()
@@ -65,6 +66,15 @@ async def init(
         typer.Option(
             "--aggregator",
             help="Aggregator address to admit. Default: the aggregators listed in the state machine.",
+        ),
+    ] = None,
+    stream_admins: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--stream-admin",
+            help="Address of an aggregator that may create, reconfigure and replace the NATS streams, or `all` or "
+            "`none`. Name only aggregators that you run. Default for a new bus: `none`, which lets every aggregator "
+            "create a missing stream. Saved for later runs.",
         ),
     ] = None,
     observers: Annotated[
@@ -189,6 +199,7 @@ async def init(
             "servers": servers,
             "leaves": leaves,
             "behind": behind,
+            "stream_admins": stream_admins,
             "observers": observers,
             "authors": authors,
             "bucket_mib": bucket_mib,
@@ -208,6 +219,7 @@ async def init(
         options.authors,
         options.bucket_mib * MIB,
         options.observer_creators,
+        options.stream_admins,
     )
     with show_progress("Reading the operator sets from the chain"):
         members = await find_members(wanted, context.chain, is_new_bus=not has_operators(folder))
@@ -216,6 +228,11 @@ async def init(
     if unknown_nodes := sorted(leaf_nodes - {member.name for member in members}):
         names = ", ".join(member.name for member in members)
         raise unknown_name_error(f"--behind {unknown_nodes[0]}: unknown node; expected one of {names}.")
+    if len(topology.servers) > 1 and not any(member.access.deletes for member in members):
+        print_note(
+            "! No aggregator may replace a stuck stream, so after losing its majority the cluster needs all of its "
+            "servers back. Name an aggregator that you run with --stream-admin."
+        )
     changes = write_bus_config(folder, members, topology, datetime.now(UTC), with_former_keys)
     save_options(folder, options)
     print_rows(output, f"Nodes of the bus in {folder}", _format_change_rows(changes))

@@ -9,6 +9,7 @@ from hourglass.bus.node_keys import check_public_key
 from hourglass.bus.secured_bus import BusMember
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.cli.bus.saved_options import ALL_AGGREGATORS, NO_AGGREGATOR
 from hourglass.cli.common.arguments import parse_address_argument, parse_operator_set
 from hourglass.cli.common.screen import print_note
 from hourglass.errors import ConfigError
@@ -16,6 +17,7 @@ from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import (
+    StreamRights,
     agent_access,
     aggregator_access,
     author_access,
@@ -42,6 +44,7 @@ class NamedMembers:
     authors: tuple[str, ...] = ()
     bucket_bytes: int = DEFAULT_BUCKET_BYTES
     observer_creators: Mapping[str, str] = field(default_factory=dict)
+    stream_admins: tuple[str, ...] = (NO_AGGREGATOR,)
 
 
 async def find_members(
@@ -74,8 +77,8 @@ async def find_members(
         for operator, operator_sets in sets_by_operator.items()
     }
     plans |= {
-        aggregator_consumer_name(aggregator): aggregator_access(aggregator, sets)
-        for aggregator in aggregators
+        aggregator_consumer_name(aggregator): aggregator_access(aggregator, sets, rights)
+        for aggregator, rights in _assign_stream_rights(aggregators, named.stream_admins).items()
     }
     creators = {name: parse_address_argument(text) for name, text in named.observer_creators.items()}
     plans |= {
@@ -91,6 +94,25 @@ async def find_members(
             f"--public-key {unknown_nodes[0]}: unknown node; expected one of {', '.join(sorted(plans))}."
         )
     return tuple(BusMember(name, plan, keys.get(name)) for name, plan in plans.items())
+
+
+def _assign_stream_rights(
+    aggregators: tuple[Address, ...], named_admins: tuple[str, ...]
+) -> dict[Address, StreamRights]:
+    """Return each aggregator's rights. Without an administrator, every aggregator may create a missing stream."""
+    if named_admins == (ALL_AGGREGATORS,):
+        if len(aggregators) > 1:
+            print_note(
+                "! Every aggregator can reconfigure the streams, and so stop the bus. Pass --stream-admin with the "
+                f"aggregators that you run, or `{NO_AGGREGATOR}`, and restart the servers."
+            )
+        return dict.fromkeys(aggregators, StreamRights.ADMINISTER)
+    admins = set() if named_admins == (NO_AGGREGATOR,) else set(map(parse_address_argument, named_admins))
+    # Only a note, because an error would keep the administrator from removing that aggregator's key.
+    for absent in sorted(map(str, admins.difference(aggregators))):
+        print_note(f"! --stream-admin {absent} is not one of the bus's aggregators, and has no effect.")
+    others = StreamRights.NONE if admins.intersection(aggregators) else StreamRights.CREATE
+    return {address: StreamRights.ADMINISTER if address in admins else others for address in aggregators}
 
 
 async def _read_operators(

@@ -10,6 +10,7 @@ import yaml
 from pydantic import Field, ValidationError
 
 from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES, MIB
+from hourglass.bus.secured_bus import NODES
 from hourglass.bus.server_files import write_atomically
 from hourglass.bus.topology import ALL_INTERFACES, MONITOR_PORT, PORT, Leaf, Server, Topology
 from hourglass.settings.types import StrictModel
@@ -17,6 +18,7 @@ from hourglass.settings.usage_errors import invalid_config_error, unknown_name_e
 
 FILE = "init.yaml"
 LOOPBACK, LISTEN_AUTO = "127.0.0.1", "by host"
+ALL_AGGREGATORS, NO_AGGREGATOR = "all", "none"
 DEFAULT_HOSTS = ("localhost", LOOPBACK)
 NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]*")
 
@@ -41,6 +43,12 @@ class BusOptions(StrictModel):
     """Maps an observer's name to a workflow creator's address. The observer may upload that creator's release bundles.
 
     `hourglass network init` sets this field.
+    """
+    stream_admins: tuple[str, ...] = (ALL_AGGREGATORS,)
+    """The aggregators that may reconfigure and replace the streams: addresses, `ALL_AGGREGATORS` or `NO_AGGREGATOR`.
+
+    A new bus has none. The field's default applies to buses from earlier releases, because the change needs a restart
+    of the servers, and a routine run of `hourglass bus init` is followed only by a reload.
     """
     authors: tuple[str, ...] = ()
     bucket_mib: int = DEFAULT_BUCKET_BYTES // MIB
@@ -94,6 +102,9 @@ def load_options(folder: Path, given: Mapping[str, Any]) -> BusOptions:
         }
         if not saved:
             merged = {"listen": LISTEN_AUTO} | merged
+        is_new_bus = not saved and not (folder / NODES).exists()
+        if merged.get("stream_admins", [] if is_new_bus else None) == []:
+            merged["stream_admins"] = [NO_AGGREGATOR]
         # A cleared option reverts to its default, because a bus needs at least one host.
         return BusOptions.model_validate({name: value for name, value in merged.items() if value != []})
     except (OSError, yaml.YAMLError, ValidationError, TypeError) as error:

@@ -1,7 +1,6 @@
 """Checks the message bus: reachability, latency, TLS certificate and the node's permissions."""
 
 from collections.abc import AsyncIterator
-from dataclasses import replace
 
 from aggregator.config import AggregatorConfig
 from hourglass.bus.node_health import find_denied_subjects, inspect_server
@@ -11,7 +10,7 @@ from hourglass.cli.doctor.operator_sets import active_operator_sets
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, stops, warns
 from hourglass.reasons import Reason
-from messages.node_permissions import STREAM_NAMES, agent_access, aggregator_access
+from messages.node_permissions import STREAM_NAMES, StreamRights, agent_access, aggregator_access
 from messages.subjects import RESPONSES
 
 SLOW_LATENCY_S = 0.5
@@ -36,7 +35,7 @@ async def check_bus_server(resources: NodeResources) -> AsyncIterator[CheckResul
         yield warns(message, advice=advice)
     elif server_status.missing_streams:
         missing = f"The server does not have {' and '.join(server_status.missing_streams)} yet."
-        advice = "Start an aggregator, which creates the streams. Agents wait until the streams exist."
+        advice = "Start an aggregator that may create the streams. Agents wait until the streams exist."
         yield warns(missing, advice=advice)
     elif RESPONSES.name in server_status.on_disk:
         slow = (
@@ -44,8 +43,8 @@ async def check_bus_server(resources: NodeResources) -> AsyncIterator[CheckResul
             "other nodes."
         )
         advice = (
-            "Run `hourglass bus init` again, and reload the server. Within ten minutes, an aggregator moves the "
-            "response stream to memory, provided that the server has 1 GiB available for it."
+            "Run `hourglass bus init` again with --stream-admin, and reload the server. Within ten minutes, that "
+            "aggregator moves the response stream to memory, if the server has 1 GiB available for it."
         )
         yield warns(slow, advice=advice)
     elif server_status.without_ttls:
@@ -54,8 +53,8 @@ async def check_bus_server(resources: NodeResources) -> AsyncIterator[CheckResul
             "displace the history of other executions."
         )
         advice = (
-            "Run the latest NATS with all its servers and 1 GiB for each bus stream, then restart an aggregator of "
-            "this release (docs/operators/secure-the-bus.md)."
+            "Run the latest NATS with all its servers and 1 GiB for each bus stream, then restart a stream "
+            "administrator of this release (docs/operators/secure-the-bus.md)."
         )
         yield warns(displaced, advice=advice)
     else:
@@ -76,8 +75,7 @@ async def check_bus_permissions(resources: NodeResources) -> AsyncIterator[Check
     """
     access = await _required_access(resources)
     bus = resources.bus.get()
-    # Permission to delete streams is optional: without it, the node uses the existing stream unchanged.
-    denied = await find_denied_subjects(bus, replace(access, deletes=()))
+    denied = await find_denied_subjects(bus, access)
     server = bus.client.connected_server_version
     future_denials = [
         subject
@@ -113,5 +111,6 @@ async def check_bus_permissions(resources: NodeResources) -> AsyncIterator[Check
 async def _required_access(resources: NodeResources) -> Access:
     node_address = resources.keys.get().address
     if isinstance(resources.settings, AggregatorConfig):
-        return aggregator_access(node_address, await active_operator_sets(resources))
+        # The streams may be left to another aggregator. `check_bus_server` reports missing ones.
+        return aggregator_access(node_address, await active_operator_sets(resources), StreamRights.NONE)
     return agent_access(node_address, resources.operator_sets)

@@ -21,7 +21,7 @@ from secured_bus import (
 from hourglass.bus.node_health import find_denied_subjects, inspect_server
 from hourglass.bus.permissions import is_v2_ack_subject
 from hourglass.workflow.identifiers import OperatorSetId
-from messages.node_permissions import STREAM_NAMES, agent_access, aggregator_access
+from messages.node_permissions import STREAM_NAMES, agent_access
 from messages.subjects import STREAMS, agent_consumer_name, aggregator_consumer_name
 
 OTHER_SET = OperatorSetId(SET.avs, 2)
@@ -36,7 +36,7 @@ async def bus(tmp_path: Path) -> AsyncIterator[SecuredBus]:
 async def test_nothing_is_stored_and_no_message_is_taken(bus: SecuredBus) -> None:
     alice, anne = await bus.connect(agent(ALICE)), await bus.connect(aggregator())
     assert (await inspect_server(alice, STREAM_NAMES)).missing_streams == STREAM_NAMES
-    assert await find_denied_subjects(anne, aggregator_access(AGGREGATOR, (SET,))) == ()
+    assert await find_denied_subjects(anne, aggregator().access) == ()
     assert (await inspect_server(alice, STREAM_NAMES)).missing_streams == STREAM_NAMES, (
         "it may make them, and has not"
     )
@@ -46,7 +46,7 @@ async def test_nothing_is_stored_and_no_message_is_taken(bus: SecuredBus) -> Non
         assert await next_of(heard) == (request(), b"first")
     await anne.publish(request(), b"second")
     assert await find_denied_subjects(alice, agent_access(ALICE, (SET,))) == ()
-    assert await find_denied_subjects(anne, aggregator_access(AGGREGATOR, (SET,))) == ()
+    assert await find_denied_subjects(anne, aggregator().access) == ()
     async with hearing(alice, "PHASES", agent_consumer_name(ALICE)) as heard:
         assert await next_of(heard) == (request(), b"second"), "the consumer's own, still"
     async with hearing(anne, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as heard:
@@ -60,7 +60,7 @@ async def test_what_is_forbidden_is_named(bus: SecuredBus) -> None:
     refused = await find_denied_subjects(alice, agent_access(ALICE, (SET, OTHER_SET)))
     assert [one.split(".")[0] for one in refused] == ["observe", "attest", "refuse"]
     assert all("-2." in one for one in refused)
-    as_anne = await find_denied_subjects(alice, aggregator_access(AGGREGATOR, (SET,)))
+    as_anne = await find_denied_subjects(alice, aggregator().access)
     assert f"$JS.API.CONSUMER.MSG.NEXT.RESPONSES.{aggregator_consumer_name(AGGREGATOR)}" in as_anne
 
 

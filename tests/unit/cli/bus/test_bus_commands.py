@@ -2,6 +2,7 @@
 
 import errno
 import json
+import re
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,8 @@ from hourglass.errors import ConfigError
 
 AVS = "0x1075cAf91020b18207f9Fc4D898c56df909AD7A0"
 OPERATOR, AGGREGATOR = "0x" + "aa" * 20, "0x" + "99" * 20
+SECOND_AGGREGATOR = "0x" + "98" * 20
+ADMINISTERS = {"CREATE", "UPDATE", "DELETE"}
 AGENT = f"agent-{OPERATOR[2:]}"
 NAMED = ("--operator-set", f"{AVS}/1", "--operator", OPERATOR, "--aggregator", AGGREGATOR)
 
@@ -22,7 +25,7 @@ NAMED = ("--operator-set", f"{AVS}/1", "--operator", OPERATOR, "--aggregator", A
 def answer(*arguments: str) -> Any:
     ran = CliRunner().invoke(app, ["bus", *arguments, "-o", "json"], catch_exceptions=False)
     assert ran.exit_code == 0, ran.output
-    return json.loads(ran.output)
+    return json.loads(ran.stdout)
 
 
 def test_a_key_is_made_once_and_shown_again(tmp_path: Path) -> None:
@@ -70,6 +73,51 @@ def test_cluster_gets_healthz_on_loopback_and_earlier_settings_stay_reloadable(t
     # A running server rejects a reload that adds the port.
     assert own.read_text() == earlier
     assert "8222" not in (own.parent / "links.conf").read_text()
+
+
+def stream_rights(folder: Path, *options: str) -> tuple[list[set[str]], str]:
+    """Run `bus init` with two aggregators. Return what each may do to RESPONSES, and the notes."""
+    words = ["bus", "init", str(folder), *NAMED, "--aggregator", SECOND_AGGREGATOR, *options]
+    ran = CliRunner().invoke(app, words, catch_exceptions=False)
+    users = next(folder.rglob("users.conf")).read_text()
+    entries = [
+        users.partition(f"# aggregator-{address[2:]}")[2].partition("subscribe")[0]
+        for address in (AGGREGATOR, SECOND_AGGREGATOR)
+    ]
+    return [set(re.findall(r"STREAM\.(\w+)\.RESPONSES", entry)) - {"INFO"} for entry in entries], ran.stderr
+
+
+def test_only_the_named_aggregators_administer_the_streams(tmp_path: Path) -> None:
+    assert stream_rights(tmp_path) == ([{"CREATE"}, {"CREATE"}], "")
+    assert stream_rights(tmp_path, "--stream-admin", AGGREGATOR) == ([ADMINISTERS, set()], "")
+    assert stream_rights(tmp_path) == ([ADMINISTERS, set()], "")
+    assert stream_rights(tmp_path, "--stream-admin", "") == ([{"CREATE"}, {"CREATE"}], "")
+    rights, notes = stream_rights(tmp_path, "--stream-admin", OPERATOR)
+    assert rights == [{"CREATE"}, {"CREATE"}]
+    assert OPERATOR in notes.lower()
+
+
+@pytest.mark.parametrize("has_saved_options", [True, False])
+def test_an_earlier_bus_keeps_its_rights_with_a_warning_until_the_administrator_chooses(
+    tmp_path: Path, has_saved_options: bool
+) -> None:
+    stream_rights(tmp_path, "--stream-admin", "all")
+    saved = yaml.safe_load((file := tmp_path / "init.yaml").read_text())
+    del saved["stream_admins"]
+    file.unlink()
+    if has_saved_options:
+        file.write_text(yaml.safe_dump(saved))
+    rights, notes = stream_rights(tmp_path)
+    assert rights == [ADMINISTERS, ADMINISTERS]
+    assert "--stream-admin" in notes
+    assert "AGGREGATORS" not in (tmp_path / "users.conf").read_text(), "a reload is enough"
+    assert stream_rights(tmp_path, "--stream-admin", "none") == ([{"CREATE"}, {"CREATE"}], "")
+
+
+def test_a_cluster_without_a_stream_admin_is_warned_about(tmp_path: Path) -> None:
+    servers = [word for name in "abc" for word in ("--server", f"{name}={name}.example.org")]
+    assert "--stream-admin" in stream_rights(tmp_path, *servers)[1]
+    assert stream_rights(tmp_path, "--stream-admin", AGGREGATOR)[1] == ""
 
 
 def settings_of(folder: Path, node: str = AGENT) -> Any:
