@@ -89,8 +89,8 @@ CONTRACTS_FOR_PROJECTS = (
     "services/local/Vault",
 )
 """The contracts that generated projects deploy. Their sources ship through the link hourglass/solidity."""
-DENSE = ("Schedules",)
-"""The contracts that are optimized for size, because they embed the bytecode of contracts that they create."""
+DENSE = ("Schedules", "StreamMeter")
+"""The contracts that are optimized for size, because they embed other contracts or are near the size limit."""
 CALLED_THROUGH = {"WorkflowStateMachine": ("WorkflowRegistry",)}
 """Delegate-call targets by contract. Their functions, events and errors are merged into the contract's ABI."""
 ERRORS_THROUGH = {

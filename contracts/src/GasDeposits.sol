@@ -8,6 +8,7 @@ import {SafeCast} from "@openzeppelin/contracts/utils/math/SafeCast.sol";
 import {Report} from "./interfaces/IReports.sol";
 import {GasPayments} from "./libraries/GasPayments.sol";
 import {GasPrices} from "./libraries/GasPrices.sol";
+import {MinimalProofs} from "./libraries/MinimalProofs.sol";
 import {StreamProofs} from "./libraries/StreamProofs.sol";
 
 /// @title The functions that GasDeposits calls on a feed or on a RemoteDeliveries contract
@@ -15,6 +16,8 @@ interface IReimbursedTarget {
     function update(bytes calldata proof) external;
     function latestRound() external view returns (uint256);
     function deliver(bytes calldata report, bytes calldata certificate) external;
+    /// @dev Only a keyed feed has this function.
+    function stored(bytes32[] calldata ids) external view;
 }
 
 /// @title Reimburses feed updates and destination-chain deliveries from a sponsor's deposit
@@ -63,6 +66,8 @@ contract GasDeposits is ReentrancyGuardTransient {
     uint256 public constant VALUE_GRACE = 30;
     /// @dev A lower bound on the gas used after the measurement: a storage write, an event and the transfer.
     uint256 private constant PAYMENT_GAS = 10_000;
+    /// @dev The first word of a keyed proof: the offset of its `StreamProofs.Proof`, after three words.
+    uint256 private constant KEYED_HEAD_BYTES = 96;
     /// @dev The GasPriceOracle predeploy of OP Stack chains. The address has no code on other chains.
     address private constant L1_FEE_ORACLE = 0x420000000000000000000000000000000000000F;
 
@@ -133,11 +138,12 @@ contract GasDeposits is ReentrancyGuardTransient {
     // ── Relayers ─────────────────────────────────────────────────────────────────────────────────────
 
     /// @notice Calls `feed.update(proof)` and reimburses the caller from the sponsor's balance.
-    /// @param proof A stream value's proof. Every format starts with a `StreamProofs.Proof`.
+    /// @param proof A stream value's proof, as aggregators serve it. Every format starts with a `StreamProofs.Proof`.
     /// @return amount The wei paid.
     /// Requirements: the sponsor pays for this feed (TargetNotSponsored) and caller (RelayerNotSponsored), at this time
     /// (PaidTooRecently) and gas price (GasPriceAboveCap); the value is recent enough (ValueBeforeInterval); the feed's
-    /// `latestRound` increases (FeedNotAdvanced); the sponsor covers the gas used (GasAboveCap, GasDepositTooSmall).
+    /// `latestRound` increases (FeedNotAdvanced); the sponsor covers the gas used (GasAboveCap, GasDepositTooSmall);
+    /// the proof has no extra bytes (PaddedProof).
     function updateFeed(address sponsor, address feed, bytes calldata proof)
         external
         nonReentrant
@@ -148,14 +154,16 @@ contract GasDeposits is ReentrancyGuardTransient {
         uint256 round = _latestRound(feed);
         IReimbursedTarget(feed).update(proof);
         if (_latestRound(feed) <= round) revert FeedNotAdvanced(feed);
-        return _reimburse(sponsor, feed, gasAtStart);
+        // Checked last, so that the feed's own errors take precedence.
+        _requireMinimal(feed, proof);
+        return _reimburse(sponsor, feed, gasAtStart, abi.encodeCall(this.updateFeed, (sponsor, feed, proof)));
     }
 
     /// @notice Calls `deliveries.deliver(report, certificate)` and reimburses the caller from the balance of the
     /// workflow's creator, whom the signed report names. RemoteDeliveries rejects a repeated delivery.
     /// @return amount The wei paid.
-    /// Requirements: the creator or a trusted starter started the execution (StartNotSponsored), and the creator's
-    /// terms are met as in `updateFeed`.
+    /// Requirements: the creator or a trusted starter started the execution (StartNotSponsored), the certificate has
+    /// no extra bytes (PaddedProof), and the creator's terms are met as in `updateFeed`.
     function deliverReport(address deliveries, bytes calldata report, bytes calldata certificate)
         external
         nonReentrant
@@ -166,7 +174,10 @@ contract GasDeposits is ReentrancyGuardTransient {
         if (!decoded.isOwnStart) revert StartNotSponsored(decoded.certified.initiator);
         _admit(decoded.certified.creator, deliveries, block.timestamp);
         IReimbursedTarget(deliveries).deliver(report, certificate);
-        return _reimburse(decoded.certified.creator, deliveries, gasAtStart);
+        // Operators sign every byte of the report, so only the certificate can be padded.
+        MinimalProofs.requireCertificate(certificate);
+        bytes memory call = abi.encodeCall(this.deliverReport, (deliveries, report, certificate));
+        return _reimburse(decoded.certified.creator, deliveries, gasAtStart, call);
     }
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
@@ -205,12 +216,25 @@ contract GasDeposits is ReentrancyGuardTransient {
         settings.paidAt = uint64(Math.max(dueAt, Math.min(time, block.timestamp)));
     }
 
+    /// @dev Other feeds would ignore a keyed proof's entries, so only a keyed feed may get them.
+    function _requireMinimal(address feed, bytes calldata proof) private view {
+        if (uint256(bytes32(proof)) != KEYED_HEAD_BYTES) return MinimalProofs.requireSingle(proof);
+        (bool isKeyed,) = feed.staticcall(abi.encodeCall(IReimbursedTarget.stored, (new bytes32[](0))));
+        if (!isKeyed) revert MinimalProofs.PaddedProof();
+        MinimalProofs.requireKeyed(proof);
+    }
+
     /// @dev Pays for the gas used since `gasAtStart`. The transaction's own costs count only if an EOA calls this
     /// contract directly, because a contract could claim them once for each call in a batch.
-    function _reimburse(address sponsor, address target, uint256 gasAtStart) private returns (uint256 amount) {
+    /// @param call The canonical encoding of the running call. See `GasPayments.paidCalldata`.
+    function _reimburse(address sponsor, address target, uint256 gasAtStart, bytes memory call)
+        private
+        returns (uint256 amount)
+    {
         if (msg.sender == tx.origin && msg.sender.code.length == 0) {
-            gasAtStart += GasPayments.TRANSACTION_GAS + GasPayments.calldataGas(msg.data);
-            amount = _l1Fee();
+            bytes calldata data = GasPayments.paidCalldata(call);
+            gasAtStart += GasPayments.TRANSACTION_GAS + GasPayments.calldataGas(data);
+            amount = _l1Fee(data);
         }
         Account storage account = _accounts[sponsor];
         uint256 available = _available(account);
@@ -225,11 +249,11 @@ contract GasDeposits is ReentrancyGuardTransient {
         _send(msg.sender, amount);
     }
 
-    /// @dev Returns the L1 data fee of this call on an OP Stack chain, or zero elsewhere. `getL1FeeUpperBound` would be
-    /// cheaper, but ignores compression, so a relayer would profit from padding the calldata with zeros.
-    function _l1Fee() private view returns (uint256) {
+    /// @dev Returns the L1 data fee of `data` on an OP Stack chain, or zero elsewhere. `getL1FeeUpperBound` would be
+    /// cheaper, but ignores compression, so it would pay more than the relayer spent.
+    function _l1Fee(bytes calldata data) private view returns (uint256) {
         if (L1_FEE_ORACLE.code.length == 0) return 0;
-        return _readWord(L1_FEE_ORACLE, abi.encodeWithSignature("getL1Fee(bytes)", msg.data));
+        return _readWord(L1_FEE_ORACLE, abi.encodeWithSignature("getL1Fee(bytes)", data));
     }
 
     /// @dev Returns zero if the call reverts, as a guarded feed's does while the feed has no value to serve.

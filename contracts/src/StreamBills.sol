@@ -78,7 +78,7 @@ abstract contract StreamBills is IStreamMeter {
 
     /// @inheritdoc IStreamMeter
     function close(bytes32 executionId) external returns (uint256 refund) {
-        uint256 gasAtStart = _startMeasuring();
+        uint256 gasAtStart = _startMeasuring(abi.encodeCall(this.close, (executionId)));
         Bill storage bill = _openBill(executionId);
         (uint256 amount, uint256 endedAt) = IStreamFeeVault(bill.vault).depositOf(executionId);
         uint256 closesAt = endedAt == 0 ? 0 : endedAt + bill.rate.window;
@@ -139,8 +139,9 @@ abstract contract StreamBills is IStreamMeter {
         if (amount != 0) IStreamFeeVault(_bills[executionId].vault).payFromDeposit(executionId, account, amount);
     }
 
-    function _startMeasuring() internal view returns (uint256 gasAtStart) {
-        return GasPayments.start(address(machine), msg.data).gasAtStart;
+    /// @param call The canonical encoding of the running call. See `GasPayments.paidCalldata`.
+    function _startMeasuring(bytes memory call) internal view returns (uint256 gasAtStart) {
+        return GasPayments.start(address(machine), GasPayments.paidCalldata(call)).gasAtStart;
     }
 
     /// @dev Credits the caller with the gas that it has used. There is no bounty, so extra calls earn nothing.

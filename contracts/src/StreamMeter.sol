@@ -12,6 +12,7 @@ import {IFeeVaultErrors} from "./interfaces/IFeeVault.sol";
 import {IKeyRegistrar} from "./interfaces/IKeyRegistrar.sol";
 import {IStreamFeeVault, IStreamMeter} from "./interfaces/IStreamMeter.sol";
 import {IWorkflowStateMachineTypes as Types} from "./interfaces/IWorkflowStateMachine.sol";
+import {MinimalProofs} from "./libraries/MinimalProofs.sol";
 import {OperatorInfoTree} from "./libraries/OperatorInfoTree.sol";
 import {StreamPlans} from "./libraries/StreamPlans.sol";
 import {TickCertificates} from "./libraries/TickCertificates.sol";
@@ -47,8 +48,7 @@ contract StreamMeter is StreamBills {
     mapping(bytes32 executionId => mapping(uint32 phaseIndex => mapping(uint32 attempt => Stream))) private _streams;
 
     /// @dev Admits only listed aggregators and open bills, and reimburses the call.
-    modifier reimbursed(bytes32 executionId) {
-        uint256 gasAtStart = _startMeasuring();
+    modifier reimbursed(bytes32 executionId, uint256 gasAtStart) {
         if (!_isAggregator()) revert OnlyAggregators(msg.sender);
         _openBill(executionId);
         _;
@@ -65,7 +65,7 @@ contract StreamMeter is StreamBills {
     /// @inheritdoc IStreamMeter
     function settle(StreamId calldata id, uint32 firstTick, SignedTick calldata signed, Absence[] calldata absences)
         external
-        reimbursed(id.executionId)
+        reimbursed(id.executionId, _startMeasuring(abi.encodeCall(this.settle, (id, firstTick, signed, absences))))
     {
         Period memory period = _charge(id, signed);
         if (period.firstTick != firstTick) revert OtherPeriod(period.firstTick);
@@ -87,7 +87,7 @@ contract StreamMeter is StreamBills {
     /// @inheritdoc IStreamMeter
     function correct(StreamId calldata id, Period calldata period, uint32[] calldata missed)
         external
-        reimbursed(id.executionId)
+        reimbursed(id.executionId, _startMeasuring(abi.encodeCall(this.correct, (id, period, missed))))
     {
         _record(id, _lower(_stream(id), period, missed));
     }
@@ -133,6 +133,7 @@ contract StreamMeter is StreamBills {
         Progress storage progress = _stream(id).progress;
         if (progress.interval == 0) _begin(id, phase);
         uint32 count = TickCertificates.certifiedCount(machine, id, phase, signed);
+        MinimalProofs.requireCertificate(signed.certificate);
         uint32 lastTick = uint32(Math.min(signed.tick, _dueTicks(id.executionId, phase, progress.interval)));
         if (count == progress.count || lastTick <= progress.lastTick) revert NoNewTicks(progress.ticks);
         _requireFullPeriodOrEnd(id, phase, uint256(lastTick - progress.lastTick) * progress.interval);

@@ -139,7 +139,11 @@ SECTIONS = (
             "schedules/RenewalAccount.sol",
         ),
     ),
-    Section("Gas deposits", "Errors of the `GasDeposits` contract.", ("GasDeposits.sol",)),
+    Section(
+        "Gas deposits",
+        "Errors of the `GasDeposits` contract. `StreamMeter` also reverts with `PaddedProof`.",
+        ("GasDeposits.sol", "libraries/MinimalProofs.sol"),
+    ),
     Section("Releases", "Errors of the `Releases` contract.", ("Releases.sol",)),
     Section(
         "Certificate verifiers",

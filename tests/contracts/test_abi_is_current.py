@@ -134,7 +134,8 @@ def test_every_contract_can_be_deployed_on_the_amsterdam_fork(name: str) -> None
 
 @pytest.mark.parametrize("name", EXPORTED)
 def test_every_contract_leaves_room_below_the_size_limit(name: str, compiled: ModuleType) -> None:
-    artifact = compiled.CONTRACTS / "out" / f"{name}.sol" / f"{name}.json"
+    folder = compiled.CONTRACTS / "out" / ("dense" if name in compiled.DENSE else "")
+    artifact = folder / f"{name}.sol" / f"{name}.json"
     runtime = json.loads(artifact.read_text("utf-8"))["deployedBytecode"]["object"].removeprefix("0x")
     assert 0 < len(runtime) // 2 <= SIZE_LIMIT - ROOM
 

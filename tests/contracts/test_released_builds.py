@@ -14,13 +14,14 @@ from hourglass.chain import builds
 from hourglass.chain.builds import Build, builds_of, identify_code
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import compute_create2_address
+from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS
 from hourglass.cli.app import app
 from hourglass.cli.doctor.released_contracts import REPLACED_BUILDS, known_flaws
 
 DERIVED_ADDRESSES = {
     "ERC1967Proxy": "0x8cCcE24E8e8bD364F6Ca50D1D19fD77645c4Ea36",
     "ExecutionCover": "0x66721eBe082dcC02fE29A6422E565B0205AC9B0E",
-    "GasDeposits": "0x3800c32eCd36B919f8c6e5a3367be9eDAAA7dA3c",
+    "GasDeposits": "0x04412d77C46c49E8bAfcD12d5486F15182703314",
     "Releases": "0x5FDEf45666dfc213b4c8Ae9E255e3Cbdfd46D161",
     "Renewals": "0x88c7f1347dd3d1C1d457E251E1F074DC315ae0af",
     "TimelockController": "0xe6f4003B126AE494d4A885269D440E4495C40921",
@@ -36,6 +37,10 @@ ERROR = {"type": "error", "name": "Rejected", "inputs": []}
 @pytest.mark.parametrize("name", DERIVED_ADDRESSES)
 def test_a_contract_whose_address_is_derived_stays_at_its_released_address(name: str) -> None:
     assert str(compute_create2_address(load_contract(name).bytecode)) == DERIVED_ADDRESSES[name]
+
+
+def test_the_earlier_gas_deposits_are_found_at_their_released_address() -> None:
+    assert [build.create2_address() for build in builds_of("GasDeposits")[:-1]] == [EARLIER_GAS_DEPOSITS]
 
 
 def test_the_released_files_are_those_that_were_frozen(released_builds: ModuleType) -> None:

@@ -27,7 +27,8 @@ library GasPayments {
     /// @notice Starts measuring gas. Intrinsic and calldata gas are included only if an EOA calls the contract
     /// directly. In other cases, that gas may already have been reimbursed or may not have been paid.
     /// @param machine The address of the state machine's proxy.
-    /// @param data The variable-length part of the calldata.
+    /// @param data The calldata to pay for, in which the caller must not be able to add bytes: `paidCalldata`, or an
+    /// argument that the function verifies.
     function start(address machine, bytes calldata data) internal view returns (Meter memory meter) {
         meter.gasAtStart = gasleft();
         (bool found, uint256 vault) = _staticcallWord(machine, IWorkflowRegistry.feeVault.selector);
@@ -52,6 +53,16 @@ library GasPayments {
                 pop(call(sub(left, RESERVED_GAS), vault, 0, add(payment, 0x20), mload(payment), 0, 0))
             }
         }
+    }
+
+    /// @notice Returns the calldata that a reimbursement may count: all of it if it equals `canonical`, and otherwise
+    /// none. Solidity ignores trailing bytes and gaps between arguments, so a caller could add any number of them. Such
+    /// a call still works, because some wallets and keepers append a tag.
+    /// @param canonical `abi.encodeCall` of the running function and its arguments.
+    function paidCalldata(bytes memory canonical) internal pure returns (bytes calldata) {
+        // Compare the lengths first, because hashing a padded call would use gas that is reimbursed.
+        bool isCanonical = msg.data.length == canonical.length && keccak256(msg.data) == keccak256(canonical);
+        return isCanonical ? msg.data : msg.data[:0];
     }
 
     function _staticcallWord(address account, bytes4 selector) private view returns (bool success, uint256 word) {

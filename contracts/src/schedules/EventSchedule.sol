@@ -4,6 +4,7 @@ pragma solidity ^0.8.30;
 import {Clones} from "@openzeppelin/contracts/proxy/Clones.sol";
 
 import {IWorkflowStateMachine, IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
+import {GasPayments} from "../libraries/GasPayments.sol";
 import {ScheduleAccount} from "./ScheduleAccount.sol";
 
 /// @title Schedule that executes a workflow for each matching event of a contract
@@ -98,7 +99,8 @@ contract EventSchedule is ScheduleAccount {
         if (!_matches(config.topics, log.topics) || !_meetsMinimum(least, log.data)) revert OtherEvent();
         bytes memory payload = _payloadOf(config.emitter, log);
         if (_begun[keccak256(payload)].starter != address(0)) revert AlreadyStarted();
-        return _run(config, log.transactionHash, payload, gasAtEntry);
+        bytes calldata data = GasPayments.paidCalldata(abi.encodeCall(this.start, (log)));
+        return _run(config, log.transactionHash, payload, gasAtEntry, data);
     }
 
     /// @notice Starts a new execution for an event whose latest execution ended without a result, for example because
@@ -189,22 +191,26 @@ contract EventSchedule is ScheduleAccount {
         firstStartedAt = _firstStartedAt[key];
     }
 
+    /// @dev Pays for the calldata of a selector and an execution ID.
     function _rerun(bytes memory payload, uint256 gasAtEntry) private returns (bytes32) {
         (,, bytes32 transactionHash) = abi.decode(payload, (bytes32, address, bytes32));
-        return _run(terms(), transactionHash, payload, gasAtEntry);
+        return _run(terms(), transactionHash, payload, gasAtEntry, msg.data[:36]);
     }
 
-    function _run(Terms memory config, bytes32 transactionHash, bytes memory payload, uint256 gasAtEntry)
-        private
-        returns (bytes32 executionId)
-    {
+    function _run(
+        Terms memory config,
+        bytes32 transactionHash,
+        bytes memory payload,
+        uint256 gasAtEntry,
+        bytes calldata data
+    ) private returns (bytes32 executionId) {
         if (spending.isPaused || limits.runs == 0) revert Paused();
         bool isPaidFor = _isOwnerOrListed(msg.sender);
         uint256 spent;
         (executionId, spent) =
             _execute(config.creator, config.workflowName, payload, isPaidFor ? address(this) : msg.sender);
         _begun[keccak256(payload)] = LatestStart(msg.sender, uint96(uint256(executionId)));
-        spent = isPaidFor ? _settle(spent, gasAtEntry) : 0;
+        spent = isPaidFor ? _settle(spent, gasAtEntry, data) : 0;
         emit Started(uint256(transactionHash), executionId, msg.sender, spent);
     }
 

@@ -11,6 +11,7 @@ import {
     IWorkflowStateMachineErrors,
     IWorkflowStateMachineTypes as Types
 } from "../interfaces/IWorkflowStateMachine.sol";
+import {GasPayments} from "../libraries/GasPayments.sol";
 import {GasPrices} from "../libraries/GasPrices.sol";
 
 /// @title Base contract of all schedules: an account that executes a workflow for its owner
@@ -92,7 +93,6 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     /// follows it.
     uint256 public constant TRANSACTION_GAS = 23_800;
     uint256 public constant PAYMENT_GAS = 11_500;
-    uint256 private constant LOWEST_BITS = type(uint256).max / 255;
     uint32 internal constant UNLIMITED_RUNS = type(uint32).max;
 
     IWorkflowStateMachine public immutable machine;
@@ -211,7 +211,9 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     }
 
     /// @dev Reimburses the caller's gas, and charges the fee and the gas against the daily limit.
-    function _settle(uint256 fee, uint256 gasAtEntry) internal returns (uint256 spent) {
+    /// @param data The calldata to pay for, in which the caller must not be able to add bytes: a prefix of fixed length,
+    /// or `GasPayments.paidCalldata`.
+    function _settle(uint256 fee, uint256 gasAtEntry, bytes calldata data) internal returns (uint256 spent) {
         uint256 price = GasPrices.refunded(limits.maxGasPrice);
         // Write the spending slot once before measuring gas, because the cost of the first write depends on the hard
         // fork. The second write is cheap.
@@ -220,7 +222,9 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
         uint256 gasUsed = PAYMENT_GAS;
         // Reimburse intrinsic gas only to plain EOAs. A contract or an EIP-7702 account can start many executions in
         // one transaction.
-        if (msg.sender == tx.origin && msg.sender.code.length == 0) gasUsed += TRANSACTION_GAS + _calldataGas();
+        if (msg.sender == tx.origin && msg.sender.code.length == 0) {
+            gasUsed += TRANSACTION_GAS + GasPayments.calldataGas(data);
+        }
         gasUsed += gasAtEntry - gasleft();
         spent = fee + gasUsed * price;
         _spend(spent - counted);
@@ -295,25 +299,6 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     function _requireDeposit(uint256 amount) private {
         if (amount > address(this).balance) _collect(address(0));
         if (amount > address(this).balance) revert DepositTooSmall(amount, address(this).balance);
-    }
-
-    /// @dev Returns the calldata gas of this call: 16 per non-zero byte and 4 per zero byte.
-    function _calldataGas() private pure returns (uint256 total) {
-        unchecked {
-            total = 4 * msg.data.length;
-            for (uint256 i = 0; i < msg.data.length; i += 32) {
-                uint256 word;
-                assembly ("memory-safe") {
-                    word := calldataload(i)
-                }
-                // Set the lowest bit of each non-zero byte. The multiplication sums those bits into the most
-                // significant byte.
-                word |= word >> 4;
-                word |= word >> 2;
-                word |= word >> 1;
-                total += 12 * ((word & LOWEST_BITS) * LOWEST_BITS >> 248);
-            }
-        }
     }
 
     function _setLimits(Limits calldata limits_) private {

@@ -68,13 +68,13 @@ contract TimedSchedule is ScheduleAccount {
         if (occurrence > nextAt) emit Missed(nextAt, occurrence);
         nextAt = _nextOccurrence(config, occurrence);
         if (_isSkipped(config.overlap, occurrence)) {
-            _settle(0, gasAtEntry);
+            _settle(0, gasAtEntry, msg.data[:4]);
             return 0;
         }
         if (limits.runs != UNLIMITED_RUNS) --limits.runs;
         uint256 fee;
         (executionId, fee) = _startExecution(config);
-        emit Started(occurrence, executionId, msg.sender, _settle(fee, gasAtEntry));
+        emit Started(occurrence, executionId, msg.sender, _settle(fee, gasAtEntry, msg.data[:4]));
     }
 
     /// @notice Starts an extra execution immediately, without affecting the scheduled occurrences. Only the owner may

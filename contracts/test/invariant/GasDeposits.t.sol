@@ -2,6 +2,7 @@
 pragma solidity ^0.8.30;
 
 import {GasDeposits} from "../../src/GasDeposits.sol";
+import {IECDSACertificateVerifierTypes} from "../../src/interfaces/IECDSACertificateVerifier.sol";
 import {StreamProofs} from "../../src/libraries/StreamProofs.sol";
 import {Test} from "../support/Test.sol";
 import {MoneyVm} from "../support/Vaults.sol";
@@ -11,7 +12,7 @@ contract ScriptedFeed {
     uint256 public latestRound;
 
     function update(bytes calldata proof) external {
-        (, uint256 gas, bool isIgnored) = abi.decode(proof, (StreamProofs.Proof, uint256, bool));
+        (uint256 gas, bool isIgnored) = abi.decode(abi.decode(proof, (StreamProofs.Proof)).value, (uint256, bool));
         for (uint256 end = gasleft() - gas; gasleft() > end;) {}
         if (!isIgnored) ++latestRound;
     }
@@ -86,7 +87,9 @@ contract Sponsors is Test {
     function _proof(uint256 gas, bool isIgnored) private view returns (bytes memory) {
         StreamProofs.Proof memory value;
         value.time = uint64(block.timestamp);
-        return abi.encode(value, gas, isIgnored);
+        value.value = abi.encode(gas, isIgnored);
+        value.certificate = abi.encode(IECDSACertificateVerifierTypes.ECDSACertificate(0, 0, ""));
+        return abi.encode(value);
     }
 
     function _record(address payer, uint256 paid, bool isIgnored) private {

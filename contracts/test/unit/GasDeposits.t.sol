@@ -116,8 +116,9 @@ contract GasDepositsFeedTest is Streamed {
         _relay(_proof(0));
     }
 
-    function test_paddingIsBoundedByTheGasCap() external {
-        _refuses(bytes.concat(_proof(0), new bytes(MAX_GAS / 4)), GasDeposits.GasAboveCap.selector);
+    function test_aCallAboveTheGasCapIsRejected() external {
+        deposits.setTarget(feed, 100_000, 0);
+        _refuses(_proof(0), GasDeposits.GasAboveCap.selector);
     }
 
     function test_eachTermIsEnforced() external {

@@ -6,7 +6,6 @@ import {Renewals} from "../../src/Renewals.sol";
 import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflowStateMachine.sol";
 import {RenewalAccount} from "../../src/schedules/RenewalAccount.sol";
 import {ScheduleAccount} from "../../src/schedules/ScheduleAccount.sol";
-import {TimedSchedule} from "../../src/schedules/TimedSchedule.sol";
 import {Coin} from "../support/Coins.sol";
 import {Scheduling} from "../support/Scheduling.sol";
 
@@ -139,17 +138,6 @@ contract RenewalAccountTest is Scheduling {
             address(account).call(bytes.concat(abi.encodeCall(account.renew, (original)), hex"00"));
         vm.assertTrue(!success, "reverts");
         vm.assertEq(reason, abi.encodeWithSelector(RenewalAccount.PaddedCalldata.selector, 37), "reason");
-    }
-
-    /// @dev A timed schedule reimburses padding, so its daily limit is the bound.
-    function test_paddedScheduleStartIsBoundedByTheDailyLimit() external {
-        address schedule = schedules.create{value: 1 ether}(everyHour(), limited(uint96(1_000_000 * PRICE)));
-        vm.warp(START + 1 hours);
-        vm.prank(stranger, stranger);
-        (, bytes memory reason) = schedule.call(bytes.concat(TimedSchedule.start.selector, new bytes(125_000)));
-        vm.assertTrue(bytes4(reason) == ScheduleAccount.DailyLimitReached.selector, "over the limit");
-        vm.prank(stranger, stranger);
-        assertExecution(TimedSchedule(payable(schedule)).start(), Types.ExecutionStatus.RUNNING);
     }
 
     function test_aTokenFeeComesFromTheAccount() external {

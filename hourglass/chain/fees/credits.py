@@ -5,7 +5,7 @@ from typing import Any
 
 from hourglass.chain.codec import load_contract
 from hourglass.chain.decoding import decode_log
-from hourglass.chain.fees.gas_deposits import CONTRACT, GAS_DEPOSITS
+from hourglass.chain.fees.gas_deposits import CONTRACT, EARLIER_GAS_DEPOSITS, GAS_DEPOSITS
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 CREDITED = "Credited"
@@ -13,7 +13,8 @@ CREDITED = "Credited"
 
 def reimbursed_wei(receipt: dict[str, Any]) -> int:
     """Return the wei that `GasDeposits` paid to the sender, given an `eth_getTransactionReceipt` result."""
-    logs = [log for log in receipt["logs"] if Address.parse(log["address"]) == GAS_DEPOSITS]
+    deposits = GAS_DEPOSITS, EARLIER_GAS_DEPOSITS
+    logs = [log for log in receipt["logs"] if Address.parse(log["address"]) in deposits]
     events = filter(None, (decode_log(load_contract(CONTRACT), log) for log in logs))
     return sum(
         fields["amount"]

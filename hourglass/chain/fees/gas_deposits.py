@@ -9,8 +9,10 @@ from hourglass.chain.port import Block, Chain
 from hourglass.workflow.identifiers import Address
 
 CONTRACT = "GasDeposits"
-GAS_DEPOSITS = Address.parse("0x3800c32eCd36B919f8c6e5a3367be9eDAAA7dA3c")
+GAS_DEPOSITS = Address.parse("0x04412d77C46c49E8bAfcD12d5486F15182703314")
 """The contract's CREATE2 address, which is the same on every chain."""
+EARLIER_GAS_DEPOSITS = Address.parse("0x3800c32eCd36B919f8c6e5a3367be9eDAAA7dA3c")
+"""The address of release 0.6.0's build, which has the same functions and also reimburses padded calls."""
 MAX_RELAYERS = 16
 WHOLE_BALANCE = 2**256 - 1
 """The amount with which `withdraw` pays out the whole balance."""
@@ -27,6 +29,11 @@ class GasAccount:
     max_gas_price: int = 0
     relayers: tuple[Address, ...] = ()
     """The only accounts that are paid. If the tuple is empty, any account is paid."""
+
+    @property
+    def has_terms(self) -> bool:
+        """True if the sponsor has set terms. Unlike a balance, they cannot come from a third party."""
+        return bool(self.per_day or self.max_gas_price)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +52,16 @@ class GasDeposits:
 
     chain: Chain
     block: Block
+    address: Address = GAS_DEPOSITS
+
+    @classmethod
+    async def of_sponsor(cls, chain: Chain, sponsor: Address) -> "GasDeposits":
+        """Return the contract that a sponsor uses, at the head: the earlier build only if its terms are only there."""
+        head = await chain.head()
+        current, earlier = cls(chain, head), cls(chain, head, EARLIER_GAS_DEPOSITS)
+        if (await current.account(sponsor)).has_terms or not (await earlier.account(sponsor)).has_terms:
+            return current
+        return earlier
 
     async def account(self, sponsor: Address) -> GasAccount:
         """Return a sponsor's deposit and terms."""
@@ -62,10 +79,11 @@ class GasDeposits:
         return {address: target for address, target in found.items() if target.max_gas}
 
     async def _read(self, function: str, *arguments: Address) -> tuple[Any, ...]:
-        raw = await self.chain.call_at_block(GAS_DEPOSITS, build_call(function, *arguments).data, self.block)
+        call = build_call(self.address, function, *arguments)
+        raw = await self.chain.call_at_block(call.to, call.data, self.block)
         return load_contract(CONTRACT).decode_result(function, raw) if raw else ()
 
 
-def build_call(function: str, *arguments: object, value_wei: int = 0) -> CallContract:
+def build_call(address: Address, function: str, *arguments: object, value_wei: int = 0) -> CallContract:
     """Encode a call to one of the contract's functions."""
-    return CallContract(GAS_DEPOSITS, load_contract(CONTRACT).encode_call(function, *arguments), value_wei)
+    return CallContract(address, load_contract(CONTRACT).encode_call(function, *arguments), value_wei)

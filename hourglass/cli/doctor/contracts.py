@@ -1,6 +1,6 @@
 """Finds the deployed contracts that a node or network relies on, and reports which should be replaced."""
 
-from collections.abc import AsyncIterator, Container, Iterable, Sequence
+from collections.abc import AsyncIterator, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -12,10 +12,19 @@ from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.destination_config import WatchedChainConfig
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS, GasDeposits
+from hourglass.chain.fees.streams import StreamMeter
+from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.tables.operator_sets import max_table_age
 from hourglass.chain.upgrades import VERSIONS
 from hourglass.cli.common.sending import TerminalProgress
-from hourglass.cli.doctor.released_contracts import NO_TABLE_AGE, OLD_STATE_MACHINE, Flaw, known_flaws
+from hourglass.cli.doctor.released_contracts import (
+    NO_TABLE_AGE,
+    OLD_STATE_MACHINE,
+    PADDED_RELAYS,
+    Flaw,
+    known_flaws,
+)
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
 from hourglass.errors import HourglassError
@@ -104,6 +113,7 @@ async def check_contracts(
             if text
         ),
         *((other.chain_id, Address.parse(other.deliveries)) for other in destinations),
+        *((source_chain.chain_id, address) for address in await _find_fee_contracts(source_chain)),
         *extra,
     ]
     survey = _ContractScanner(source_chain, config, destinations)
@@ -114,7 +124,7 @@ async def check_contracts(
     except HourglassError as error:
         yield unclear(f"The workflows' consumers could not be listed: {error}")
     else:
-        async for result in survey.check(consumers):
+        async for result in survey.check(consumers, sponsors=consumers):
             yield result
     if survey.unknown:
         yield unclear(f"No release has the code of {', '.join(survey.unknown)}.", advice=UNKNOWN_CODE_ADVICE)
@@ -136,6 +146,14 @@ async def _check_state_machine(source_chain: EvmChain, config: ChainConfig) -> C
     return passes("It is up to date.", about=about)
 
 
+async def _find_fee_contracts(source_chain: EvmChain) -> list[Address]:
+    """Return the fee vault in use, and its stream meter."""
+    vault = await FeeVault.find(source_chain)
+    return [
+        contract.address for contract in (vault, await StreamMeter.of_vault(vault)) if contract is not None
+    ]
+
+
 def _outdated_warning(flaws: Sequence[Flaw], about: str) -> CheckResult:
     """Return one warning about a contract's flaws. It is not a failure, because the contract works in normal use."""
     remedies = dict.fromkeys(flaw.remedy for flaw in flaws)
@@ -153,21 +171,29 @@ class _ContractScanner:
     unknown: list[str] = field(default_factory=list)
     _seen: set[Location] = field(default_factory=set)
 
-    async def check(self, locations: Iterable[Location]) -> AsyncIterator[CheckResult]:
-        by_chain: dict[int, list[Address]] = {}
+    async def check(
+        self, locations: Iterable[Location], sponsors: Mapping[Location, Address] | None = None
+    ) -> AsyncIterator[CheckResult]:
+        """Check the contracts, and the gas deposit of each sponsor on the chain of its consumer."""
+        reachable = {self.source_chain.chain_id, *(other.chain_id for other in self.destinations)}
+        accounts = dict.fromkeys((chain_id, sponsor) for (chain_id, _), sponsor in (sponsors or {}).items())
+        by_chain: dict[int, list[Address]] = {
+            chain_id: [] for chain_id, _ in accounts if chain_id in reachable
+        }
         for chain_id, address in locations:
             if (chain_id, address) not in self._seen:
                 self._seen.add((chain_id, address))
                 by_chain.setdefault(chain_id, []).append(address)
         for chain_id, addresses in by_chain.items():
             destination = next((other for other in self.destinations if other.chain_id == chain_id), None)
-            listed = ", ".join(map(str, addresses))
+            listed = ", ".join(map(str, addresses)) or "the gas deposits"
+            paying = [sponsor for where, sponsor in accounts if where == chain_id]
             try:
                 if chain_id == self.source_chain.chain_id:
-                    results = await self._check_on_chain(self.source_chain, addresses)
+                    results = await self._check_on_chain(self.source_chain, addresses, paying)
                 elif destination is not None:
                     async with open_remote_deliveries(destination.to_chain_config()) as remote:
-                        results = await self._check_on_chain(remote.chain, addresses)
+                        results = await self._check_on_chain(remote.chain, addresses, paying)
                 else:
                     advice = "Add the chain to `chains`, or run `hourglass doctor contracts` with a file that has it."
                     results = [unclear(f"Chain {chain_id} has no endpoint to check {listed}.", advice=advice)]
@@ -176,7 +202,9 @@ class _ContractScanner:
             for result in results:
                 yield result
 
-    async def _check_on_chain(self, chain: EvmChain, addresses: Iterable[Address]) -> list[CheckResult]:
+    async def _check_on_chain(
+        self, chain: EvmChain, addresses: Iterable[Address], sponsors: Iterable[Address]
+    ) -> list[CheckResult]:
         is_destination, results = chain is not self.source_chain, []
         for address in addresses:
             place = f"{address} on chain {chain.chain_id}" if is_destination else str(address)
@@ -190,15 +218,20 @@ class _ContractScanner:
                 results.append(_outdated_warning(flaws, f"{build.name} at {place}"))
             else:
                 self.current.append(build.name)
+        for sponsor in sponsors:
+            # Anyone can deploy the earlier contract, so it matters only to those who use it.
+            if (await GasDeposits.of_sponsor(chain, sponsor)).address == EARLIER_GAS_DEPOSITS:
+                about = f"GasDeposits of {sponsor} on chain {chain.chain_id}"
+                results.append(_outdated_warning([PADDED_RELAYS], about))
         return results
 
 
 async def find_consumers(
     source_chain: EvmChain, config: ChainConfig, creators: Container[Address] | None = None
-) -> list[Location]:
-    """Return the consumer contracts of each workflow's latest version, optionally filtered by workflow creator.
+) -> dict[Location, Address]:
+    """Return the consumer contracts of each workflow's latest version, each with the workflow's creator.
 
-    Raises ChainError.
+    `creators` limits the search to their workflows. Raises ChainError.
     """
     consumers: dict[tuple[WorkflowId, PhaseIndex, int], Address] = {}
     first, last = await source_chain.start_block(), (await source_chain.head()).number
@@ -215,16 +248,15 @@ async def find_consumers(
                 chain_id = event.get("chainId", source_chain.chain_id)
                 consumers[event["workflowId"], event["phaseIndex"], chain_id] = event["consumer"]
     consumers = {key: consumer for key, consumer in consumers.items() if consumer != ZERO_ADDRESS}
-    latest = {
-        workflow_id
+    creator_of = {
+        workflow_id: await _find_creator_if_latest(source_chain, workflow_id, creators)
         for workflow_id in {key[0] for key in consumers}
-        if await _is_latest_workflow_version(source_chain, workflow_id, creators)
     }
-    return [
-        (chain_id, consumer)
+    return {
+        (chain_id, consumer): creator
         for (workflow_id, _, chain_id), consumer in consumers.items()
-        if workflow_id in latest
-    ]
+        if (creator := creator_of[workflow_id]) is not None
+    }
 
 
 async def _read_events(
@@ -246,11 +278,11 @@ async def _read_events(
     )
 
 
-async def _is_latest_workflow_version(
+async def _find_creator_if_latest(
     source_chain: EvmChain, workflow_id: WorkflowId, creators: Container[Address] | None
-) -> bool:
+) -> Address | None:
     workflow = await source_chain.workflow(workflow_id)
     if workflow is None or (creators is not None and workflow.creator not in creators):
-        return False
+        return None
     latest = await source_chain.latest_workflow(workflow.creator, workflow.definition.name)
-    return latest is not None and latest.workflow_id == workflow_id
+    return workflow.creator if latest is not None and latest.workflow_id == workflow_id else None

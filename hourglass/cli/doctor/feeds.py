@@ -37,7 +37,7 @@ async def check_stream_feeds(resources: NodeResources) -> AsyncIterator[CheckRes
             chains[config.chain_id] = (
                 await stack.enter_async_context(open_remote_deliveries(config.to_chain_config()))
             ).chain
-        for chain_id, address in dict.fromkeys(consumers):
+        for chain_id, address in consumers:
             about = f"{address} on chain {chain_id}"
             try:
                 if chain_id in chains and (

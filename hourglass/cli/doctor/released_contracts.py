@@ -20,9 +20,12 @@ REDEPLOY_ADVICE = (
     "Run the command that deployed it again, such as `hourglass deploy contracts`. Then move its permissions and "
     "readers, and put the new address in `deliver_to`."
 )
-MOVE_SCHEDULES = "Run `hourglass deploy schedules`, and move the schedules: docs/contracts.md#move-schedules."
 MOVE_READERS = (
     "Then move its readers, its gas deposit and `deliver_to`: docs/contracts.md#move-a-guarded-feed."
+)
+MOVE_SCHEDULES = (
+    "Remove `schedules` from the network file, run `hourglass deploy schedules`, and move the schedules: "
+    "docs/contracts.md#move-schedules."
 )
 MOVE_VAULT = "Move to a new fee vault: docs/contracts.md#to-a-new-vault."
 
@@ -50,13 +53,26 @@ ONE_ROUND_JUDGE = Flaw(
     "Deploy a new EquivocationJudge and move JUDGE_ROLE to it: docs/contracts.md#equivocationjudge.",
 )
 EARLY_STARTS = Flaw(
-    "Anyone can delay or prevent an event's execution by starting it early. Timed schedules are not affected.",
+    "Anyone can delay or prevent an event's execution by starting it early.",
     MOVE_SCHEDULES,
 )
 LOST_EVENTS = Flaw(
     "An event schedule cannot restart a failed execution, so it loses an event if an aggregator returns from an "
     "outage before the agents.",
     MOVE_SCHEDULES,
+)
+PADDED_STARTS = Flaw(
+    "Anyone can use up a timed schedule's daily limit by padding its starts, and so stop it for most of each day. A "
+    "listed aggregator can do the same to an event schedule.",
+    MOVE_SCHEDULES,
+)
+PADDED_RELAYS = Flaw(
+    "A relayer can pad its calls, and the deposit pays for the padding up to `--max-gas`.",
+    "Upgrade the aggregators. Then the deposit's owner runs `hourglass gas move` on that chain (`--chain`).",
+)
+PADDED_SETTLEMENTS = Flaw(
+    "A listed aggregator can pad its settlements, and a stream's payer pays for that up to the gas allowance.",
+    MOVE_VAULT,
 )
 UNCAPPED_TIP = Flaw(
     "The vault reimburses any priority fee up to `maxGasPrice`, which an aggregator that builds blocks can keep.",
@@ -99,8 +115,9 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("Deliveries", "f1ac5e8d"): (),
     Build("EquivocationJudge", "570094b"): (ONE_ROUND_JUDGE,),
     Build("EquivocationJudge", "babd88a9"): (ONE_ROUND_JUDGE,),
-    Build("EventSchedule", "babd88a9"): (EARLY_STARTS, LOST_EVENTS),
-    Build("EventSchedule", "f1ac5e8d"): (EARLY_STARTS,),
+    Build("EventSchedule", "babd88a9"): (EARLY_STARTS, LOST_EVENTS, PADDED_STARTS),
+    Build("EventSchedule", "f1ac5e8d"): (EARLY_STARTS, PADDED_STARTS),
+    Build("EventSchedule", "dbc3f360"): (PADDED_STARTS,),
     Build("ExecutionCover", "babd88a9"): (CERTAIN_CLAIMS,),
     Build("ExecutionCover", "f1ac5e8d"): (CERTAIN_CLAIMS,),
     Build("FeeVault", "570094b"): (UNCAPPED_TIP,),
@@ -109,6 +126,7 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("FixedCall", "f1ac5e8d"): (CANCELLED_ALARM,),
     Build("Freezer", "babd88a9"): (OLD_RESULTS,),
     Build("Freezer", "f1ac5e8d"): (),
+    Build("GasDeposits", "dbc3f360"): (PADDED_RELAYS,),
     Build("Governor", "babd88a9"): (OLD_RESULTS,),
     Build("Governor", "f1ac5e8d"): (),
     Build("GuardedPriceFeed", "dbc3f360"): (Flaw(OLD_PRICE, REPLACE_PRICE_FEED),),
@@ -122,10 +140,13 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("RemoteFixedCall", "f1ac5e8d"): (CANCELLED_ALARM,),
     Build("RemotePriceFeed", "f1ac5e8d"): (BLOCKED_BY_NUMBER,),
     Build("RemoteWorkflowStarter", "f1ac5e8d"): (),
-    Build("Schedules", "babd88a9"): (EARLY_STARTS, LOST_EVENTS),
-    Build("Schedules", "f1ac5e8d"): (EARLY_STARTS,),
+    Build("Schedules", "babd88a9"): (EARLY_STARTS, LOST_EVENTS, PADDED_STARTS),
+    Build("Schedules", "f1ac5e8d"): (EARLY_STARTS, PADDED_STARTS),
+    Build("Schedules", "dbc3f360"): (PADDED_STARTS,),
     Build("StreamFeed", "f1ac5e8d"): (UNLIMITED_FEED,),
-    Build("TimedSchedule", "babd88a9"): (),
+    Build("StreamMeter", "dbc3f360"): (PADDED_SETTLEMENTS,),
+    Build("TimedSchedule", "babd88a9"): (PADDED_STARTS,),
+    Build("TimedSchedule", "f1ac5e8d"): (PADDED_STARTS,),
     Build("TransportedTables", "570094b"): (),
     Build("Treasury", "babd88a9"): (OLD_RESULTS,),
     Build("Treasury", "f1ac5e8d"): (BLOCKED_BY_NUMBER,),

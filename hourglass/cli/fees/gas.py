@@ -7,7 +7,15 @@ import typer
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.fees.gas_deposits import CONTRACT, MAX_RELAYERS, WHOLE_BALANCE, GasDeposits, build_call
+from hourglass.chain.fees.gas_deposits import (
+    CONTRACT,
+    EARLIER_GAS_DEPOSITS,
+    GAS_DEPOSITS,
+    MAX_RELAYERS,
+    WHOLE_BALANCE,
+    GasDeposits,
+    build_call,
+)
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.amounts import parse_ether_to_wei
 from hourglass.cli.common.arguments import parse_address_argument
@@ -54,7 +62,8 @@ async def deposit(
     """
     sponsor, wei = context.address(to), parse_ether_to_wei(amount)
     payer = await _payer(context, chain)
-    await _send(payer, "deposit", sponsor, value_wei=wei)
+    deposits = await GasDeposits.of_sponsor(payer.chain, sponsor)
+    await _send(payer, deposits.address, "deposit", sponsor, value_wei=wei)
     await _show(payer.chain, sponsor, output)
 
 
@@ -89,13 +98,14 @@ async def limit(
     if math.isnan(max_gas_price or 0):
         raise invalid_config_error("--max-gas-price is not a number: pass a price in gwei, such as 20.")
     payer = await _payer(context, chain)
-    before = await (await _deposits(payer.chain)).account(payer.address)
+    deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
+    before = await deposits.account(payer.address)
     price = to_wei(max_gas_price or 0, GWEI_DECIMALS) or before.max_gas_price
     if relayers is None:
         # Terms that exist always have a gas price.
         relayers = before.relayers if before.max_gas_price else await _choose_relayers(context, [AGGREGATORS])
     terms = wei, price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI, relayers
-    await _send(payer, "setTerms", *terms)
+    await _send(payer, deposits.address, "setTerms", *terms)
     await _show(payer.chain, payer.address, output)
 
 
@@ -137,11 +147,12 @@ async def cover(
         raise invalid_config_error(
             f"Chain {payer.chain.chain_id} has no contract at {address}: check --chain."
         )
-    before = await (await _deposits(payer.chain)).target(payer.address, address)
+    deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
+    before = await deposits.target(payer.address, address)
     if interval_s is None:
         interval_s = before.interval_s if before.max_gas or address == deliveries else DEFAULT_FEED_INTERVAL_S
     gas = (before.max_gas or DEFAULT_MAX_GAS) if max_gas is None else max_gas
-    await _send(payer, "setTarget", address, gas, interval_s)
+    await _send(payer, deposits.address, "setTarget", address, gas, interval_s)
     await _show(payer.chain, payer.address, output)
 
 
@@ -180,13 +191,44 @@ async def withdraw(
     """
     recipient, wei = context.address(to), WHOLE_BALANCE if amount is None else parse_ether_to_wei(amount)
     payer = await _payer(context, chain)
-    balance = (await (await _deposits(payer.chain)).account(payer.address)).balance
-    if not balance:
+    head = await payer.chain.head()
+    balances = {
+        contract: (await GasDeposits(payer.chain, head, contract).account(payer.address)).balance
+        for contract in (EARLIER_GAS_DEPOSITS, GAS_DEPOSITS)
+    }
+    if not (total := sum(balances.values())):
         print_note(f"{payer.address} has no gas deposit on chain {payer.chain.chain_id}.")
         raise typer.Exit(Exit.FAILED)
-    if balance < wei < WHOLE_BALANCE:
-        raise invalid_config_error(f"The deposit holds only {ETHER.format_amount(balance)}: withdraw less.")
-    await _send(payer, "withdraw", wei, recipient)
+    if total < wei < WHOLE_BALANCE:
+        raise invalid_config_error(f"The deposit holds only {ETHER.format_amount(total)}: withdraw less.")
+    for contract, balance in balances.items():
+        if part := min(wei, balance):
+            # Relayers may be paid meanwhile, so the whole balance is not named as an amount.
+            await _send(payer, contract, "withdraw", WHOLE_BALANCE if amount is None else part, recipient)
+            wei -= part
+    await _show(payer.chain, payer.address, output)
+
+
+@app.command()
+async def move(context: AccountContext, chain: ChainOption = None, output: Output = Format.table) -> None:
+    """Move your gas deposit, with its limits and covered contracts, from an earlier release's contract to this one's.
+
+    Upgrade the aggregators first, because earlier releases do not know the new contract. If the command is interrupted,
+    run it again. Ether that it has withdrawn but not yet deposited is in your account.
+    """
+    payer = await _payer(context, chain)
+    in_use = await GasDeposits.of_sponsor(payer.chain, payer.address)
+    earlier = GasDeposits(payer.chain, in_use.block, EARLIER_GAS_DEPOSITS)
+    account = await earlier.account(payer.address)
+    if in_use.address == earlier.address:
+        for address, target in (await earlier.targets(payer.address)).items():
+            await _send(payer, GAS_DEPOSITS, "setTarget", address, target.max_gas, target.interval_s)
+        # Aggregators switch to the new contract once it has the terms.
+        await _send(payer, GAS_DEPOSITS, "setTerms", account.per_day, account.max_gas_price, account.relayers)
+    earlier = GasDeposits(payer.chain, await payer.chain.head(), EARLIER_GAS_DEPOSITS)
+    if balance := (await earlier.account(payer.address)).balance:
+        await _send(payer, earlier.address, "withdraw", balance, payer.address)
+        await _send(payer, GAS_DEPOSITS, "deposit", payer.address, value_wei=balance)
     await _show(payer.chain, payer.address, output)
 
 
@@ -209,19 +251,19 @@ async def _payer(context: Context, chain: int | None) -> Payer:
     return await context.payer(None if chain == context.network.chain.chain_id else chain)
 
 
-async def _deposits(chain: EvmChain) -> GasDeposits:
-    return GasDeposits(chain, await chain.head())
-
-
-async def _send(payer: Payer, function: str, *arguments: object, value_wei: int = 0) -> None:
+async def _send(
+    payer: Payer, contract: Address, function: str, *arguments: object, value_wei: int = 0
+) -> None:
     """Call the contract, and first deploy it if this chain lacks it. Ether sent to an empty address would be lost."""
-    await payer.deploy(CONTRACT, load_contract(CONTRACT).bytecode)
-    await payer.send(build_call(function, *arguments, value_wei=value_wei))
+    if contract == GAS_DEPOSITS:
+        await payer.deploy(CONTRACT, load_contract(CONTRACT).bytecode)
+    await payer.send(build_call(contract, function, *arguments, value_wei=value_wei))
 
 
 async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
     with show_progress("Reading the gas deposit"):
-        deposits = await _deposits(chain)
+        deposits = await GasDeposits.of_sponsor(chain, sponsor)
+        earlier = await GasDeposits(chain, deposits.block, EARLIER_GAS_DEPOSITS).account(sponsor)
         account, targets = await deposits.account(sponsor), await deposits.targets(sponsor)
     fields: dict[str, Any] = {
         "chain id": chain.chain_id,
@@ -239,6 +281,11 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
     if output is not Format.json:
         fields["covers"] = "; ".join(fields["covers"]) or "nothing"
     show_record(output, fields)
+    if deposits.address == EARLIER_GAS_DEPOSITS or earlier.balance:
+        print_note(
+            "! An earlier release's contract, which also reimburses padded calls, holds "
+            f"{ETHER.format_amount(earlier.balance)}. Its owner should run `hourglass gas move`."
+        )
     steps = {"deposit": account.balance, "limit": account.per_day, "cover": len(targets)}
     if missing := [f"`hourglass gas {command}`" for command, is_done in steps.items() if not is_done]:
         print_note(f"→ This deposit pays for nothing until you run {' and '.join(missing)}.")

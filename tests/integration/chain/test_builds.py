@@ -74,7 +74,7 @@ async def test_every_build_is_recognized_and_found_at_its_address(network: Netwo
     assert list((await find_earlier_deployments(network.chain, name, *arguments)).items()) == earlier[::-1]
 
 
-@pytest.mark.parametrize("name", ["RemoteDeliveries", "StreamFeed", "StreamMeter"])
+@pytest.mark.parametrize("name", ["RemoteDeliveries", "StreamFeed"])
 async def test_a_deployment_of_a_kept_build_is_reused(network: Network, name: str) -> None:
     """These contracts' sources have changed since the release. Remove a name here when its build is replaced."""
     address = await network.deploy(Build(name, "dbc3f360"))

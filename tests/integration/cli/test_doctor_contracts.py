@@ -19,9 +19,13 @@ from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract, SetMaxTableAge
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig, EigenLayerConfig
+from hourglass.chain.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
+from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.doctor.contracts import check_contracts
+from hourglass.cli.doctor.released_contracts import LOST_EVENTS
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
@@ -141,6 +145,7 @@ async def test_released_contracts_in_settings_and_project_are_named(network: Net
     write_addresses(network.folder, network.anvil.chain_id, {"Guard": guard})
     chain = {"schedules": str(schedules), "deliveries": str(deliveries)}
     report = await network.doctor("--address", str(feed), chain=chain, judge=str(judge))
+    assert (LOST_EVENTS.description in str(report)) == (build == released_schedules.FIRST)
     assert warnings(report) == {
         f"WorkflowStateMachine 0.5.0 at {machine}",
         f"Schedules at {schedules}",
@@ -149,6 +154,29 @@ async def test_released_contracts_in_settings_and_project_are_named(network: Net
         f"FixedCall at {guard}",
         f"StreamFeed at {feed}",
     }
+
+
+async def test_contracts_that_reimburse_padding_are_named_with_their_remedy(network: Network) -> None:
+    world, machine, table = network.world, network.deployed.state_machine, network.deployed.operator_table
+    chain, creator = evm(world), world.admin.address
+
+    async def deploy_build(name: str, *arguments: Address) -> Address:
+        code = Build(name, "dbc3f360").contract.encode_creation_code(*arguments)
+        await deploy_if_missing(chain, TransactionSender(chain, world.admin), code)
+        return compute_create2_address(code)
+
+    await network.register(await network.current("FixedCall"), await network.current("StreamFeed"))
+    schedules, deposits = await deploy_build("Schedules", machine), await deploy_build("GasDeposits")
+    meter = await deploy_build("StreamMeter", machine, table)
+    vault = await deploy_build("StreamFeeVault", machine, table, meter)
+    assert not warnings(await network.doctor()), "nobody uses them yet"
+    await world.send(CallContract(machine, chain.machine.encode_call("setFeeVault", vault)))
+    await world.send(build_call(deposits, "setTerms", 1, 1, []))
+    report = await network.doctor(chain={"schedules": str(schedules)})
+    remedies = {check["about"]: check["remedy"] for check in report["checks"] if check["verdict"] == "warns"}
+    assert "hourglass deploy schedules" in remedies.pop(f"Schedules at {schedules}")
+    assert "hourglass gas move" in remedies.pop(f"GasDeposits of {creator} on chain {chain.chain_id}")
+    assert list(remedies) == [f"StreamMeter at {meter}"]
 
 
 async def test_consumers_are_named_until_a_new_version_replaces_them(network: Network) -> None:

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
 from hourglass.chain.calls import CallContract, FeeQuote
-from hourglass.chain.fees.gas_deposits import GasAccount, GasDeposits, GasTarget
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasAccount, GasDeposits, GasTarget
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import cap_tip_to_refund
 from hourglass.common.amounts import format_gwei
@@ -52,6 +52,8 @@ class Offer:
     """The most gas that the deposit and the remaining daily limit cover at the current gas price."""
     max_call_gas: int = 0
     """The most gas that the sponsor pays for one call to this contract."""
+    deposits: Address = GAS_DEPOSITS
+    """The `GasDeposits` contract that holds the sponsor's deposit."""
 
     def fitting_gas(self, limit: int) -> int:
         """Lower a call's gas limit to what this offer pays for, if it pays at all."""
@@ -103,13 +105,13 @@ class Reimbursements:
 
     async def offer(self, sponsor: Address, target: Address) -> Offer:
         """Read the sponsor's terms for the next call to `target`."""
-        head = await self.chain.head()
-        deposits = GasDeposits(self.chain, head)
+        deposits = await GasDeposits.of_sponsor(self.chain, sponsor)
         settings = await deposits.target(sponsor, target)
         if not settings.max_gas:
             return Offer(f"No gas deposit on chain {self.chain.chain_id} covers {target}.")
         account, quote = await deposits.account(sponsor), await self.chain.fees()
-        return evaluate_terms(account, settings, self.relayer, quote, head.timestamp)
+        offer = evaluate_terms(account, settings, self.relayer, quote, deposits.block.timestamp)
+        return replace(offer, deposits=deposits.address)
 
     async def refusal(self, offer: Offer, call: CallContract) -> str:
         """Simulate a call to `GasDeposits`. Return the reason why it would not be paid, or ""."""

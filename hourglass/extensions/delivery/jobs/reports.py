@@ -131,7 +131,7 @@ class CrossChainDeliveries:
         if (registered := await self.chain.workflow(workflow)) is None:
             return direct
         offer = await self.reimbursements.offer(registered.creator, direct.to)
-        paid = build_call("deliverReport", direct.to, signed.report, certificate)
+        paid = build_call(offer.deposits, "deliverReport", direct.to, signed.report, certificate)
         if await self.reimbursements.refusal(offer, paid):
             return direct
         return ReimbursedReport(paid.to, paid.data, min_gas=direct.min_gas, execution_id=execution_id)

@@ -372,7 +372,7 @@ class StreamFeedWork(Work[TrackedFeed]):
                 f"take {certificate_gas:,} more. Raise `gas_limit` and register the workflow again."
             )
             raise ChainError(Reason.CONSUMER_FAILED, detail)
-        paid = build_call("updateFeed", tracked.value.creator, feed.account, proof.encode())
+        paid = build_call(tracked.offer.deposits, "updateFeed", value.creator, feed.account, proof.encode())
         with self._reservations.reserve(value.creator, tracked.offer, gas) as offer:
             if not (refusal := await self.reimbursements.refusal(offer, paid)):
                 call = ReimbursedFeedUpdate(paid.to, paid.data, is_allowlisted=is_allowlisted)

@@ -1,0 +1,90 @@
+"""A gas deposit in the released contract stays in use until its owner moves it."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from shared_chain import SharedChain, evm
+from typer.testing import CliRunner
+
+from hourglass.chain.builds import Build
+from hourglass.chain.create2 import deploy_if_missing
+from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS, GAS_DEPOSITS, build_call
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.app import app
+from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
+from hourglass.testing.chain_under_test import ChainUnderTest, open_anvil_chain
+from hourglass.workflow.identifiers import Address
+
+ETHER = 10**18
+RELAYER, FEED = Address(b"\x4e" * 20), Address(b"\xfe" * 20)
+
+
+@dataclass(frozen=True)
+class Sponsor:
+    """An account with one ether, and no terms, in the released contract."""
+
+    world: ChainUnderTest
+    network_file: Path
+
+    async def gas(self, *arguments: str) -> tuple[Any, str]:
+        words = "gas", *arguments, "--network", str(self.network_file), "-o", "json"
+        ran = await asyncio.to_thread(CliRunner().invoke, app, words, catch_exceptions=False)
+        return json.loads(ran.stdout), ran.stderr
+
+    async def balances(self) -> list[int]:
+        return [await evm(self.world).balance(address) for address in (EARLIER_GAS_DEPOSITS, GAS_DEPOSITS)]
+
+    async def paying_contract(self) -> Address:
+        offer = await Reimbursements(evm(self.world), RELAYER).offer(self.world.admin.address, FEED)
+        assert not offer.refusal
+        return offer.deposits
+
+
+@pytest.fixture
+async def sponsor(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Sponsor]:
+    async with shared_chain.as_deployed() as (anvil, deployed), open_anvil_chain(anvil, deployed) as world:
+        released = Build("GasDeposits", "dbc3f360").contract.bytecode
+        await deploy_if_missing(evm(world), TransactionSender(evm(world), world.admin), released)
+        await world.send(build_call(EARLIER_GAS_DEPOSITS, "deposit", world.admin.address, value_wei=ETHER))
+        (key := tmp_path / "key").touch(mode=0o600)
+        key.write_text(world.admin.secret.hex())
+        chain = {
+            "rpc_url": anvil.rpc_url,
+            "chain_id": anvil.chain_id,
+            "state_machine": str(deployed.state_machine),
+        }
+        (file := tmp_path / "network.yaml").write_text(
+            yaml.safe_dump({"chain": chain, "key": {"file": str(key)}})
+        )
+        yield Sponsor(world, file)
+
+
+async def test_an_earlier_deposit_is_served_until_it_moves_with_its_settings(sponsor: Sponsor) -> None:
+    await sponsor.world.send(build_call(EARLIER_GAS_DEPOSITS, "setTerms", ETHER, 10**11, [RELAYER]))
+    await sponsor.world.send(build_call(EARLIER_GAS_DEPOSITS, "setTarget", FEED, 500_000, 7))
+    before, notes = await sponsor.gas("deposit", "1")
+    assert "hourglass gas move" in notes
+    assert await sponsor.balances() == [2 * ETHER, 0]
+    assert await sponsor.paying_contract() == EARLIER_GAS_DEPOSITS
+
+    for _ in range(2):
+        after, notes = await sponsor.gas("move")
+        assert after == before
+        assert "hourglass gas move" not in notes
+        assert await sponsor.balances() == [0, 2 * ETHER]
+    assert await sponsor.paying_contract() == GAS_DEPOSITS
+
+
+async def test_a_balance_alone_does_not_select_the_earlier_contract_and_can_be_withdrawn(
+    sponsor: Sponsor,
+) -> None:
+    await sponsor.gas("deposit", "2")
+    assert await sponsor.balances() == [ETHER, 2 * ETHER]
+    await sponsor.gas("withdraw", "1.5")
+    assert await sponsor.balances() == [0, 3 * ETHER // 2]
