@@ -327,7 +327,9 @@ class StreamFeedWork(Work[TrackedFeed]):
         workflow_id, phase_index, payload_hash = tracked.key
         last_consumer = tracked.consumer
         tracked.consumer, known, declined = await self.consumer_of(workflow_id, phase_index), None, ""
-        if tracked.consumer is not None:
+        if self._has_successor(tracked):
+            declined = "A later version of the workflow updates this feed."
+        elif tracked.consumer is not None:
             tracked.offer = await self.reimbursements.offer(tracked.value.creator, tracked.consumer.account)
             if tracked.value.creator not in self.creators:
                 tracked.paid_from = self.now + tracked.offer.wait_s
@@ -342,6 +344,22 @@ class StreamFeedWork(Work[TrackedFeed]):
                 declined = "The feed accepts only values from executions with a different payload."
         tracked.found, tracked.read_at = known, self.now
         return declined
+
+    def _has_successor(self, tracked: TrackedFeed) -> bool:
+        """Return True if a later version's stream keeps the same feed up to date.
+
+        A guarded feed accepts both versions during its policy's overlap, so their prices would alternate.
+        """
+        return tracked.consumer is not None and any(
+            other.consumer is not None
+            and other.consumer.account == tracked.consumer.account
+            and other.value.creator == tracked.value.creator
+            and other.value.proof.version > tracked.value.proof.version
+            and other.found is not None
+            and not other.progress.error
+            and self.now <= other.certified_at + other.value.interval_s + MAX_VALUE_AGE_S
+            for other in self.feeds.values()
+        )
 
     async def _read_prices(self, tracked: TrackedFeed, feed: Address) -> FeedPrices:
         """Read the feed's prices, and its bounds unless they are known."""

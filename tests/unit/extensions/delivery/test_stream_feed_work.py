@@ -31,7 +31,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order
 from hourglass.workflow.feed_updates import decode_price
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.streams import StreamValue
 
 CREATOR, STRANGER, FEED = (Address(bytes([n]) * 20) for n in (1, 2, 3))
@@ -164,6 +164,26 @@ def test_an_outlier_that_was_not_pushed_is_superseded(outlier: int, updates: int
 
     play(scene, story)
     assert (len(scene.updates), scene.chain.rejected_at) == (updates, 0)
+
+
+@pytest.mark.parametrize(("creator", "is_restored"), [(CREATOR, False), (STRANGER, True)])
+def test_an_earlier_version_does_not_overwrite_its_successor(creator: Address, is_restored: bool) -> None:
+    scene, prices = Scene(), list[int]()
+    del scene.works[1:]
+    scene.works[0].creators = frozenset({CREATOR, STRANGER})
+
+    async def story() -> None:
+        await scene.stream(100)
+        for _ in range(70):
+            signed = StreamValue(scene.second, scene.second, (110).to_bytes(32))
+            proof = StreamProof(2, 2, creator, 1, scene.second, 0, signed, b"")
+            value = ProvenStreamValue(ExecutionId(bytes(32)), "price", proof, creator, 1, RULE)
+            scene.works[0].on_value_certified((b"\x10" * 32, *KEY[1:]), value)
+            await scene.stream(100)
+            prices.append(scene.chain.latest.price)
+
+    play(scene, story)
+    assert (100 in prices[prices.index(110) :]) is is_restored
 
 
 @pytest.mark.parametrize(("gas", "state"), [(950_000, "up to date"), (950_001, "failing")])
