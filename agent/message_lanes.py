@@ -35,8 +35,8 @@ MAX_WAITING_BYTES = 128 * 2**20
 """
 MIN_MESSAGE_BYTES = 16 * 2**10
 """The least that a waiting message counts as. It covers the message's task and duty."""
-MAX_EXECUTIONS = 16_384
-"""Maximum number of executions whose creator is remembered."""
+MAX_EXECUTIONS = 4_096
+"""Maximum number of executions whose creator is remembered. Matches the node's limit on duties."""
 
 
 class Origin(Enum):
