@@ -72,23 +72,25 @@ library GasPayments {
         if (success) word = abi.decode(returnData, (uint256));
     }
 
-    /// @dev Returns the calldata gas of `data`.
+    /// @dev Returns the calldata gas of `data`. The payer also pays for counting, which is much cheaper in
+    /// assembly.
     function calldataGas(bytes calldata data) internal pure returns (uint256) {
         uint256 nonZero = 0;
-        for (uint256 i = 0; i < data.length; i += 32) {
-            nonZero += _nonZeroBytes(uint256(bytes32(data[i:])));
+        assembly ("memory-safe") {
+            let ones := div(not(0), 0xFF) // 0x01 in each byte
+            let end := add(data.offset, data.length)
+            for { let next := data.offset } lt(next, end) {} {
+                let word := calldataload(next)
+                next := add(next, 32)
+                if gt(next, end) { word := shr(shl(3, sub(next, end)), word) }
+                // Set the lowest bit of each non-zero byte. The multiplication sums those bits into the most
+                // significant byte.
+                word := or(word, shr(4, word))
+                word := or(word, shr(2, word))
+                word := or(word, shr(1, word))
+                nonZero := add(nonZero, shr(248, mul(and(word, ones), ones)))
+            }
         }
         return data.length * ZERO_BYTE_GAS + nonZero * (OTHER_BYTE_GAS - ZERO_BYTE_GAS);
-    }
-
-    function _nonZeroBytes(uint256 word) private pure returns (uint256) {
-        uint256 ones = type(uint256).max / 0xFF; // 0x01 in each byte
-        uint256 low = ones * 0x7F;
-        unchecked {
-            // Set the top bit of each non-zero byte, without carries between bytes. The multiplication then sums those
-            // bits into the most significant byte.
-            uint256 highest = ((word & low) + low | word) & ones << 7;
-            return (highest >> 7) * ones >> 248;
-        }
     }
 }

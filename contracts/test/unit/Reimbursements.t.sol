@@ -9,6 +9,7 @@ import {IBN254CertificateVerifierTypes as Verifier} from "../../src/interfaces/I
 import {IFeeVault, IFeeVaultTypes} from "../../src/interfaces/IFeeVault.sol";
 import {IStreamMeter as Meter} from "../../src/interfaces/IStreamMeter.sol";
 import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflowStateMachine.sol";
+import {GasPayments} from "../../src/libraries/GasPayments.sol";
 import {KeyedProofs} from "../../src/libraries/KeyedProofs.sol";
 import {MinimalProofs} from "../../src/libraries/MinimalProofs.sol";
 import {Quorum} from "../../src/libraries/Quorum.sol";
@@ -107,6 +108,18 @@ abstract contract Inflating is Test {
                 offsets := shr(1, offsets)
             }
         }
+    }
+}
+
+contract CalldataGasTest is Test {
+    /// @dev The non-zero bytes after `data` must not count.
+    function testFuzz_eachByteCostsWhatATransactionPays(bytes calldata all, uint256 length) external pure {
+        bytes calldata data = all[:bound(length, 0, all.length)];
+        uint256 expected = 0;
+        for (uint256 i = 0; i < data.length; ++i) {
+            expected += data[i] == 0 ? 4 : 16;
+        }
+        vm.assertEq(GasPayments.calldataGas(data), expected, "gas");
     }
 }
 

@@ -9,7 +9,7 @@ from hourglass.chain.port import Block, Chain
 from hourglass.workflow.identifiers import Address
 
 CONTRACT = "GasDeposits"
-GAS_DEPOSITS = Address.parse("0x04412d77C46c49E8bAfcD12d5486F15182703314")
+GAS_DEPOSITS = Address.parse("0x9cA01D97412AE211e0Aa98594696B3Cae494dB58")
 """The contract's CREATE2 address, which is the same on every chain."""
 EARLIER_GAS_DEPOSITS = Address.parse("0x3800c32eCd36B919f8c6e5a3367be9eDAAA7dA3c")
 """The address of release 0.6.0's build, which has the same functions and also reimburses padded calls."""

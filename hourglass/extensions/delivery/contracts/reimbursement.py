@@ -18,6 +18,10 @@ COST_MARGIN_PERCENT = 25
 """The reserve that a deposit needs on top of a call's estimated cost, for a rising base fee and L1 data fees."""
 FORWARDING_GAS = 90_000
 """An allowance for the gas that `GasDeposits` adds to a forwarded call."""
+FORWARDING_PERCENT = 50
+"""A further allowance, as a share of the call's gas. The contract reads every key of a keyed update, which takes half
+as much gas again in release 0.6.0's build.
+"""
 VALUE_GRACE_S = 30
 """`GasDeposits.VALUE_GRACE`: a paid value may be signed this many seconds before the deposit's interval ends."""
 
@@ -59,7 +63,8 @@ class Offer:
         """Lower a call's gas limit to what this offer pays for, if it pays at all."""
         if self.refusal or self.wait_s or not self.max_call_gas:
             return limit
-        return min(limit, min(self.max_gas, self.max_call_gas) - FORWARDING_GAS)
+        covered = min(self.max_gas, self.max_call_gas) - FORWARDING_GAS
+        return min(limit, covered * 100 // (100 + FORWARDING_PERCENT))
 
 
 @dataclass(slots=True)

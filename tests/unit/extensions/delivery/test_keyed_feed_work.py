@@ -164,7 +164,8 @@ class Scene:
 
 
 @pytest.mark.parametrize(
-    ("deposit_gas", "sizes"), [(10**9, [3, 3, 1]), (FORWARDING_GAS + BASE_GAS + 2 * KEY_GAS, [2, 2, 2, 1])]
+    ("deposit_gas", "sizes"),
+    [(10**9, [3, 3, 1]), (FORWARDING_GAS + (BASE_GAS + 2 * KEY_GAS) * 3 // 2, [2, 2, 2, 1])],
 )
 def test_one_tick_is_split_to_fit_the_gas_limit_and_the_deposit(deposit_gas: int, sizes: list[int]) -> None:
     scene = Scene(terms=Offer("", 0, 10**9, deposit_gas))
