@@ -45,6 +45,10 @@ for the phase's inputs.
 class ResponseCollector(SlotResponses):
     """One slot's responses, and the actions that follow from them."""
 
+    is_recall: bool = False
+    """True if the slot is a tick that this node gave up on, and reopened only to recover its signatures. The node no
+    longer knows in which rounds it proposed, and agents keep a second proposal as proof against it.
+    """
     _certifier: Certifier = field(default_factory=Certifier)
     _proposer: Proposer = field(init=False)
     _recovery: TreeRecovery | None = None
@@ -69,7 +73,7 @@ class ResponseCollector(SlotResponses):
         effects = self._certifier.certify(self, now, clock)
         if self.timers.should_request(now):
             effects += self._request_responses()
-        return effects + self._proposer.propose(self, now, clock, series)
+        return effects if self.is_recall else effects + self._proposer.propose(self, now, clock, series)
 
     def _request_responses(self) -> Effects:
         answered = self.observations.keys() if self.has_observation_step else self.tally.counted_signers

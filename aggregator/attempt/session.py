@@ -427,8 +427,10 @@ class PhaseSession:
     ) -> None:
         if tick not in self.collections:
             slot = self.terms.slot.at_tick(tick)
+            presence = self._presence if tick else None
+            is_recall = self.tick_tracker is not None and tick in self.tick_tracker.abandoned
             self.collections[tick] = ResponseCollector(
-                self.terms, self.pace, slot, agreement, rounds, now, self._presence if tick else None
+                self.terms, self.pace, slot, agreement, rounds, now, presence, is_recall=is_recall
             )
 
     def _settle_ticks(self, now: float) -> Effects:

@@ -215,6 +215,28 @@ def test_who_calls_ticks_left_out_that_never_were_certified_holds_nothing_up() -
     assert [one.tick for one in wish.certified] == [1, *range(3, 13)]
 
 
+def test_a_recalled_tick_gets_no_second_proposal_that_would_implicate_this_node() -> None:
+    """The last tick is split, and closes in the middle of a round. Agents accept proposals until the next block."""
+    made, due_s = session(), 11 * samples.INTERVAL_S
+    for tick in range(1, 12):
+        clock(made, (tick - 1) * samples.INTERVAL_S, now=float(tick))
+        certify_tick(made, tick, now=float(tick))
+    clock(made, due_s, now=float(due_s))
+
+    def proposals(observers: range, after_s: float) -> list[SignProposal]:
+        now = due_s + after_s
+        effects = made.receive_all([ObservationReceived(observation(one, 12)) for one in observers], now)
+        return of(SignProposal, effects + made.receive(TimerFired(samples.STARTED_AT + now + 0.2), now + 0.2))
+
+    made.receive(TimerFired(samples.STARTED_AT + due_s + 24), due_s + 24)
+    (first,) = proposals(range(5), 24)
+    assert first.slot.round == 8
+    made.receive(TimerFired(samples.STARTED_AT + due_s + 25), due_s + 25)
+    made.receive(RefusalReceived(samples.refusal(4, LEFT_OUT)), due_s + 25)
+    assert 12 in made.collections
+    assert [one.slot.round for one in proposals(range(4), 25)] == []
+
+
 def test_before_a_series_is_proposed_nobody_can_have_its_missed_ticks_asked_for_again() -> None:
     made = session()
     for tick in range(1, 8):
