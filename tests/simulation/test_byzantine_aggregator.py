@@ -4,10 +4,12 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
+from runpy import run_path
 from typing import Any
 
 import pytest
 from simulation.unequal_network import (
+    MONITOR,
     SET,
     Chooser,
     certified_ticks,
@@ -26,8 +28,8 @@ from hourglass.devtools.bench.distant_network import BLOCK_S
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.series import TickValue, decode_series
+from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.series import TickValue, decode_continuous_metadata, decode_series
 from messages.subjects import subject_of
 from messages.wire import encode
 
@@ -179,9 +181,13 @@ def test_agents_name_an_equivocating_aggregator_with_its_signatures(monkeypatch:
 def test_a_series_closes_although_the_honest_aggregator_cannot_get_the_signatures_of_a_certified_tick() -> (
     None
 ):
+    """The last tick is due when that of the security monitor is, and the series has the same timeout."""
+    watch = run_path(str(MONITOR))["guard"].compile().phases[0]
+    plan = decode_continuous_metadata(watch.metadata)
+    timing = {"updates": 3, "interval": (plan.updates - 1) * plan.interval_s // 2, "timeout": watch.timeout_s}
     workflow, keys = Workflow("ticker"), [operator_keys(new_account(), [SET], ()) for _ in range(5)]
 
-    @workflow.continuous(**SERIES | {"updates": 3})
+    @workflow.continuous(**SERIES | timing)
     async def value(ctx: Context) -> int:
         if ctx.tick == 1:
             raise ValueError("this tick is certified out of the honest aggregator's sight")
@@ -202,8 +208,9 @@ def test_a_series_closes_although_the_honest_aggregator_cannot_get_the_signature
             signature = default_backend().g1_sum([own.bls[SET].sign(digest) for own in keys])
             message = replace(sample, certified=replace(hidden, signature=signature.to_bytes()))
             await MemoryBus(network.hub).publish(str(subject_of(message)), encode(message))
-            await asyncio.sleep(100)
+            await asyncio.sleep(watch.timeout_s - timing["interval"] + BLOCK_S)
             view = await chain.phase(sample.slot.execution_id, sample.slot.phase_index)
+            assert view.status is PhaseStatus.COMPLETED
             assert [number[-1] for _, number in decode_series(view.result)] == [0, 5, 5]
 
     run_simulated(main, 0)

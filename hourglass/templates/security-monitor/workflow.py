@@ -17,7 +17,8 @@ async def missing(ctx: Context) -> int:
     return max(0, owed - await ctx.chain.balance(VAULT))
 
 
-@guard.continuous(operator_set=1, threshold="66.67%", timeout=330, interval=6, updates=50)
+# The 90 s after the last tick let an honest aggregator try twice to close the series.
+@guard.continuous(operator_set=1, threshold="66.67%", timeout=390, interval=6, updates=50)
 async def watch(ctx: Context) -> int:
     """Check the vault every six seconds, off-chain. A shortfall ends the phase early."""
     shortfall = await missing(ctx)
@@ -28,11 +29,13 @@ async def watch(ctx: Context) -> int:
 
 @guard.immediate(after=[watch], operator_set=1, threshold="66.67%", timeout=60)
 async def alert(ctx: Context) -> bool:
-    """Return True if operators certified a shortfall at any tick of `watch`.
+    """Return True if operators ended `watch` early, or certified a shortfall at any tick.
 
     The vault is not read again, because a thief could return the funds just for that second check.
     """
-    return any(shortfall > TOLERATED for _, shortfall in ctx.result(watch))
+    series = ctx.result(watch)
+    # Test both: while honest operators disagree, a small stake can tip either the stop or the value.
+    return series.stopped or any(shortfall > TOLERATED for _, shortfall in series)
 
 
 @guard.conditional(
