@@ -14,8 +14,12 @@ from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.measured_gas import STORE_HASHES, execution_gas, submission_gas
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES
+from hourglass.client.progress import ClientProgress
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
+from hourglass.operations.network_config import network_of
+from hourglass.operations.payer import Payer, ReportingSender
+from hourglass.operations.registration import register
 from hourglass.operations.review.network_checks import PlannedRegistration, RegistrationReview
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
@@ -255,3 +259,20 @@ async def test_a_price_that_nobody_can_tell_is_an_error(world: ChainUnderTest) -
     await set_schedule(vault, world.admin, replace(PRICES, pricer=no_pricer))
     (error,) = [one for one in (await asked(world)).findings if one.severity is Severity.ERROR]
     assert error.text.startswith("The fee vault's price would be refused")
+
+
+async def test_review_and_registration_warn_about_a_timeout_that_the_chain_cannot_meet(
+    world: ChainUnderTest,
+) -> None:
+    definition, chain = (
+        WorkflowDefinition("hasty", (build_phase_definition("only", timeout_s=30),)),
+        evm(world),
+    )
+    for _ in range(6):
+        await world.advance(12)
+    review = await PlannedRegistration(chain, definition, (), world.admin.address).review()
+    assert [finding.phase for finding in review.findings if finding.rule == "slow_chain"] == [0]
+    network, notes = network_of(chain), list[str]()
+    sender = ReportingSender.for_network(chain, network, world.admin, ClientProgress(notes.append))
+    assert (await register(Payer(network, chain, sender), definition)).is_new
+    assert [note for note in notes if "takes 36 s" in note]
