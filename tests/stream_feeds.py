@@ -5,8 +5,11 @@ from types import SimpleNamespace
 
 from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
-from hourglass.errors import ChainError
+from hourglass.errors import ChainError, RevertedError
+from hourglass.reasons import Reason
 from hourglass.workflow.feed_updates import NO_PRICE, TimedPrice
+
+POLICY = b"\x70" * 20
 
 
 @dataclass
@@ -21,6 +24,8 @@ class FeedChain:
     allowed: range | None = None
     """The prices within the bounds of a feed that halts, whose limit on change is 10 %. None for a plain feed."""
     rejected_at: int = 0
+    untrusted: set[bytes] = field(default_factory=set)
+    """The definition hashes that the policy of a feed that halts does not trust."""
 
     def store(self, new: TimedPrice) -> None:
         if self.allowed is None or new.price in self.allowed:
@@ -28,10 +33,17 @@ class FeedChain:
         else:
             self.rejected_at = new.time
 
+    def require_trusted(self, definition_hash: bytes) -> None:
+        if definition_hash in self.untrusted:
+            raise RevertedError(Reason.CALL_REFUSED, "DefinitionNotTrusted", "DefinitionNotTrusted(…)")
+
     async def head(self):
         return None
 
-    async def call_at_block(self, _feed, data, _block):
+    async def call_at_block(self, to, data, _block):
+        if to == POLICY:
+            self.require_trusted(load_contract("TrustPolicy").decode_call(data)[1][0])
+            return b""
         answers = {
             "latestAnswer": self.latest.price.to_bytes(32, "big", signed=True),
             "latestRound": self.latest.time.to_bytes(32, "big"),
@@ -41,6 +53,7 @@ class FeedChain:
         if self.allowed is not None:
             numbers = {"rejectedAt": self.rejected_at, "maxChange": 1_000, "allowNonPositive": 0}
             numbers["withinBounds"] = bool(arguments) and arguments[0] in self.allowed
+            numbers["policy"] = int.from_bytes(POLICY)
             answers |= {name: number.to_bytes(32) for name, number in numbers.items()}
             answers["stored"] = (
                 bytes(64) if self.rejected_at else answers["latestAnswer"] + answers["latestRound"]

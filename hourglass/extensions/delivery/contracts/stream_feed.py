@@ -90,6 +90,20 @@ async def read_bound(chain: Chain, feed: Address, is_keyed: bool) -> PriceBound 
         return PriceBound(*await gather_or_cancel((read("maxChange"), read("allowNonPositive"))))
 
 
+async def is_admitted(chain: Chain, feed: Address, proof: StreamProof) -> bool:
+    """Return False if the feed has a policy that rejects the proof's definition or initiator. Raises ChainError."""
+    try:
+        policy = await (await _reader_at_head(chain, feed, "GuardedStreamFeed"))("policy")
+    except (RevertedError, ValueError):
+        return True
+    read = await _reader_at_head(chain, policy, "TrustPolicy")
+    try:
+        await read("requireTrustedExecution", proof.signed.definition_hash or bytes(32), proof.initiator)
+    except RevertedError:
+        return False
+    return True
+
+
 async def read_prices(
     chain: Chain, feed: Address, offered: Mapping[bytes, TimedPrice], can_halt: bool = False
 ) -> FeedPrices:

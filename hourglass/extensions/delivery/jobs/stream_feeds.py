@@ -43,6 +43,7 @@ from hourglass.extensions.delivery.contracts.stream_feed import (
     build_update_call,
     describe_halt,
     fit_update,
+    is_admitted,
     prices_in,
     read_bound,
     read_prices,
@@ -327,7 +328,7 @@ class StreamFeedWork(Work[TrackedFeed]):
         workflow_id, phase_index, payload_hash = tracked.key
         last_consumer = tracked.consumer
         tracked.consumer, known, declined = await self.consumer_of(workflow_id, phase_index), None, ""
-        if self._has_successor(tracked):
+        if await self._has_successor(tracked):
             declined = "A later version of the workflow updates this feed."
         elif tracked.consumer is not None:
             tracked.offer = await self.reimbursements.offer(tracked.value.creator, tracked.consumer.account)
@@ -345,21 +346,29 @@ class StreamFeedWork(Work[TrackedFeed]):
         tracked.found, tracked.read_at = known, self.now
         return declined
 
-    def _has_successor(self, tracked: TrackedFeed) -> bool:
+    async def _has_successor(self, tracked: TrackedFeed) -> bool:
         """Return True if a later version's stream keeps the same feed up to date.
 
-        A guarded feed accepts both versions during its policy's overlap, so their prices would alternate.
+        A guarded feed accepts both versions during its policy's overlap, so their prices would alternate. The policy is
+        asked each time, because a pending or revoked version shows no error until one of its updates is due.
         """
-        return tracked.consumer is not None and any(
-            other.consumer is not None
-            and other.consumer.account == tracked.consumer.account
+        if (feed := tracked.consumer) is None:
+            return False
+        later = [
+            other.value.proof
+            for other in self.feeds.values()
+            if other.consumer is not None
+            and other.consumer.account == feed.account
             and other.value.creator == tracked.value.creator
             and other.value.proof.version > tracked.value.proof.version
             and other.found is not None
             and not other.progress.error
             and self.now <= other.certified_at + other.value.interval_s + MAX_VALUE_AGE_S
-            for other in self.feeds.values()
-        )
+        ]
+        if not later:
+            return False
+        # Only the newest counts, so that a creator cannot multiply the reads by running many versions.
+        return await is_admitted(self.chain, feed.account, max(later, key=lambda proof: proof.version))
 
     async def _read_prices(self, tracked: TrackedFeed, feed: Address) -> FeedPrices:
         """Read the feed's prices, and its bounds unless they are known."""

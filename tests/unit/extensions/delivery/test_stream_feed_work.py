@@ -32,7 +32,7 @@ from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order
 from hourglass.workflow.feed_updates import decode_price
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.streams import StreamFormat, StreamValue
 
 CREATOR, STRANGER, FEED = (Address(bytes([n]) * 20) for n in (1, 2, 3))
 KEY = (b"\x0f" * 32, 0, keccak(b""))
@@ -74,11 +74,13 @@ class Scene:
             return self.named
 
         async def send(call: Any) -> Any:
+            is_reimbursed = isinstance(call, ReimbursedFeedUpdate)
+            contract = load_contract("GasDeposits" if is_reimbursed else "StreamFeed")
+            signed = StreamProof.decode(contract.decode_call(call.data)[1][-1]).signed
+            self.chain.require_trusted(signed.definition_hash)
             receipt = await self.chain.send(call)
-            self.reimbursed.append(isinstance(call, ReimbursedFeedUpdate))
-            contract = load_contract("GasDeposits" if self.reimbursed[-1] else "StreamFeed")
-            proof = contract.decode_call(call.data)[1][-1]
-            new = decode_price(StreamProof.decode(proof).signed)
+            self.reimbursed.append(is_reimbursed)
+            new = decode_price(signed)
             self.chain.store(new)
             self.updates.append((turn, new.time))
             return receipt
@@ -104,6 +106,26 @@ class Scene:
                     samples.EXECUTION, "price", proof, self.creator, 1, RULE, self.certificate_gas
                 )
                 work.on_value_certified(KEY, value)
+            await asyncio.sleep(1)
+
+    async def stream_two_versions(self, first: int, second: int, seconds: int) -> None:
+        """Version 1 signs the price `first` each second, and version 2 the price `second`."""
+        for _ in range(seconds):
+            self.second += 1
+            for version, price in ((1, first), (2, second)):
+                signed = StreamValue(
+                    self.second,
+                    self.second,
+                    price.to_bytes(32),
+                    version.to_bytes(32),
+                    StreamFormat.WITH_DEFINITION,
+                )
+                proof = StreamProof(version, version, self.creator, 1, self.second, 0, signed, b"")
+                value = ProvenStreamValue(
+                    ExecutionId(version.to_bytes(32)), "price", proof, self.creator, 1, RULE
+                )
+                for work in self.works:
+                    work.on_value_certified((version.to_bytes(32), *KEY[1:]), value)
             await asyncio.sleep(1)
 
     @property
@@ -184,6 +206,32 @@ def test_an_earlier_version_does_not_overwrite_its_successor(creator: Address, i
 
     play(scene, story)
     assert (100 in prices[prices.index(110) :]) is is_restored
+
+
+def test_a_version_that_the_policy_has_not_admitted_delays_no_halt() -> None:
+    scene = Scene(FeedChain(allowed=range(91, 111), untrusted={(2).to_bytes(32)}))
+
+    async def story() -> None:
+        await scene.stream_two_versions(100, 100, 70)
+        await scene.stream_two_versions(50, 50, 3)
+
+    play(scene, story)
+    assert scene.chain.rejected_at == 71
+
+
+def test_an_earlier_version_takes_over_once_its_successor_is_revoked() -> None:
+    """The faulty version repeats the feed's price, so none of its updates is due or fails."""
+    scene = Scene(FeedChain(allowed=range(91, 111)))
+
+    async def story() -> None:
+        await scene.stream_two_versions(100, 100, 1)
+        await scene.stream_two_versions(100, 105, 10)
+        assert scene.chain.latest.price == 105
+        scene.chain.untrusted.add((2).to_bytes(32))
+        await scene.stream_two_versions(100, 105, 70)
+
+    play(scene, story)
+    assert scene.chain.latest.price == 100
 
 
 @pytest.mark.parametrize(("gas", "state"), [(950_000, "up to date"), (950_001, "failing")])
