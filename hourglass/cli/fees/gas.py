@@ -1,6 +1,7 @@
 """`hourglass gas`: manages the deposit that reimburses feed updates and destination-chain deliveries."""
 
 import math
+from collections.abc import Sequence
 from typing import Annotated, Any
 
 import typer
@@ -107,6 +108,8 @@ async def limit(
     terms = wei, price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI, relayers
     await _send(payer, deposits.address, "setTerms", *terms)
     await _show(payer.chain, payer.address, output)
+    if wei and payer.chain.chain_id != context.network.chain.chain_id:
+        await _warn_about_unfunded_relayers(payer.chain, relayers)
 
 
 @app.command()
@@ -245,6 +248,16 @@ async def _choose_relayers(context: Context, given: list[str]) -> tuple[Address,
             f"A gas deposit pays at most {MAX_RELAYERS} relayers, not {len(relayers)}: choose them with --relayer."
         )
     return relayers
+
+
+async def _warn_about_unfunded_relayers(chain: EvmChain, relayers: Sequence[Address]) -> None:
+    """Name the relayers without ether. An aggregator may use an account on this chain that no contract lists."""
+    head = await chain.head()
+    if unfunded := [str(relayer) for relayer in relayers if not await chain.balance_at(relayer, head)]:
+        print_note(
+            f"! These relayers have no ether on chain {chain.chain_id}: {', '.join(unfunded)}. An aggregator that "
+            f"uses another account there is not paid. List that account too: `--relayer {AGGREGATORS} --relayer 0x…`."
+        )
 
 
 async def _payer(context: Context, chain: int | None) -> Payer:

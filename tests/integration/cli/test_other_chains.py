@@ -100,6 +100,13 @@ async def test_a_network_gets_another_chain_command_by_command(
         settings["chains"] = [{"chain_id": 8_453, "rpc_url": there.rpc_url, "deliveries": made["deliveries"]}]
         save()
 
+        # An aggregator with a key of its own for this chain keeps no ether in its listed account.
+        limit = ["gas", "limit", "0.1", "--chain", "8453", "--relayer", KEEPER, "-n", str(network)]
+        for balance, is_named in (("0x1", False), ("0x0", True)):
+            await there.request("anvil_setBalance", KEEPER, balance)
+            ran = await asyncio.to_thread(CliRunner().invoke, app, limit, catch_exceptions=False)
+            assert ("no ether on chain 8453" in " ".join(ran.output.split())) is is_named
+
         told = await ask(network, *feed)
         address = told["consumer"]
         assert told["argument"] == f'deliver_to=Consumer("{address}", chain_id=8453)'

@@ -91,7 +91,9 @@ def evaluate_terms(
     """Apply the contract's rules to the next call. A simulation cannot do that, because it has no gas price."""
     price = quote.base_fee_wei + cap_tip_to_refund(quote).priority_fee_wei
     if account.relayers and relayer not in account.relayers:
-        return Offer(f"The gas deposit does not pay the relayer {relayer}.")
+        return Offer(
+            f"The gas deposit does not pay the relayer {relayer}. Its owner can list it with `hourglass gas limit`."
+        )
     if not account.available:
         return Offer("The gas deposit is empty, or its daily limit is reached.")
     if price > account.max_gas_price:
