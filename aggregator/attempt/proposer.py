@@ -119,7 +119,7 @@ class Proposer:
             return False
         if missing and self._may_wait_for_keys:
             self._may_wait_for_keys = should_wait_for_keys(
-                responses.terms, responses.slot.tick, responses.observations.values(), missing
+                responses.terms, responses.observations.values(), missing
             ) and not responses.timers.has_key_grace_expired(now)
         return not missing or not self._may_wait_for_keys
 

@@ -66,14 +66,14 @@ def reduce_keyed(reports: Sequence[Report], table: AnyTable, threshold: BasisPoi
     return KeyedTree(keys, values, confidences)
 
 
-def count_keys_by_reporters(reports: Iterable[Report]) -> dict[frozenset[Address], int]:
-    """Return the number of keys that exactly these operators reported, for each such set of operators."""
+def reporter_sets(reports: Iterable[Report]) -> set[frozenset[Address]]:
+    """Return each set of operators that are exactly the reporters of some key."""
     by_list: dict[KeyList, list[Address]] = defaultdict(list)
     for report in reports:
         by_list[report.observed.keys].append(report.operator)
     return {
-        frozenset(operator for keys in lists for operator in by_list[keys]): len(ids)
-        for lists, ids in _group_ids(tuple(by_list))
+        frozenset(operator for keys in lists for operator in by_list[keys])
+        for lists, _ in _group_ids(tuple(by_list))
     }
 
 

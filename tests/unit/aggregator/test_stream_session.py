@@ -286,11 +286,11 @@ def test_invented_keys_cause_no_wait() -> None:
 
 
 @pytest.mark.parametrize(("delay_s", "waited"), [(0.3, (0.3, 50)), (0.9, (0.45, 49))])
-def test_an_operator_that_a_key_needs_delays_only_every_second_tick(
+def test_every_tick_waits_a_bounded_time_for_an_operator_that_a_key_needs(
     delay_s: float, waited: tuple[float, int]
 ) -> None:
     reports = {0: (0.0, ALL_KEYS), 1: (0.0, ALL_BUT_ONE), 2: (0.0, ALL_KEYS), 4: (0.0, ALL_KEYS)}
-    assert proposed_ticks(reports | {3: (delay_s, ALL_KEYS)}) == [waited, (0.1, 49)] * 2
+    assert proposed_ticks(reports | {3: (delay_s, ALL_KEYS)}) == [waited] * 4
 
 
 def test_no_key_waits_for_an_absent_operator() -> None:

@@ -94,7 +94,7 @@ class TrackedFeed:
     paid_from: float = float("-inf")
     """The earliest time of the next attempt, if this node has to wait for the gas deposit to pay."""
     previous: ProvenStreamValue | None = None
-    """The tick before `value`, if it has other keys. A late operator can cost a key every second tick."""
+    """The tick before `value`, if it has other keys. A Byzantine aggregator can drop a key from its ticks."""
     previous_until: float = float("-inf")
     """The time at which `previous` becomes too old to send."""
 
