@@ -123,7 +123,7 @@ class ProposalConflicts:
         first, second = conflict.first, conflict.second
         if (first.aggregator, first.inputs_hash) != (second.aggregator, second.inputs_hash):
             return  # A new allowlist or a reorg came between the two proposals.
-        before = self._kept.get(first.aggregator) or []
+        before = self.against(first.aggregator)
         separate: list[ProposalConflict] = []
         # Preferring the tick that ends first keeps a conflict in a very long tick from hiding all others.
         for each in sorted([*before, conflict], key=attrgetter("signable_until")):
@@ -140,6 +140,10 @@ class ProposalConflicts:
                 conflicts=[_to_proof(each) for each in kept],
                 advice=Reason.SECOND_PROPOSAL.advice,
             )
+
+    def against(self, aggregator: Address) -> list[ProposalConflict]:
+        """Return the conflicts that count toward naming an aggregator."""
+        return self._kept.get(aggregator) or []
 
     @property
     def named_at(self) -> dict[Address, int]:

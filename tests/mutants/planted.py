@@ -27,6 +27,7 @@ RELEASE_POLICY = "agent/releases/policy.py"
 CONFINEMENT, GATEWAY = "agent/sandbox/confinement.py", "agent/egress/gateway.py"
 TRUST_POLICY = "hourglass/extensions/delivery/contracts/trust_policy.py"
 ATTENDANCE = "hourglass/extensions/stream_fees/attendance.py"
+SEEDS = "tests/simulation/test_simulator.py::test_invariants_hold_under_every_fault"
 
 BYZANTINE = (
     Mutant(
@@ -65,8 +66,26 @@ BYZANTINE = (
         symptom="did not authorize the stream's starter",
         test="tests/unit/agent/test_stream_starters.py::test_unsponsored_start_is_rejected_only_for_a_stream",
     ),
+    Mutant(
+        "a backup's tick proposal is signed at once",
+        "one aggregator splits the operators or drops keys in the ticks that others lead",
+        DUTY,
+        "await self._hold_fallback(proposal.slot.round, verified.snapshot)",
+        "None",
+        symptom="though an honest aggregator led it",
+        test=SEEDS,
+    ),
+    Mutant(
+        "a stop needs the whole threshold's votes",
+        "one small operator that responds first suppresses an alarm",
+        "agent/handlers.py",
+        "TickValue(has_stop_majority(observations), value)",
+        "TickValue(10_000 * sum(weight for raw, weight in observations if raw[:1] == b'\\1') >= view.consensus_threshold * table.total_weights[0], value)",
+        symptom="had not stopped the series",
+        test=SEEDS,
+    ),
 )
-"""Mistakes that only a Byzantine aggregator exposes. `python -m mutants --simulator` hunts them without any test."""
+"""Mistakes that only Byzantine nodes expose. `python -m mutants --simulator` hunts them without any test."""
 
 MUTANTS = (
     *BYZANTINE,

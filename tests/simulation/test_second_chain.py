@@ -7,20 +7,20 @@ import pytest
 
 from hourglass.chain.codec import load_contract
 from hourglass.devtools.simulator import destination_chain as second_chain
-from hourglass.devtools.simulator.plan import ALL, Plan, choose_byzantine_aggregators
+from hourglass.devtools.simulator.plan import ALL, FaultKind, Plan, choose_byzantine_aggregators
 from hourglass.devtools.simulator.simulate import simulate
 from hourglass.testing.fakes.chain import chain as memory_chain
 from hourglass.testing.fakes.chain.report_rules import encode_report
 from hourglass.testing.fakes.chain.rules import ContractState
 
-PLAN = Plan(operators=4, phases=6, other_chain=True)
+PLAN = Plan(operators=4, phases=6, faults=ALL - {FaultKind.TICK_RACES}, other_chain=True)
 LIED_TO = tuple(seed for seed in range(40) if choose_byzantine_aggregators(PLAN, seed))
 """Seeds in which an aggregator lies."""
 
 
 @pytest.mark.parametrize("seed", LIED_TO[:4])
 def test_every_result_takes_effect_there_once(seed: int) -> None:
-    found = simulate(Plan(4, 2, 6, ALL, other_chain=True), seed)
+    found = simulate(PLAN, seed)
     assert found.violations == ()
     assert found.counts.delivered_cross_chain > 0
 

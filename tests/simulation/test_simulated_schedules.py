@@ -71,7 +71,7 @@ def test_work_for_an_event_that_never_happened_is_noticed(monkeypatch: pytest.Mo
 
 
 def test_a_command_from_before_there_were_schedules_repeats_the_same_story() -> None:
-    before = Plan(4, 2, 2, ALL - CALM - {FaultKind.FALSE_START, FaultKind.WORKLOADS})
+    before = Plan(4, 2, 2, ALL - CALM - {FaultKind.FALSE_START, FaultKind.WORKLOADS, FaultKind.TICK_RACES})
     outcome = simulate(before, 3)
     assert outcome.ok
     assert not outcome.counts.scheduled

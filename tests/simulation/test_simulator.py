@@ -29,6 +29,7 @@ from hourglass.devtools.simulator.consumers import Consumers
 from hourglass.devtools.simulator.crashes import Disk
 from hourglass.devtools.simulator.invariants import InvariantChecker
 from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
+from hourglass.devtools.simulator.oracle.ticks import LED_TICKS_LABEL
 from hourglass.devtools.simulator.plan import (
     ALL,
     NONE,
@@ -44,6 +45,7 @@ from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Digest, Round
 
 SMALL = Plan(operators=4, aggregators=2, phases=4)
+BRIEF = replace(SMALL, faults=ALL - {FaultKind.TICK_RACES})
 SEEDS, CHUNK = share(300), 5
 TRACED = """
 from hourglass.devtools.simulator.plan import Plan
@@ -68,8 +70,9 @@ def test_a_disk_is_restored_as_it_was_and_not_as_it_became() -> None:
 
 
 def plan_of(seed: int) -> Plan:
-    """Networks of every small size."""
-    return Plan(operators=(4, 5, 4, 7)[seed % 4], aggregators=1 + seed % 3, phases=4)
+    """Networks of every small size. The largest skip the tick races, which would cost them seconds each."""
+    operators = (4, 5, 4, 7)[seed % 4]
+    return Plan(operators, 1 + seed % 3, phases=4, faults=BRIEF.faults if operators == 7 else ALL)
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, CHUNK))
@@ -78,6 +81,7 @@ def test_invariants_hold_under_every_fault(first: int) -> None:
         outcome = simulate(plan_of(seed), seed)
         assert outcome.ok, f"{outcome.violations}\nAgain: {replay_command(outcome)}"
         assert outcome.counts.completed > 0
+        assert bool(outcome.counts.races[LED_TICKS_LABEL]) == (FaultKind.TICK_RACES in outcome.plan.faults)
 
 
 def test_without_faults_nothing_is_sent_twice_and_everything_completes() -> None:
@@ -151,7 +155,7 @@ def test_repeated_aggregator_crashes_rarely_cause_duplicate_transactions() -> No
 
 
 def test_the_same_seed_gives_the_same_trace_and_another_one_another() -> None:
-    first, again, other = (simulate(SMALL, seed, keep_trace=True) for seed in (17, 17, 18))
+    first, again, other = (simulate(BRIEF, seed, keep_trace=True) for seed in (17, 17, 18))
     assert first.trace == again.trace
     assert first.trace_digest == again.trace_digest
     assert first.trace_digest != other.trace_digest
@@ -175,9 +179,9 @@ def test_also_in_other_processes_with_other_hash_seeds() -> None:
 
 
 def test_leaving_a_fault_out_moves_no_other() -> None:
-    faults = simulate(SMALL, 5).faults
+    faults = simulate(BRIEF, 5).faults
     kept = tuple(fault for fault in faults if fault.number % 2)
-    assert simulate(SMALL, 5, tuple(fault.number for fault in kept)).faults == kept
+    assert simulate(BRIEF, 5, tuple(fault.number for fault in kept)).faults == kept
 
 
 def test_every_kind_of_fault_is_drawn() -> None:
@@ -217,7 +221,7 @@ def test_a_broken_promise_is_shortened_and_told_with_the_command_that_repeats_it
 
     monkeypatch.setattr(InvariantChecker, "check_new_blocks", stricter)
     # Without schedules it is done a hundred times in half the time.
-    plan = replace(SMALL, faults=ALL - {FaultKind.SCHEDULES, FaultKind.WORKLOADS})
+    plan = replace(BRIEF, faults=BRIEF.faults - {FaultKind.SCHEDULES, FaultKind.WORKLOADS})
     # The seeds before do nothing that it would mind.
     seed = next(seed for seed in range(10, 200) if not simulate(plan, seed).ok)
     short = shrink_failure(simulate(plan, seed))
@@ -274,8 +278,8 @@ def test_the_command_runs_many_seeds_and_faults_by_name() -> None:
 
 def test_the_report_names_what_happened() -> None:
     tally = CampaignTotals()
-    tally.add(simulate(SMALL, 3))
-    page = render_report(SMALL, tally)
+    tally.add(simulate(BRIEF, 3))
+    page = render_report(BRIEF, tally)
     assert "| seeds, starting at 3 | 1 |" in page
     assert "| seeds with invariant violations | 0 |" in page
 

@@ -138,6 +138,7 @@ def render_report(plan: Plan, tally: CampaignTotals) -> str:
         f"| stream refunds | {tally.refunds:,} |",
         f"| stream renewals | {tally.renewals:,} |",
         *(f"| {label} | {count:,} |" for label, count in sorted(tally.scheduled.items())),
+        *(f"| {label} | {count:,} |" for label, count in sorted(tally.races.items())),
         f"| simulated time | {tally.virtual_s / 3600:,.1f} h |",
         f"| processor time | {tally.cpu_s:,.0f} s: {tally.phases_per_cpu_s:.0f} phases/s |",
         "",

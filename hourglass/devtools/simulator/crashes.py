@@ -134,6 +134,8 @@ class CrashableBus:
     inner: MemoryBus
     process: NodeRun
     outgoing_hook: OutgoingMessages = send_unchanged
+    is_withheld: Callable[[bytes], bool] = field(default=lambda _data: False)
+    """Returns True for a message that its sender has addressed only to other nodes."""
 
     @property
     def clock_ahead_s(self) -> float:
@@ -194,6 +196,9 @@ class CrashableBus:
         self, inner: AsyncIterator[MemoryDelivery]
     ) -> AsyncGenerator[CrashableDelivery, None]:
         async for delivery in inner:
+            if self.is_withheld(delivery.data):
+                await delivery.ack()
+                continue
             yield CrashableDelivery(
                 delivery.subject,
                 delivery.data,

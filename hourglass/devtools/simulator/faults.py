@@ -182,8 +182,14 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
         case FaultKind.INSURED_CHEATS:
             if world.opponents is not None:
                 world.opponents.attempt_insurance_fraud()
-        case FaultKind.OPERATOR_LIES | FaultKind.AGGREGATOR_LIES | FaultKind.SCHEDULES | FaultKind.WORKLOADS:
-            pass  # these are active from the start
+        case (
+            FaultKind.OPERATOR_LIES
+            | FaultKind.AGGREGATOR_LIES
+            | FaultKind.SCHEDULES
+            | FaultKind.WORKLOADS
+            | FaultKind.TICK_RACES
+        ):
+            pass  # these are never scheduled
 
 
 def clear_faults(world: SimulatedNetwork) -> None:

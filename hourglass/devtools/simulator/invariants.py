@@ -19,6 +19,7 @@ from hourglass.devtools.simulator.oracle.causes import check_cause, is_authorize
 from hourglass.devtools.simulator.oracle.history import ChainHistory
 from hourglass.devtools.simulator.oracle.money import MoneyOracle
 from hourglass.devtools.simulator.oracle.signatures import Oracle, format_slot
+from hourglass.devtools.simulator.oracle.ticks import TickOracle
 from hourglass.devtools.simulator.schedule_invariants import ScheduleChecker
 from hourglass.extensions.delivery.contracts.port import Delivered
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
@@ -28,7 +29,7 @@ from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import Address, BasisPoints, BlockNumber, ExecutionId, PhaseIndex
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
-from messages.types import Attestation, Observation
+from messages.types import Attestation, Observation, TickCertificate
 from messages.wire import decode
 
 
@@ -62,6 +63,8 @@ class EventCounts:
     """Number of executions that a renewal account started."""
     scheduled: Counter[str] = field(default_factory=Counter)
     """Counts how the schedules' occurrences and events were handled, by outcome."""
+    races: Counter[str] = field(default_factory=Counter)
+    """Counts the ticks and alarms whose liveness was checked."""
     checked_signatures: Counter[str] = field(default_factory=Counter)
     """Number of honest signatures checked by the oracle, by kind."""
     mutations: Counter[Mutation] = field(default_factory=Counter)
@@ -134,6 +137,7 @@ class InvariantChecker:
     money: EconomicInvariantChecker = field(init=False)
     stream_fees: MoneyOracle = field(init=False)
     oracle: Oracle = field(init=False)
+    ticks: TickOracle = field(init=False)
     _digests: dict[tuple[Address, Slot], bytes] = field(default_factory=dict)
     """Digests signed by honest operators, recorded here because their journals may be lost."""
     signed_speculatively: set[ObservationSlot] = field(default_factory=set)
@@ -145,6 +149,9 @@ class InvariantChecker:
         self.schedules = ScheduleChecker(self.ledger, self.report_violation, self.counts.scheduled)
         self.money = EconomicInvariantChecker(self.report_violation)
         self.stream_fees = MoneyOracle(self.ledger, self.report_violation)
+        self.ticks = TickOracle(
+            self.ledger, self.byzantine_aggregators, self.report_violation, self.counts.races
+        )
         self.oracle = Oracle(
             ChainHistory(self.ledger),
             self.byzantine_operators,
@@ -168,11 +175,17 @@ class InvariantChecker:
         self.counts.messages += 1
         message = decode(data)
         if isinstance(message, Attestation):
+            self.ticks.record_values(self.oracle.attach_values[message.operator](message))
             message = replace(message, values=None)  # They are not signed.
         if isinstance(message, Observation | Attestation):
             self.check_signature(message)
         if isinstance(message, Attestation):
             self._check_attestation(message)
+
+    def record_aggregator_message(self, data: bytes) -> None:
+        """Record a message published by an honest aggregator."""
+        if isinstance(message := decode(data), TickCertificate):
+            self.ticks.record_certificate(message)
 
     def _check_attestation(self, message: Attestation) -> None:
         self.stream_fees.record_attestation(message)

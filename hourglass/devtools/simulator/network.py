@@ -30,9 +30,10 @@ from hourglass.chain.calls import (
 )
 from hourglass.chain.tasks.values import TaskHash, TaskStatus
 from hourglass.devtools.simulator.adversary.aggregator import ByzantineAggregator
-from hourglass.devtools.simulator.adversary.coalition import Coalition
+from hourglass.devtools.simulator.adversary.coalition import Coalition, Outgoing
 from hourglass.devtools.simulator.adversary.moves import Mutator
 from hourglass.devtools.simulator.adversary.operators import ByzantineOperator
+from hourglass.devtools.simulator.adversary.ticks import TickAdversary
 from hourglass.devtools.simulator.cached_pairings import CachingBackend
 from hourglass.devtools.simulator.consumers import Consumers, set_consumer_call
 from hourglass.devtools.simulator.crashes import (
@@ -79,6 +80,7 @@ from hourglass.extensions.delivery.extension import DestinationChain
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
+from hourglass.testing.fakes.chain.fee_rules import quote_execution
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
@@ -150,6 +152,8 @@ class SimulatedNetwork:
     coalition: Coalition
     attacker: ByzantineAggregator | None = None
     """The Byzantine aggregator, or None if all aggregators are honest."""
+    tick_adversary: TickAdversary | None = None
+    """The adversary of the tick races, or None until they begin."""
     workloads: Workloads | None = None
     paid_streams: PaidStreams | None = None
     """The paid streams, or None if this seed has no fee vault."""
@@ -272,16 +276,24 @@ class SimulatedNetwork:
         self.trace.record(change, head.number, head.hash)
         self.checker.check_new_blocks()
         self.check_resource_bounds()
+        self._check_named_aggregators()
         if self.attacker is not None:
             self.attacker.attack()
 
     async def execute(self) -> ExecutionId:
-        """Start an execution. The simulation can drop the transaction, so it is sent again until it is mined."""
+        """Start an execution of the next main workflow."""
         number, self._executions = self._executions, self._executions + 1
         chosen_workflow = self.workflows[(self.seed + number) % len(self.workflows)]
-        payload = f"execution {number}".encode()
+        return await self.execute_workflow(chosen_workflow, f"execution {number}".encode())
+
+    async def execute_workflow(self, workflow: WorkflowId, payload: bytes) -> ExecutionId:
+        """Start an execution with a unique payload. The simulation can drop the transaction, so it is sent again until
+        it is mined.
+        """
         while True:
-            self.ledger.send(ExecuteWorkflow(chosen_workflow, payload), ADMIN)
+            state = self.ledger.latest_block.state
+            fee = quote_execution(state.fees, state.workflows[workflow].definition)
+            self.ledger.send(ExecuteWorkflow(workflow, payload, fee), ADMIN)
             for _ in range(5):
                 await asyncio.sleep(BLOCK_S)
                 found = self._find_execution(payload)
@@ -329,6 +341,13 @@ class SimulatedNetwork:
                 f"There are {tasks} tasks in {len(self.nodes)} nodes, which suggests an asyncio task leak."
             )
 
+    def _check_named_aggregators(self) -> None:
+        """Check that no agent's alert names an honest aggregator."""
+        for node in self.agents:
+            for named in () if node.inner is None else node.inner.conflicts.named_at:
+                if named not in self.checker.byzantine_aggregators:
+                    self.checker.report_violation(f"{node.name} names honest aggregator {named} in an alert.")
+
     def running_executions(self) -> list[ExecutionId]:
         """List the executions that have not ended."""
         state = self.ledger.latest_block.state
@@ -344,6 +363,16 @@ class SimulatedNetwork:
         return [task_hash for task_hash, task in tasks.items() if task.status_at(now) is TaskStatus.CREATED]
 
     # ── Nodes ─────────────────────────────────────────────────────────────────────────────────────────
+
+    def activate_tick_adversary(self) -> None:
+        """Let the Byzantine nodes race the honest ones in every tick from now on."""
+        self.tick_adversary = TickAdversary(
+            self.coalition,
+            self.hub,
+            tuple(agent.name for agent in self.agents),
+            seeded_random(self.seed, "lies in ticks"),
+            partial(self._trace_tactic, "coalition"),
+        )
 
     def _build_agent(self, index: int, keys: OperatorKeys, disk: Disk, is_byzantine: bool) -> SimulatedNode:
         name, is_committed = f"agent {index}", _is_committed_to_judge(self.seed, index)
@@ -361,7 +390,8 @@ class SimulatedNetwork:
                 life,
                 self._honest_outgoing_hook(node, judged=True)
                 if adversary is None
-                else adversary.tamper_with_message,
+                else partial(self._tamper_with_response, adversary),
+                lambda data: self.tick_adversary is not None and self.tick_adversary.is_withheld(name, data),
             )
             chain = self._build_chain_client(node, life)
             journal = (
@@ -381,9 +411,15 @@ class SimulatedNetwork:
             )
             await agent_node.run(config, connections, lambda up: setattr(node, "inner", up))
 
-        node = self._build_node(name, live, disk)
+        node = self._build_node(name, live, disk, is_byzantine)
         self.checker.oracle.fault_exposure[keys.account.address] = node.fault_exposure
         return node
+
+    def _tamper_with_response(self, operator: ByzantineOperator, subject: str, data: bytes) -> Outgoing:
+        racing = (
+            None if self.tick_adversary is None else self.tick_adversary.tamper_with_response(subject, data)
+        )
+        return operator.tamper_with_message(subject, data) if racing is None else racing
 
     def _trace_tactic(self, name: str, tactic: str) -> None:
         self.trace.record(name, "lies", tactic)
@@ -463,7 +499,7 @@ class SimulatedNetwork:
                 finally:
                     certified.ended_at = self.now
 
-        return self._build_node(name, live, Disk())
+        return self._build_node(name, live, Disk(), is_byzantine)
 
     def _build_chain_client(
         self, node: SimulatedNode, life: NodeRun, submits: Callable[[Call], Call] | None = None
@@ -482,7 +518,7 @@ class SimulatedNetwork:
             call_hook=submits,
         )
 
-    def _build_node(self, name: str, live: NodeRunner, disk: Disk) -> SimulatedNode:
+    def _build_node(self, name: str, live: NodeRunner, disk: Disk, is_byzantine: bool) -> SimulatedNode:
         return SimulatedNode(
             name,
             live,
@@ -491,6 +527,7 @@ class SimulatedNetwork:
             self.checker.report_violation,
             AGENT_CRASH_POINTS if name.startswith("agent") else AGGREGATOR_CRASH_POINTS,
             disk=disk,
+            is_byzantine=is_byzantine,
         )
 
     def _honest_outgoing_hook(self, node: SimulatedNode, judged: bool) -> OutgoingMessages:
@@ -498,10 +535,14 @@ class SimulatedNetwork:
             self.trace.record(node.name, subject, data)
             if judged:
                 self.checker.check_message(data)
+            else:
+                self.checker.record_aggregator_message(data)
             if self.coalition.operators or self.attacker is not None:
                 self.coalition.record_message(data)
             if self.attacker is not None and not judged:
                 self.attacker.front_run(subject, data)
+            if self.tick_adversary is not None and judged:
+                self.tick_adversary.on_honest_message(data)
             return [(subject, data)]
 
         return says

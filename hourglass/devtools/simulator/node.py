@@ -60,6 +60,8 @@ class EndpointFaults:
     stalls: bool = False
     lag: int = 0
     """Number of blocks by which the endpoint lags behind the head."""
+    latency_s: float = 0.0
+    """The time that every request takes. It is a property of the endpoint, so `clear` keeps it."""
 
     def clear(self) -> None:
         """Remove all faults."""
@@ -86,6 +88,7 @@ class SimulatedNode:
     """The crash points at which this node can be killed."""
     link: Link = field(default_factory=Link)
     disk: Disk = field(default_factory=Disk)
+    is_byzantine: bool = False
     handler_delay_s: float = 0.0
     """Delay injected into each handler call, in seconds."""
     is_nondeterministic: bool = False
@@ -213,6 +216,8 @@ class CrashableChain(MemoryChain):
         if wire.stalls:
             await asyncio.sleep(REQUEST_TIMEOUT_S)
             raise ChainError(Reason.CHAIN_UNREACHABLE, "The simulated RPC request timed out.")
+        if wire.latency_s:
+            await asyncio.sleep(wire.latency_s)
         if wire.random.random() < SLOW_REQUEST_RATE:
             await asyncio.sleep(wire.random.uniform(0.0, LATENCY_S))
         if wire.random.random() < wire.failure_rate:

@@ -49,6 +49,7 @@ class FaultKind(Enum):
     AGGREGATOR_LIES = "a Byzantine aggregator sends arbitrary requests, proposals and transactions"
     SCHEDULES = "timed and event-driven schedules start additional executions"
     WORKLOADS = "the creator and a third party start streams, tasks, and executions for events and results"
+    TICK_RACES = "nodes have unequal latencies, and Byzantine nodes race them in a stream and an alarm"
     FALSE_START = "a third party starts an execution for an event that never happened"
     EARLY_START = "a third party starts an execution for an event before it happens"
     STRANGERS_RESULTS = "a third party executes a workflow and delivers results in reverse order"
@@ -57,9 +58,15 @@ class FaultKind(Enum):
 
 
 PERMANENT_FAULTS = frozenset(
-    {FaultKind.OPERATOR_LIES, FaultKind.AGGREGATOR_LIES, FaultKind.SCHEDULES, FaultKind.WORKLOADS}
+    {
+        FaultKind.OPERATOR_LIES,
+        FaultKind.AGGREGATOR_LIES,
+        FaultKind.SCHEDULES,
+        FaultKind.WORKLOADS,
+        FaultKind.TICK_RACES,
+    }
 )
-"""Fault types that are active for the whole simulation."""
+"""Fault types that belong to the whole simulation, and are never scheduled."""
 JOURNAL_LOSS_FAULTS = frozenset({FaultKind.JOURNAL_RESTORED, FaultKind.JOURNAL_LOST, FaultKind.ALL_REPLACED})
 REORG_FAULTS = frozenset({FaultKind.REORG, FaultKind.PROGRESS_UNDONE})
 ECONOMIC_ATTACKS = frozenset(

@@ -1,4 +1,6 @@
-"""Runs one simulation: a period of heavy faults, a calm period with only brief faults, and the final checks."""
+"""Runs one simulation: a period of heavy faults, a calm period with only brief faults, the checks of the final state,
+and the tick races.
+"""
 
 import asyncio
 import logging
@@ -14,7 +16,14 @@ from hourglass.devtools.simulator.destination_chain import SimulatedDestinationC
 from hourglass.devtools.simulator.faults import clear_faults, inject_fault
 from hourglass.devtools.simulator.invariants import EventCounts
 from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
-from hourglass.devtools.simulator.plan import InjectedFault, Plan, generate_brief_faults, schedule_faults
+from hourglass.devtools.simulator.plan import (
+    FaultKind,
+    InjectedFault,
+    Plan,
+    generate_brief_faults,
+    schedule_faults,
+)
+from hourglass.devtools.simulator.tick_races import check_tick_races, start_tick_races
 from hourglass.devtools.simulator.workflows import TIMEOUT_S, main_workflows
 from hourglass.testing.virtual_time import DeadlockError, run_simulated
 from hourglass.workflow.identifiers import ExecutionId
@@ -199,6 +208,15 @@ async def _run(
         world.checker.check_paid_streams(calm_since)
     world.checker.check_final_state(must_complete)
     world.checker.check_liveness(calm_since)
+    if FaultKind.TICK_RACES in world.plan.faults:
+        await run_tick_races(world)
+
+
+async def run_tick_races(world: SimulatedNetwork) -> None:
+    """Run a stream and an alarm against the Byzantine nodes, and check their liveness. The nodes must be running."""
+    races = await start_tick_races(world)
+    await wait_until_ended(world, races)
+    check_tick_races(world, races)
 
 
 async def _inject_brief_faults(world: SimulatedNetwork) -> None:

@@ -43,6 +43,8 @@ class SlowPerformer(DirectPerformer):
         return await DirectPerformer.compute_condition(self, work, timeout_s)
 
     async def _wait(self, timeout_s: float) -> None:
+        if latency_s := self.node.endpoint_faults.latency_s:
+            await asyncio.sleep(latency_s)  # a typical handler makes a request to its node's endpoint
         if self.node.handler_delay_s:
             self.node.fault_exposure.slow_at = asyncio.get_running_loop().time()
             await asyncio.sleep(min(self.node.handler_delay_s, timeout_s))

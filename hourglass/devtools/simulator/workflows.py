@@ -13,7 +13,7 @@ from typing import Any
 from hourglass.certificate.digests import definition_hash
 from hourglass.devtools.simulator.consumers import ACCEPTING_CONSUMER, CRE_RECEIVER, REVERTING_CONSUMER
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.context import Context, TaskContext
+from hourglass.workflow.context import Context, EarlyStop, TaskContext
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 from hourglass.workflow.reducers import stake_weighted_median
@@ -25,6 +25,12 @@ INTERVAL_S = 8
 TICKS = 3
 STREAM_S, STREAM_INTERVAL_S = 24, 6
 PAID_STREAM_S, PAID_INTERVAL_S = 80, 12
+RACING_STREAM_S, RACING_INTERVAL_S = 24, 2
+MARKETS = ("BTC", "ETH", "SOL")
+"""The keys of the racing keyed stream. Every honest operator reports all of them."""
+MONITOR_INTERVAL_S, MONITOR_TICKS = 3, 5
+ALARM_TICKS = (2, 3)
+"""The ticks at which the monitor's alarm can begin. Enough ticks follow to show that a stop came late."""
 OBSERVATION_SPREAD = 50
 """Upper bound on the difference between honest observations of the same value."""
 BASE = 1_000
@@ -48,6 +54,11 @@ def noisy_observation(operator: Address, payload: bytes) -> int:
 def is_plausible_observation(value: int, payload: bytes) -> bool:
     """Return True if an honest operator could have observed this value."""
     return true_value(payload) <= value < true_value(payload) + OBSERVATION_SPREAD
+
+
+def alarm_tick(phase_name: str, payload: bytes) -> int | None:
+    """Return the tick from which every honest operator votes to stop a series, or None if none ever does."""
+    return payload[0] if phase_name == "monitor" and payload[0] else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,6 +152,49 @@ def keyed_workflow() -> CompiledWorkflow:
 
 
 @cache
+def racing_stream_workflows() -> tuple[CompiledWorkflow, ...]:
+    """Return a plain and a keyed stream, whose ticks are shorter than a round."""
+    plain, keyed = Workflow("fast ticker"), Workflow("fast board")
+
+    @plain.continuous(
+        operator_set=ECDSA_SET,
+        threshold="66.67%",
+        timeout=RACING_STREAM_S,
+        interval=RACING_INTERVAL_S,
+        keep="latest",
+    )
+    async def stream(ctx: Context) -> int:
+        return noisy_observation(ctx.operator, ctx.payload)
+
+    @keyed.continuous(
+        operator_set=ECDSA_SET,
+        threshold="66.67%",
+        timeout=RACING_STREAM_S,
+        interval=RACING_INTERVAL_S,
+        keep="latest",
+    )
+    async def markets(ctx: Context) -> dict[str, int]:
+        return dict.fromkeys(MARKETS, noisy_observation(ctx.operator, ctx.payload))
+
+    return _compile(plain), _compile(keyed)
+
+
+@cache
+def monitor_workflow() -> CompiledWorkflow:
+    """Return a workflow with one series, which an alarm stops. The payload begins with the alarm's tick, or 0."""
+    workflow = Workflow("monitor")
+
+    @workflow.continuous(interval=MONITOR_INTERVAL_S, updates=MONITOR_TICKS, **ON_ECDSA)
+    async def monitor(ctx: Context) -> int:
+        seen, alarm = noisy_observation(ctx.operator, ctx.payload), alarm_tick("monitor", ctx.payload)
+        if alarm is not None and ctx.tick >= alarm:
+            raise EarlyStop(seen)
+        return seen
+
+    return _compile(workflow)
+
+
+@cache
 def event_triggered_workflow() -> CompiledWorkflow:
     """Return the workflow that an event triggers. Its second phase can be signed speculatively."""
     workflow = Workflow("reaction")
@@ -200,6 +254,8 @@ def all_workflows() -> tuple[CompiledWorkflow, ...]:
         event_triggered_workflow(),
         upstream_workflow(),
         downstream_workflow(),
+        *racing_stream_workflows(),
+        monitor_workflow(),
     )
 
 

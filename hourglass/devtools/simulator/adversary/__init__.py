@@ -7,6 +7,7 @@
 | `coalition` | the adversary's keys, the signatures it has collected, and re-signing |
 | `chain_requests` | the requests that anybody can build from chain state |
 | `aggregator`, `operators` | the Byzantine nodes |
+| `ticks` | their choices among valid messages, recipients and timings in a tick |
 
 New fields and message types are covered automatically. A new kind of signature must be added to
 `Coalition.re_sign_message`. Otherwise the mutated messages would all fail the signature check, and later checks would

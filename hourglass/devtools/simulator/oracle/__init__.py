@@ -6,6 +6,7 @@
 | `causes` | whether an execution's starting event happened, and whether the creator authorized it |
 | `values` | the correct results of the simulated workflows |
 | `signatures` | the rules for observations and attestations |
+| `ticks` | the liveness of streams and alarms |
 
 The oracle has its own implementation of the protocol's rules. If it shared code with the agent, it would also share the
 agent's bugs. An import-linter rule therefore forbids importing the agent's checks.

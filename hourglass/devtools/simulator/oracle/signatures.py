@@ -26,10 +26,11 @@ from hourglass.devtools.simulator.oracle.values import (
     computed_result,
     decode_trailing_int,
     is_keyed,
+    stop_tick,
     tick_header,
     tick_interval_s,
 )
-from hourglass.devtools.simulator.workflows import is_plausible_observation
+from hourglass.devtools.simulator.workflows import alarm_tick, is_plausible_observation
 from hourglass.testing.fakes.chain.report_rules import REPORT_ABI, REPORTS
 from hourglass.testing.fakes.chain.rules import ContractState
 from hourglass.testing.fakes.chain.task_rules import MAILBOX
@@ -414,19 +415,20 @@ class Oracle:
         assert ticks is not None
         if slot.tick:
             value = signed.observation.value if isinstance(signed, Observation) else signed.result
-            if slot.tick > ticks.total or not value.startswith(tick_header(phase, ticks, slot.tick)):
+            alarm, stop = alarm_tick(phase.name, execution.payload), value.startswith(b"\1")
+            if stop and (alarm is None or slot.tick < alarm):
+                return "it stops the series without an honest vote"
+            if slot.tick > ticks.total or not value.startswith(tick_header(phase, ticks, slot.tick, stop)):
                 return "the phase has no such tick, or the value has another timestamp"
             return self._check_median(signed, state, execution, phase)
         if isinstance(signed, Observation):
             return "operators must not sign observations of a whole series"
         try:
-            total, values = claimed_ticks(
+            values = claimed_ticks(
                 phase, ticks, signed.result, state.workflows[execution.workflow_id].definition_hash
             )
         except ValueError as error:
             return f"the series is malformed: {error}"
-        if total != ticks.total:
-            return f"the series has {ticks.total} ticks, not {total}"
         for tick, value in values.items():
             if value not in self._certifiable_results(
                 state, signed.slot.observation_slot.at_tick(Tick(tick)), terms, phase
@@ -447,7 +449,8 @@ class Oracle:
             or now - self.epoch - self.fault_exposure[signed.operator].wrong_clock_at < RECOVERY_S
         ):
             return None
-        due = min(ticks.timestamp(signed.slot.tick or ticks.total) for ticks in timetables)
+        stop = stop_tick(signed.result) if isinstance(signed, Attestation) else None
+        due = min(ticks.timestamp(signed.slot.tick or stop or ticks.total) for ticks in timetables)
         # A block whose timestamp is ahead of the true time moves the chain's clock, which operators follow.
         if any(_stream_interval_s(head.mined.state, signed.slot) for head in heads):
             # Between two reads, a stream's ticks follow the clock of the last block that the operator has seen.

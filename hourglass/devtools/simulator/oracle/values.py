@@ -72,32 +72,50 @@ def is_keyed(phase: PhaseDefinition) -> bool:
     return b"values=keyed " in phase.metadata
 
 
-def tick_header(phase: PhaseDefinition, ticks: TickTimetable, tick: int) -> bytes:
+def tick_header(phase: PhaseDefinition, ticks: TickTimetable, tick: int, stop: bool) -> bytes:
     """Return the bytes with which a tick's encoded value should start.
 
-    For a stream, these bytes hold the tick's timestamp. For a series, they hold a stop flag that is not set.
+    For a stream, these bytes hold the tick's timestamp. For a series, they hold the stop flag.
     """
     tag = b"\4" if is_keyed(phase) else b"\2"
-    return tag + ticks.timestamp(tick).to_bytes(8, "big") if phase.is_stream else b"\0"
+    return tag + ticks.timestamp(tick).to_bytes(8, "big") if phase.is_stream else bytes([stop])
 
 
 def claimed_ticks(
     phase: PhaseDefinition, ticks: TickTimetable, result: bytes, definition_hash: bytes
-) -> tuple[int, dict[int, bytes]]:
-    """Decode the result of a CONTINUOUS phase. Return the number of ticks, and the value that operators must have
-    signed for each included tick.
+) -> dict[int, bytes]:
+    """Decode the result of a CONTINUOUS phase. Return the value that operators must have signed for each included tick.
 
-    Raises ValueError for a malformed result.
+    Raises ValueError for a malformed result, or a wrong number of ticks.
     """
     if phase.is_stream:
         total, count, timestamp, value = abi.decode(LATEST_VALUE_ABI, result)
+        _require_total(ticks, total)
         tag, definition = (b"\4", definition_hash) if is_keyed(phase) else (b"\2", b"")
         signed = tag + timestamp.to_bytes(8, "big") + count.to_bytes(4, "big") + definition + value
-        return total, {(timestamp - ticks.first_at) // ticks.interval_s + 1: signed} if count else {}
+        return {(timestamp - ticks.first_at) // ticks.interval_s + 1: signed} if count else {}
     total, count, stopped, bitmap, values = abi.decode(SERIES_ABI, result)
     numbers = [bit + 1 for bit in range(bitmap.bit_length()) if bitmap >> bit & 1]
-    if stopped or count != len(numbers):
-        raise ValueError(
-            "the series result is marked as stopped early, or its tick count does not match its bitmap"
-        )
-    return total, {tick: b"\0" + value for tick, value in zip(numbers, values, strict=True)}
+    if count != len(numbers):
+        raise ValueError("its tick count does not match its bitmap")
+    if not stopped:
+        _require_total(ticks, total)
+    elif numbers[-1:] != [total]:
+        raise ValueError(f"it is marked as stopped at tick {total}, which is not its last value")
+    return {
+        tick: bytes([stopped and tick == total]) + value for tick, value in zip(numbers, values, strict=True)
+    }
+
+
+def stop_tick(result: bytes) -> int | None:
+    """Return the tick at which a series stopped early. Return None if it did not, or if the result is no series."""
+    try:
+        total, _, stopped, *_ = abi.decode(SERIES_ABI, result)
+    except ValueError:
+        return None
+    return int(total) if stopped else None
+
+
+def _require_total(ticks: TickTimetable, total: int) -> None:
+    if total != ticks.total:
+        raise ValueError(f"it has {ticks.total} ticks, not {total}")

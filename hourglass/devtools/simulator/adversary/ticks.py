@@ -1,0 +1,198 @@
+"""Byzantine nodes that race the honest ones in every tick, mostly with valid messages.
+
+Mutated messages test what agents reject. The damage to liveness comes from messages that agents must accept: the choice
+of observations, rounds, recipients and timing. Each of these choices is drawn at random.
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+from random import Random
+from typing import NamedTuple
+
+from hourglass.certificate.digests import SignedObservation
+from hourglass.certificate.slots import ObservationSlot
+from hourglass.certificate.stake_tally import quorum_reached
+from hourglass.devtools.simulator.adversary.coalition import Coalition, Outgoing, encode_outgoing
+from hourglass.devtools.simulator.adversary.keyed import falsify_keyed_observation
+from hourglass.testing.fakes.bus import MemoryHub
+from hourglass.workflow.aggregator_order import round_leader
+from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId, Round, Tick
+from hourglass.workflow.phases import PLANS
+from hourglass.workflow.series import TickValue, decode_continuous_metadata
+from messages.subjects import PHASES, RESPONSES
+from messages.types import Attestation, Observation, Proposal
+from messages.wire import decode
+
+KEEP_STRATEGY_PROBABILITY = 0.6
+"""The probability that a tick has the previous tick's strategy. Some attacks work only if they are sustained."""
+MUTATE_PROBABILITY = 0.2
+EXTREME_WORDS = (bytes(WORD_BYTES), b"\x7f" * WORD_BYTES, b"\x80" * WORD_BYTES)
+
+
+class Strategy(NamedTuple):
+    """The coalition's behavior in one tick. A delay is a fraction of the tick's interval, and None means never."""
+
+    falsifies_values: bool
+    inverts_stop_votes: bool
+    observation_delay: float | None
+    attests: bool
+    proposal_delay: float | None
+    """The delay between an honest observation and the proposal that it prompts."""
+    reach: float
+    """The probability that a proposal reaches a given agent."""
+
+    @classmethod
+    def draw(cls, random: Random) -> "Strategy":
+        """Draw every choice independently."""
+
+        def delay() -> float | None:
+            return random.choice((0.0, 0.0, 0.0, random.random() ** 2, None))
+
+        falsifies, inverts, attests = (random.random() < probability for probability in (0.75, 0.75, 0.5))
+        return cls(falsifies, inverts, delay(), attests, delay(), random.choice((1.0, 0.5)))
+
+
+@dataclass(slots=True)
+class TickAdversary:
+    """Controls the Byzantine operators' responses to ticks, and proposes with the Byzantine aggregator's key."""
+
+    coalition: Coalition
+    hub: MemoryHub
+    agents: tuple[str, ...]
+    """The names of all agents."""
+    random: Random
+    trace: Callable[[str], None]
+    _strategies: dict[ExecutionId, dict[Tick, Strategy]] = field(default_factory=dict)
+    _excluded: dict[bytes, frozenset[str]] = field(default_factory=dict)
+    """For each of the adversary's proposals, the agents that do not receive it."""
+
+    def is_withheld(self, agent: str, data: bytes) -> bool:
+        """Return True if the message is the adversary's own, and must not reach this agent."""
+        return agent in self._excluded.get(data, ())
+
+    # ── Operators ──
+
+    def tamper_with_response(self, subject: str, data: bytes) -> Outgoing | None:
+        """Return the messages to publish now in place of a Byzantine agent's response. Return None unless the response
+        is for a tick.
+        """
+        response = decode(data)
+        if not isinstance(response, Observation | Attestation) or self._find_phase(response) is None:
+            return None
+        if isinstance(response, Attestation):
+            return [(subject, data)] if self._strategy(response.slot.observation_slot).attests else []
+        delay = self._strategy(response.slot).observation_delay
+        if delay is not None:
+            false = self._falsify(response, response.operator)
+            self._call_later(response, delay, lambda: self._publish(RESPONSES.name, encode_outgoing(false)))
+        return []
+
+    def _falsify(self, true: Observation, operator: Address) -> Observation:
+        """Return a Byzantine operator's observation, given the true one."""
+        strategy, value, phase = self._strategy(true.slot), true.observation.value, self._find_phase(true)
+        if strategy.falsifies_values:
+            extreme = value[:-WORD_BYTES] + self.random.choice(EXTREME_WORDS)
+            value = falsify_keyed_observation(value, self.random) or extreme
+        if strategy.inverts_stop_votes and phase is not None and not phase.is_stream:
+            observed = TickValue.decode(value)
+            value = replace(observed, stop=not observed.stop).encode()
+        signed = self.coalition.re_sign_message(
+            replace(true, observation=SignedObservation(operator, value, b""))
+        )
+        assert isinstance(signed, Observation)
+        return signed
+
+    # ── The aggregator ──
+
+    def on_honest_message(self, data: bytes) -> None:
+        """React to an honest operator's message, before any honest node has received it."""
+        observed, aggregator = decode(data), self.coalition.aggregator
+        if aggregator is None or not isinstance(observed, Observation) or self._find_phase(observed) is None:
+            return
+        if (delay := self._strategy(observed.slot).proposal_delay) is not None:
+            self._call_later(observed, delay, lambda: self._propose(observed, aggregator.address))
+
+    def _propose(self, prompt: Observation, aggregator: Address) -> None:
+        """Propose a random quorum of observations to random agents, in a round that the aggregator leads."""
+        observations = self._choose_quorum(prompt)
+        if observations is None:
+            return
+        slot, listed = prompt.slot, self.coalition.ledger.latest_block.state.aggregators
+        first, second = (
+            round
+            for round in map(Round, range(2 * len(listed)))
+            if round_leader(listed, slot.execution_id, slot.phase_index, round, slot.tick) == aggregator
+        )
+        round = self.random.choice((first, first, first, second))
+        proposal = Proposal(
+            slot.in_round(round), prompt.operator_set, prompt.inputs_hash, observations, aggregator, b""
+        )
+        outgoing = encode_outgoing(self.coalition.re_sign_message(proposal))
+        if self.random.random() < MUTATE_PROBABILITY:
+            outgoing, _ = self.coalition.mutate_message(*outgoing[0])
+        reach = self._strategy(slot).reach
+        for _, data in outgoing:
+            self._excluded[data] = frozenset(agent for agent in self.agents if self.random.random() >= reach)
+        self.trace(f"PROPOSE tick {slot.tick}, round {round}")
+        self._publish(PHASES.name, outgoing)
+
+    def _choose_quorum(self, prompt: Observation) -> tuple[SignedObservation, ...] | None:
+        """Choose the coalition's observations and enough honest ones for a quorum. Return None if there are too few."""
+        slot, coalition = prompt.slot, self.coalition
+        state, phase = coalition.ledger.latest_block.state, self._find_phase(prompt)
+        if phase is None:
+            return None
+        started = state.executions[slot.execution_id].phase(slot.phase_index).started
+        table = None if started is None else state.table(started.operator_set, started.reference_timestamp)
+        if table is None:
+            return None
+        seen: Mapping[Address, Observation] = coalition.observations[slot]
+        honest = [operator for operator in seen if operator not in coalition.operators]
+        self.random.shuffle(honest)
+        sizes = [
+            size
+            for size in range(len(honest) + 1)
+            if quorum_reached(
+                table.weight_of({*coalition.operators, *honest[:size]}),
+                table.total_weights,
+                phase.consensus_threshold,
+            )
+        ]
+        if not sizes:
+            return None
+        chosen = [seen[operator] for operator in honest[: self.random.choice(sizes)]]
+        chosen += [self._falsify(prompt, operator) for operator in coalition.operators]
+        return tuple(observed.observation for observed in chosen)
+
+    # ── Shared steps ──
+
+    def _strategy(self, slot: ObservationSlot) -> Strategy:
+        drawn = self._strategies.setdefault(slot.execution_id, {})
+        if slot.tick not in drawn:
+            previous = drawn.get(Tick(slot.tick - 1))
+            if previous is None or self.random.random() >= KEEP_STRATEGY_PROBABILITY:
+                previous = Strategy.draw(self.random)
+            drawn[slot.tick] = previous
+            self.trace(f"tick {slot.tick}: {previous}")
+        return drawn[slot.tick]
+
+    def _find_phase(self, response: Observation | Attestation) -> PhaseDefinition | None:
+        """Return the phase of a response to a tick, or None for any other response."""
+        slot, state = response.slot, self.coalition.ledger.latest_block.state
+        execution = state.executions.get(slot.execution_id)
+        if execution is None or not slot.tick:
+            return None
+        phase = state.workflows[execution.workflow_id].definition.phases[slot.phase_index]
+        return phase if PLANS[phase.phase_type].ticks else None
+
+    def _call_later(self, prompt: Observation, delay: float, action: Callable[[], None]) -> None:
+        phase = self._find_phase(prompt)
+        assert phase is not None
+        interval_s = decode_continuous_metadata(phase.metadata).interval_s
+        asyncio.get_running_loop().call_later(delay * interval_s, action)
+
+    def _publish(self, stream: str, messages: Outgoing) -> None:
+        for subject, data in messages:
+            self.hub.store(stream, subject, data)

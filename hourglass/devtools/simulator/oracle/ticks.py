@@ -1,0 +1,102 @@
+"""The liveness rules for streams and alarms. They hold while Byzantine nodes and latency are the only faults.
+
+A Byzantine aggregator can spoil the ticks that it leads, so the rules cover the ticks that honest aggregators lead.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Set
+from dataclasses import dataclass, field
+
+from hourglass.common.keccak import keccak
+from hourglass.devtools.simulator.oracle.keyed import parse_columns
+from hourglass.devtools.simulator.oracle.values import TickTimetable, is_keyed, stop_tick
+from hourglass.devtools.simulator.workflows import MARKETS, alarm_tick
+from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
+from messages.types import Attestation, TickCertificate
+
+PHASE = PhaseIndex(0)
+STARTUP_S = 3.0
+"""The time that nodes may need to notice a new execution. A tick that is due earlier may be missed."""
+LED_TICKS_LABEL = "ticks that an honest aggregator led and had to certify"
+ALARMS_LABEL = "alarms that had to stop their series"
+
+
+@dataclass(slots=True)
+class TickOracle:
+    """Checks executions whose only phase is CONTINUOUS."""
+
+    ledger: Ledger
+    byzantine_aggregators: Set[Address]
+    report_violation: Callable[[str], None]
+    counts: Counter[str]
+    _certified: dict[tuple[ExecutionId, Tick], bytes] = field(default_factory=dict)
+    _key_ids: dict[bytes, Set[bytes]] = field(default_factory=dict)
+    """The IDs of the keys behind each keyed value that an honest operator has signed."""
+
+    def record_certificate(self, announced: TickCertificate) -> None:
+        """Record a tick certificate that an honest aggregator has published."""
+        self._certified[announced.slot.execution_id, announced.certified.tick] = announced.certified.value
+
+    def record_values(self, signed: Attestation) -> None:
+        """Record the keys that an honest operator has attached to its attestation, if any."""
+        if signed.values is not None:
+            self._key_ids[signed.result] = parse_columns(signed.values).keys()
+
+    def check_execution(self, execution_id: ExecutionId) -> None:
+        """Check an execution that has ended."""
+        state = self.ledger.latest_block.state
+        execution = state.executions[execution_id]
+        phase = state.workflows[execution.workflow_id].definition.phases[PHASE]
+        for problem in self._find_problems(execution, phase):
+            self.report_violation(f"In {phase.name} of 0x{execution_id.hex()[:8]}, {problem}.")
+
+    def _find_problems(self, execution: ExecutionState, phase: PhaseDefinition) -> Iterator[str]:
+        led = self._honestly_led_ticks(execution, phase)
+        if not phase.is_stream:
+            if (completed := execution.phase(PHASE).completed) is None:
+                yield "the series timed out though an honest quorum was reachable"
+                return
+            stop = stop_tick(completed.result)
+            yield from self._check_alarm(alarm_tick(phase.name, execution.payload), stop, led)
+            led = [tick for tick in led if stop is None or tick <= stop]
+        self.counts[LED_TICKS_LABEL] += len(led)
+        for tick in led:
+            value = self._certified.get((execution.execution_id, tick))
+            if value is None:
+                yield f"tick {tick} was missed though an honest aggregator led it"
+            elif is_keyed(phase) and (lost := self._missing_markets(value)):
+                yield f"tick {tick} lacks {', '.join(lost)} though an honest aggregator led it"
+
+    def _check_alarm(self, alarm: int | None, stop: int | None, led: list[Tick]) -> Iterator[str]:
+        """Check that the series stopped between the alarm and the first tick since then that an honest aggregator led.
+
+        With one Byzantine aggregator, that is the alarm's tick or the next.
+        """
+        if stop is not None and (alarm is None or stop < alarm):
+            yield f"the series stopped at tick {stop} without an honest vote"
+        if alarm is None:
+            return
+        self.counts[ALARMS_LABEL] += 1
+        latest = next(tick for tick in led if tick >= alarm)
+        if stop is None or stop > latest:
+            yield f"the alarm of tick {alarm} had not stopped the series by tick {latest}"
+
+    def _honestly_led_ticks(self, execution: ExecutionState, phase: PhaseDefinition) -> list[Tick]:
+        state, started = self.ledger.latest_block.state, execution.phase(PHASE).started
+        assert started is not None
+        began = state.attempt_starts[execution.execution_id, PHASE].at
+        ticks = TickTimetable.from_metadata(phase, began, started.deadline)
+        prefix = execution.execution_id + PHASE.to_bytes(4, "big")
+        leaders = sorted(state.aggregators, key=lambda aggregator: keccak(prefix + aggregator))
+        return [
+            tick
+            for tick in map(Tick, range(1, ticks.total + 1))
+            if ticks.timestamp(tick) >= began + STARTUP_S
+            and leaders[tick % len(leaders)] not in self.byzantine_aggregators
+        ]
+
+    def _missing_markets(self, value: bytes) -> list[str]:
+        return [market for market in MARKETS if keccak(market.encode()) not in self._key_ids.get(value, ())]

@@ -1,0 +1,40 @@
+"""The oracle of the tick races notices broken agents. `test_simulator.py` runs the races with sound ones."""
+
+from collections.abc import Iterable
+
+import pytest
+
+from agent import handlers
+from agent.proposal_conflicts import SignedProposal
+from hourglass.devtools.simulator.network import SimulatedNetwork
+from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan
+from hourglass.devtools.simulator.simulate import SeedResult, run_scenario, run_tick_races
+
+
+def race(seed: int, faults: frozenset[FaultKind]) -> SeedResult:
+    """Run only the last period of a simulation."""
+
+    async def script(world: SimulatedNetwork) -> None:
+        for node in world.nodes:
+            node.start()
+        await run_tick_races(world)
+
+    return run_scenario(Plan(operators=4, faults=faults), seed, script)
+
+
+def test_the_oracle_catches_a_stop_without_an_honest_vote(monkeypatch: pytest.MonkeyPatch) -> None:
+    def has_any_stop_vote(observations: Iterable[tuple[bytes, int]]) -> bool:
+        return any(value[0] for value, _ in observations)
+
+    monkeypatch.setattr(handlers, "has_stop_majority", has_any_stop_vote)
+    violations = (
+        text for seed in range(10) for text in race(seed, frozenset({FaultKind.OPERATOR_LIES})).violations
+    )
+    assert any("without an honest vote" in text for text in violations)
+
+
+def test_the_oracle_catches_proof_against_an_honest_aggregator(monkeypatch: pytest.MonkeyPatch) -> None:
+    """These agents mistake every proposal for a second one."""
+    monkeypatch.setattr(SignedProposal, "repeats", lambda *_: False)
+    violations = race(0, NONE).violations
+    assert any("conflicting proposals against honest aggregator" in text for text in violations)
