@@ -60,6 +60,8 @@ class Notification:
     firing: Mapping[Labels, Alert]
     resolved: Mapping[Labels, Alert]
     """The alerts that are reported as resolved. Each was sent as firing earlier, though receipt may be unconfirmed."""
+    truncated: int = 0
+    """The number of alerts that `Rule.max_alerts` left out."""
 
 
 @dataclass(slots=True)
@@ -127,13 +129,22 @@ class AlertGroup:
         has_changes = over or firing.keys() != self._acknowledged
         if silent_s < self.rule.after_s or not (has_changes or (firing and silent_s >= REPEAT_INTERVAL_S)):
             return None
-        self._sent |= firing.keys()
-        return Notification(firing, over)
+        # The oldest alerts that the webhook lacks go first, so that newer ones cannot keep them out.
+        listed = sorted(firing, key=lambda labels: labels in self._acknowledged)[: self.rule.max_alerts]
+        resolved = list(over)[: self.rule.max_alerts]
+        self._sent = self._sent.union(listed)
+        return Notification(
+            {labels: firing[labels] for labels in listed},
+            {labels: over[labels] for labels in resolved},
+            len(firing) + len(over) - len(listed) - len(resolved),
+        )
 
     def acknowledge(self, notice: Notification, now: float) -> None:
         """Record that the webhook has accepted the notification."""
         # `evaluate` may have dropped alerts while the notification was in flight.
-        self._sent = self._acknowledged = frozenset(notice.firing.keys() & self.alerts.keys())
+        received = notice.firing.keys() & self.alerts.keys()
+        self._sent = self._sent.difference(notice.resolved) | received
+        self._acknowledged = (self._acknowledged & self._sent) | received
         self._acknowledged_at = now
         for labels in notice.resolved:
             if labels in self.alerts and not self.alerts[labels].is_firing:
@@ -198,7 +209,7 @@ def webhook_payload(notice: Notification) -> dict[str, Any]:
     return {
         "version": VERSION,
         "groupKey": f"{{}}:{{{named}}}",
-        "truncatedAlerts": 0,
+        "truncatedAlerts": notice.truncated,
         "status": _alert_status(bool(notice.firing)),
         "receiver": RECEIVER,
         "groupLabels": group,

@@ -32,6 +32,10 @@ class Rule:
     """A one-line statement of the problem."""
     remedy: str
     """Advice on fixing the problem, exported as the `description` annotation."""
+    max_alerts: int | None = None
+    """Maximum number of firing alerts, and of resolved ones, in one notification. Set it if a third party decides how
+    many there are. That party could otherwise make every notification too large for the webhook.
+    """
 
 
 MINUTE_S = 60
@@ -107,6 +111,7 @@ RULES = (
         "Release {{ $labels.digest }} of {{ $labels.creator }} awaits review on {{ $labels.instance }}.",
         "Run `hourglass agent review {{ $labels.digest }}` to see its diff and new permissions, then approve or "
         "reject it. With a delay, a release that you do not reject is accepted.",
+        max_alerts=10,
     ),
     Rule(
         "HourglassReleaseFails",

@@ -1,6 +1,8 @@
 """Who is told of an alert, when, and how often."""
 
+import json
 from collections.abc import Sequence
+from dataclasses import replace
 from enum import Enum
 from itertools import pairwise
 
@@ -10,9 +12,14 @@ from hypothesis import strategies as st
 from prometheus_client.metrics_core import GaugeMetricFamily
 
 from hourglass.monitoring.alerts import alert_group
-from hourglass.monitoring.alerts.alert_group import REPEAT_INTERVAL_S, AlertGroup, Notification
+from hourglass.monitoring.alerts.alert_group import (
+    REPEAT_INTERVAL_S,
+    AlertGroup,
+    Notification,
+    webhook_payload,
+)
 from hourglass.monitoring.alerts.expressions import Labels, MetricHistory, MetricSeries
-from hourglass.monitoring.alerts.rules import AlertSeverity, Rule
+from hourglass.monitoring.alerts.rules import RULES, AlertSeverity, Rule
 
 LOOK_S = 5
 AFTER_S = 20
@@ -37,8 +44,8 @@ class Answer(Enum):
 class Story:
     """One rule's alerts, looked at every 5 s, and whoever is told."""
 
-    def __init__(self) -> None:
-        self.group = AlertGroup(RULE, {})
+    def __init__(self, rule: Rule = RULE) -> None:
+        self.group = AlertGroup(rule, {})
         self.numbers = MetricHistory()
         self.now = 0
         self.in_flight: Notification | None = None
@@ -123,15 +130,15 @@ Turns = st.lists(
 )
 
 
-@given(Turns)
+@given(Turns, st.sampled_from([None, 1, 2]))
 def test_whatever_arrives_or_is_lost_nobody_is_left_with_an_alert_that_is_over_nor_told_too_often(
-    turns: list[tuple[set[str], Answer, int]],
+    turns: list[tuple[set[str], Answer, int]], max_alerts: int | None
 ) -> None:
-    story = Story()
+    story = Story(replace(RULE, max_alerts=max_alerts))
     for broken, answer, times in turns:
         for _ in range(times):
             story.look(sorted(broken), answer)
-    for _ in range(4 * AFTER_S // LOOK_S):
+    for _ in range(6 * AFTER_S // LOOK_S):
         story.look([])
     assert story.group.alerts == {}
 
@@ -155,3 +162,23 @@ def test_changing_labels_do_not_pile_up_while_the_webhook_is_down(
     for _ in range(10):
         story.look(["19"])
     assert story.told()[-1][1] == names(story.group.alerts) == ["19"]
+
+
+def test_creator_cannot_make_the_review_alert_too_large_for_the_webhook() -> None:
+    group = AlertGroup(next(rule for rule in RULES if rule.name == "HourglassReleaseWaits"), {})
+    history, heard = MetricHistory(), set[str]()
+    for step in range(20):
+        # The creator keeps one release, and replaces the other 63 all the time.
+        digests = [*range(64 * step + 1, 64 * step + 64), *([0] if step > 5 else [])]
+        family = GaugeMetricFamily("hourglass_agent_release_awaits_review", "", labels=("creator", "digest"))
+        for digest in digests:
+            family.add_metric((f"0x{1:040x}", f"0x{digest:064x}"), 1)
+        history.update([family], now := step * LOOK_S)
+        group.evaluate(history, lambda *_: None)
+        notice = group.next_notification(now)
+        assert notice is not None
+        if len(json.dumps(body := webhook_payload(notice))) <= 32_768:
+            group.acknowledge(notice, now)
+            heard |= {alert["labels"]["digest"] for alert in body["alerts"]}
+    assert f"0x{0:064x}" in heard
+    assert body["truncatedAlerts"] >= 64 - len(notice.firing) > 0
