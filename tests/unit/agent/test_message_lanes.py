@@ -12,7 +12,7 @@ import samples
 from duty_driver import ME
 
 from agent import message_lanes
-from agent.checks import ChainSnapshot, Rejection
+from agent.checks import AggregatorMessage, ChainSnapshot, Rejection
 from agent.message_lanes import (
     LIMITS,
     MAX_INTAKE,
@@ -91,7 +91,7 @@ class Agent:
         if name == self.stuck_in and creator != VICTIM:
             await self.resume.wait()
 
-    async def receives(self, *requests: PhaseRequest) -> None:
+    async def receives(self, *requests: AggregatorMessage) -> None:
         """Pass on requests as the receiving task does. Raises TimeoutError if the node stops receiving."""
         async with asyncio.timeout(0.1):
             for each in requests:
@@ -163,6 +163,27 @@ def test_full_lane_holds_up_only_the_other_phases_of_its_creator(monkeypatch: py
 
     agent.run(scenario)
     assert agent.steps["read", 1] == agent.steps["code", 1] + 5, "the state is read again after a wait"
+
+
+def test_series_proposal_does_not_overtake_a_waiting_tick_certificate(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Otherwise an aggregator could fill the lane, and then omit the certified tick from the series."""
+    agent, verified = Agent(monkeypatch, "code"), list[AggregatorMessage]()
+    creator, certificate = samples.EXECUTION[0], samples.tick_certificate(4, 104)
+    proposal = samples.series_proposal(samples.AGGREGATORS[0], [], 12)
+
+    def check_rules(message: AggregatorMessage, *_: object) -> Rejection:
+        verified.append(message)
+        return UNMET
+
+    async def scenario() -> None:
+        await agent.receives(*(request(creator, n, tick=1) for n in range(MESSAGES_PER_CALL * MAX_CALLS)))
+        monkeypatch.setattr("agent.verification.pipeline._check_rules", check_rules)
+        await agent.receives(certificate, proposal)
+
+    agent.run(scenario)
+    assert verified == [certificate, proposal]
 
 
 def test_longest_queue_loses_its_latest_messages(monkeypatch: pytest.MonkeyPatch) -> None:
