@@ -657,6 +657,15 @@ components:
               detail:
                 type: string
                 maxLength: 256
+              omitted:
+                oneOf:
+                - type: array
+                  items:
+                    $ref: '#/components/schemas/certified_tick'
+                  maxItems: 168
+                - type: 'null'
+                description: The certified ticks that a proposed series lacks. The field is present only with the
+                  code `tick_left_out`.
   schemas:
     uint32_field:
       type: integer
