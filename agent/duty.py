@@ -220,9 +220,9 @@ class Duty:
     """The on-chain values that the signatures of the stored ticks commit to. These values can change if a reorg
     restarts the attempt.
     """
-    _has_demanded_ticks: bool = False
-    """True once the duty has rejected an ended series for omitting ticks. It then stores no further certificates, which
-    an aggregator could otherwise reveal one at a time, to defeat each round of the others.
+    _has_seen_end: bool = False
+    """True once the duty has verified a proposal of an ended series, complete or not. It then stores no further
+    certificates, which an aggregator could otherwise reveal one at a time, to defeat each round of the others.
     """
     _stream_count: StreamCount | None = None
     """Set once a certificate has shown that the series is a stream."""
@@ -521,13 +521,35 @@ class Duty:
         verified = await self._verify(certificate)
         if isinstance(verified, Rejection):
             self.io.log_rejection(self.slot, verified)
-        if not isinstance(verified, SigningPermit):
+        if isinstance(verified, SigningPermit):
+            self._enter_scope(verified.snapshot)
+            self._keep_tick(tick)
+
+    def _record_series_end(
+        self, proposal: SeriesProposal, outcome: SigningPermit[ChainSnapshot] | Rejection
+    ) -> None:
+        """Stop storing certificates if the proposal proves that the series has ended.
+
+        The proposal's own certificates are stored first. Otherwise its proposer could later omit the very tick that
+        ended the series.
+        """
+        if isinstance(outcome, SigningPermit):
+            self._enter_scope(outcome.snapshot)
+        elif outcome.reason is not Reason.TICK_LEFT_OUT:
             return
-        scope = build_tick_scope(self.slot, verified.snapshot)
+        for tick in proposal.certified:
+            self._keep_tick(tick)
+        self._has_seen_end = True
+
+    def _enter_scope(self, snapshot: ChainSnapshot) -> None:
+        """Forget the stored ticks if a reorg has restarted the attempt."""
+        scope = build_tick_scope(self.slot, snapshot)
         if self._scope != scope:
-            self._scope, self._ticks, self._has_demanded_ticks = scope, {}, False
-            self._stream_count = StreamCount() if verified.snapshot.phase.is_stream else None
-        if self._has_demanded_ticks:
+            self._scope, self._ticks, self._has_seen_end = scope, {}, False
+            self._stream_count = StreamCount() if snapshot.phase.is_stream else None
+
+    def _keep_tick(self, tick: CertifiedTick) -> None:
+        if self._has_seen_end:
             return
         if self._stream_count is None:
             self._ticks.setdefault(tick.tick, tick)
@@ -555,8 +577,8 @@ class Duty:
         if isinstance(outcome, SigningPermit):
             self._is_release |= outcome.snapshot.release is not None
             self.on_confirmed(self)
-        elif outcome.reason is Reason.TICK_LEFT_OUT:
-            self._has_demanded_ticks = True
+        if isinstance(message, SeriesProposal):
+            self._record_series_end(message, outcome)
         return outcome
 
     async def _sign(self, verified: SigningPermit[ChainSnapshot], result: bytes) -> Attestation | Rejection:

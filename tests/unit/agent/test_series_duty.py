@@ -274,6 +274,29 @@ def test_a_refusal_forwards_the_omitted_ticks_and_later_certificates_do_not_defe
     assert signed(operator).missed == (6,)
 
 
+@pytest.mark.parametrize("stop", [False, True])
+def test_a_refused_series_does_not_let_its_proposer_omit_the_tick_that_ended_it(stop: bool) -> None:
+    """The proposer assembles the last certificate first, and provokes a refusal before it is published."""
+    operator, last = duty(), samples.certified_tick(12, 112, stop=stop)
+    shown(operator, whole()[3])
+    proposed(operator, [last])
+    shown(operator, last)
+    proposed(operator, whole(missing=(12,)))
+    assert not operator.did("attest")
+    assert operator.published[-1].omitted == (last,)
+
+
+def test_a_certificate_that_is_revealed_after_a_signed_series_does_not_defeat_the_next_round() -> None:
+    """Otherwise each hidden certificate could be timed to turn a few more agents against an honest proposal."""
+    operator = duty()
+    proposed(operator, whole(missing=(4, 6)))
+    shown(operator, samples.certified_tick(6, 106))
+    proposed(operator, whole(missing=(4, 6)), round=1)
+    assert len(operator.did("attest")) == 2
+    proposed(operator, whole(missing=(4, 6, 12)), round=2)
+    assert operator.reason is Reason.TICK_LEFT_OUT
+
+
 def test_a_forged_end_of_the_series_does_not_make_an_agent_ignore_certificates() -> None:
     operator = duty()
     shown(operator, samples.certified_tick(1, 101))
@@ -409,8 +432,8 @@ def test_a_series_from_another_aggregator_than_the_round_s_is_refused() -> None:
 
 def test_a_second_series_in_one_round_is_refused_and_the_first_stands() -> None:
     operator = duty(attest=WAITS)
-    proposed(operator, whole())
     proposed(operator, whole(missing=(5,)))
+    proposed(operator, whole())
     assert operator.refusals == [Reason.SECOND_PROPOSAL.code]
     assert len(operator.did("attest")) == 1
 
