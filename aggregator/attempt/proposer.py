@@ -98,11 +98,11 @@ class Proposer:
         - Round 0 cannot reach quorum, because operators have already signed a different value speculatively.
         - The slot is a tick whose leader is late with its proposal. The caller has waited for that leader.
         """
-        if not current and Reason.RESULT_SIGNED in responses.rejections.values():
-            return responses.is_quorum_unreachable
-        if current or self.proposal is not None:
+        if current:
             return False
-        return self._leader_rounds.is_tick_backup and not _is_round_used(responses, current)
+        if self._leader_rounds.is_tick_backup:
+            return self.proposal is None and not _is_round_used(responses, current)
+        return Reason.RESULT_SIGNED in responses.rejections.values() and responses.is_quorum_unreachable
 
     def _is_observation_collection_done(self, responses: SlotResponses, now: float) -> bool:
         """Return True if the node may stop waiting for observations.

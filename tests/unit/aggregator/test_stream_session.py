@@ -16,6 +16,7 @@ from aggregator.attempt.events import (
     PublishRequest,
     PublishStreamValue,
     RecordProblem,
+    RefusalReceived,
     SessionOpened,
     SignProposal,
     SignSeries,
@@ -194,6 +195,13 @@ def test_one_small_operator_can_t_keep_it_from_stepping_in() -> None:
     slot = samples.OBSERVATION_SLOT.at_tick(Tick(tick)).in_round(Round(0))
     invented = StreamValue(samples.STARTED_AT, 1, bytes(32)).encode()
     made.receive(AttestationReceived(samples.attestation(4, invented, slot)), tick - 0.9)
+    assert woken(made, tick - 0.6)
+
+
+def test_one_operators_refusal_does_not_delay_the_takeover() -> None:
+    made, tick = observed_in_the_other_s_turn()
+    slot = samples.OBSERVATION_SLOT.at_tick(tick)
+    made.receive(RefusalReceived(samples.refusal(4, Reason.RESULT_SIGNED.code, slot=slot)), tick - 0.9)
     assert woken(made, tick - 0.6)
 
 
