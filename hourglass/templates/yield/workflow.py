@@ -47,11 +47,16 @@ watches = [add_watch_phase(name) for name in VAULTS]
 @keeper.aggregation(after=watches, operator_set=1, threshold="66.67%", timeout=60)
 async def evaluate(ctx: Context) -> int:
     """Return the index of the vault to move the funds to, or STAY."""
-    yields = []
-    for watch in watches:
-        prices = list(ctx.result(watch).values.values()) or [0]
-        # Rank a failed vault below all others.
-        yields.append((prices[-1] - prices[0]) * SHARE // prices[0] if all(prices) else -SHARE)
+    samples = [ctx.result(watch).values for watch in watches]
+    working = {index: prices for index, prices in enumerate(samples) if prices and all(prices.values())}
+    # Compare the same period for all vaults, because an aggregator can make a series miss some ticks.
+    shared = [tick for tick in next(iter(working.values()), {}) if all(tick in p for p in working.values())]
+    if not shared:
+        return STAY
+    first, last = shared[0], shared[-1]
+    yields = [-SHARE] * len(samples)  # rank a failed vault below all others
+    for index, prices in working.items():
+        yields[index] = (prices[last] - prices[first]) * SHARE // prices[first]
     best = yields.index(max(yields))
     current = int(await ctx.chain.call(TREASURY, "main()(uint256)"))
     if yields[best] < 0 or yields[best] * 100 <= yields[current] * (100 + BETTER_PERCENT):
