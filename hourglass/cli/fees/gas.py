@@ -217,7 +217,8 @@ async def move(context: AccountContext, chain: ChainOption = None, output: Outpu
     """Move your gas deposit, with its limits and covered contracts, from an earlier release's contract to this one's.
 
     Upgrade the aggregators first, because earlier releases do not know the new contract. If the command is interrupted,
-    run it again. Ether that it has withdrawn but not yet deposited is in your account.
+    run it again. Ether that it has withdrawn but not yet deposited is in your account. With --safe, the Safe's own
+    ether makes up for what relayers are paid until the batch is executed.
     """
     payer = await _payer(context, chain)
     in_use = await GasDeposits.of_sponsor(payer.chain, payer.address)
@@ -228,9 +229,13 @@ async def move(context: AccountContext, chain: ChainOption = None, output: Outpu
             await _send(payer, GAS_DEPOSITS, "setTarget", address, target.max_gas, target.interval_s)
         # Aggregators switch to the new contract once it has the terms.
         await _send(payer, GAS_DEPOSITS, "setTerms", account.per_day, account.max_gas_price, account.relayers)
+    if account.has_terms:
+        # Otherwise ether that arrives there later is spent on terms that `gas limit` no longer changes.
+        await _send(payer, earlier.address, "setTerms", 0, 0, ())
     earlier = GasDeposits(payer.chain, await payer.chain.head(), EARLIER_GAS_DEPOSITS)
     if balance := (await earlier.account(payer.address)).balance:
-        await _send(payer, earlier.address, "withdraw", balance, payer.address)
+        # Relayers are still paid while a Safe's owners sign the batch, so an exact amount would revert.
+        await _send(payer, earlier.address, "withdraw", WHOLE_BALANCE, payer.address)
         await _send(payer, GAS_DEPOSITS, "deposit", payer.address, value_wei=balance)
     await _show(payer.chain, payer.address, output)
 

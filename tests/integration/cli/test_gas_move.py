@@ -13,11 +13,13 @@ from shared_chain import SharedChain, evm
 from typer.testing import CliRunner
 
 from hourglass.chain.builds import Build
+from hourglass.chain.calls import Call
 from hourglass.chain.create2 import deploy_if_missing
-from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS, GAS_DEPOSITS, build_call
+from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS, GAS_DEPOSITS, GasDeposits, build_call
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
+from hourglass.operations.payer import Payer
 from hourglass.testing.chain_under_test import ChainUnderTest, open_anvil_chain
 from hourglass.workflow.identifiers import Address
 
@@ -79,6 +81,33 @@ async def test_an_earlier_deposit_is_served_until_it_moves_with_its_settings(spo
         assert "hourglass gas move" not in notes
         assert await sponsor.balances() == [0, 2 * ETHER]
     assert await sponsor.paying_contract() == GAS_DEPOSITS
+
+
+async def test_the_earlier_contract_pays_nothing_after_the_move(sponsor: Sponsor) -> None:
+    """Ether can still arrive there, as from a top-up by an earlier release, and `gas limit` no longer reaches it."""
+    owner, chain = sponsor.world.admin.address, evm(sponsor.world)
+    await sponsor.world.send(build_call(EARLIER_GAS_DEPOSITS, "setTerms", ETHER, 10**11, []))
+    await sponsor.gas("move")
+    await sponsor.world.send(build_call(EARLIER_GAS_DEPOSITS, "deposit", owner, value_wei=ETHER))
+    earlier = await GasDeposits(chain, await chain.head(), EARLIER_GAS_DEPOSITS).account(owner)
+    assert (earlier.balance, earlier.available) == (ETHER, 0)
+
+
+async def test_a_move_succeeds_although_the_balance_falls_while_a_multisig_signs_it(
+    sponsor: Sponsor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await sponsor.world.send(build_call(EARLIER_GAS_DEPOSITS, "setTerms", ETHER, 10**11, [RELAYER]))
+    batch: list[Call] = []
+
+    async def add_to_batch(_: Payer, call: Call) -> None:
+        batch.append(call)
+
+    monkeypatch.setattr(Payer, "send", add_to_batch)
+    await sponsor.gas("move")
+    await sponsor.world.send(build_call(EARLIER_GAS_DEPOSITS, "withdraw", 1, RELAYER))
+    for call in batch:
+        await sponsor.world.send(call)
+    assert await sponsor.balances() == [0, ETHER]
 
 
 async def test_a_balance_alone_does_not_select_the_earlier_contract_and_can_be_withdrawn(
