@@ -406,5 +406,6 @@ async def _deploy_extension(
         )
     elif current is None:
         print_note(
-            f'→ Add this to `chain` in {file}, and in the settings of every aggregator: {setting}: "{address}"'
+            f"→ Add this to `chain` in {file}, and in the settings of every aggregator and agent: "
+            f'{setting}: "{address}"'
         )

@@ -223,6 +223,12 @@ async def list_(
     empty_message = "There is no schedule yet: create one with `hourglass schedule create`."
     print_rows(output, "" if rows else empty_message, rows)
     warn_about_low_deposits(shown_schedules, now)
+    for overview in await account.find_abandoned():
+        print_note(
+            f"! A schedule of {overview.workflow!r} holds {format_ether(overview.balance_wei)} in an earlier "
+            "`Schedules` contract, which the network file does not name. If the network has moved, create the "
+            f"schedule again, and run `hourglass schedule delete {overview.schedule}`."
+        )
 
 
 @app.command(name="show")

@@ -3,9 +3,11 @@
 from dataclasses import dataclass
 from typing import Any
 
+from hourglass.chain.builds import find_earlier_deployments
 from hourglass.chain.calls import Receipt
 from hourglass.errors import ConfigError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
@@ -20,6 +22,19 @@ class ScheduleAccount(Payer):
     async def send_owner_call(self, schedule: Address, function: str, *arguments: Any) -> Receipt:
         """Send an owner-only call to a schedule."""
         return await self.send(self.schedules.build_owner_call(schedule, function, *arguments))
+
+    async def find_abandoned(self) -> list[ScheduleOverview]:
+        """Return the account's funded schedules in earlier `Schedules` contracts that the network file does not name.
+
+        Finds only contracts that were deployed with CREATE2. Raises ChainError.
+        """
+        earlier = await find_earlier_deployments(self.chain, "Schedules", str(self.chain.state_machine))
+        found: list[ScheduleOverview] = []
+        for address in earlier.values():
+            if address != self.schedules.address:
+                schedules = EvmSchedules(self.chain, address)
+                found += (*await schedules.list_timed_overviews(), *await schedules.list_event_overviews())
+        return [overview for overview in found if overview.owner == self.address and overview.balance_wei]
 
 
 async def open_schedule_account(payer: Payer) -> ScheduleAccount:

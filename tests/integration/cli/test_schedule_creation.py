@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -9,12 +10,16 @@ import pytest
 import yaml
 from click.testing import Result
 from faulty_endpoint import faulty_endpoint
-from shared_chain import SharedChain
+from shared_chain import SharedChain, evm
 from typer.testing import CliRunner
 
+from hourglass.chain.builds import builds_of
 from hourglass.chain.calls import Account
 from hourglass.chain.codec import load_contract
+from hourglass.chain.create2 import deploy_if_missing
+from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
+from hourglass.testing.chain_under_test import open_anvil_chain
 from hourglass.testing.deployment import Deployment
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address
@@ -121,3 +126,26 @@ async def trusted(chain: DevelopmentChain, deployed: Deployment, creator: Addres
     data = load_contract("Deliveries").encode_call("startsFor", str(creator), schedule)
     call = {"to": str(deployed.deliveries), "data": "0x" + data.hex()}
     return bool(int(await chain.request("eth_call", call, "latest"), 16))
+
+
+async def test_deposits_left_in_replaced_schedules_are_named_until_they_are_withdrawn(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with shared_chain.as_deployed() as (chain, deployed), open_anvil_chain(chain, deployed) as world:
+        machine = str(deployed.state_machine)
+        for build in builds_of("Schedules")[:-1]:
+            code = build.contract.encode_creation_code(machine)
+            await deploy_if_missing(evm(world), TransactionSender(evm(world), world.admin), code)
+        user = User(tmp_path, chain, replace(deployed, schedules=build.create2_address(machine)))
+        await user.ask("workflow", "register", "prices.py")
+        made = [
+            one["schedule"] for one in await user.ask("schedule", "create", "prices.py", "--deposit", "1")
+        ]
+        assert "schedule delete" not in (await user.run("schedule", "list")).output
+
+        user = User(tmp_path, chain, deployed)
+        for schedule in made:
+            assert schedule in (await user.run("schedule", "list")).output
+            await user.run("schedule", "delete", schedule)
+            assert not await evm(world).balance(Address.parse(schedule))
+        assert "schedule delete" not in (await user.run("schedule", "list")).output
