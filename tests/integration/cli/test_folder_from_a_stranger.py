@@ -95,7 +95,8 @@ def told(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> 
         assert "This is a bug" not in shown, shown
         assert SECRET not in shown
         assert shown == sanitize_for_terminal(shown), command
-        return " ".join(shown.split())
+        # A table wraps its cells at a place that depends on the length of the temporary path.
+        return " ".join(shown.replace("│", " ").split())
 
     return run_here
 
