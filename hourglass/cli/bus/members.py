@@ -112,6 +112,11 @@ def _assign_stream_rights(
     for absent in sorted(map(str, admins.difference(aggregators))):
         print_note(f"! --stream-admin {absent} is not one of the bus's aggregators, and has no effect.")
     others = StreamRights.NONE if admins.intersection(aggregators) else StreamRights.CREATE
+    if others is StreamRights.CREATE and len(aggregators) > 1:
+        print_note(
+            "! Any aggregator can create a lost stream with settings that stop the bus. Pass --stream-admin with the "
+            "aggregators that you run."
+        )
     return {address: StreamRights.ADMINISTER if address in admins else others for address in aggregators}
 
 

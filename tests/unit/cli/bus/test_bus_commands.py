@@ -88,10 +88,12 @@ def stream_rights(folder: Path, *options: str) -> tuple[list[set[str]], str]:
 
 
 def test_only_the_named_aggregators_administer_the_streams(tmp_path: Path) -> None:
-    assert stream_rights(tmp_path) == ([{"CREATE"}, {"CREATE"}], "")
+    rights, warning = stream_rights(tmp_path)
+    assert rights == [{"CREATE"}, {"CREATE"}]
+    assert "Any aggregator can create a lost stream" in warning
     assert stream_rights(tmp_path, "--stream-admin", AGGREGATOR) == ([ADMINISTERS, set()], "")
     assert stream_rights(tmp_path) == ([ADMINISTERS, set()], "")
-    assert stream_rights(tmp_path, "--stream-admin", "") == ([{"CREATE"}, {"CREATE"}], "")
+    assert stream_rights(tmp_path, "--stream-admin", "") == (rights, warning)
     rights, notes = stream_rights(tmp_path, "--stream-admin", OPERATOR)
     assert rights == [{"CREATE"}, {"CREATE"}]
     assert OPERATOR in notes.lower()
@@ -111,12 +113,12 @@ def test_an_earlier_bus_keeps_its_rights_with_a_warning_until_the_administrator_
     assert rights == [ADMINISTERS, ADMINISTERS]
     assert "--stream-admin" in notes
     assert "AGGREGATORS" not in (tmp_path / "users.conf").read_text(), "a reload is enough"
-    assert stream_rights(tmp_path, "--stream-admin", "none") == ([{"CREATE"}, {"CREATE"}], "")
+    assert stream_rights(tmp_path, "--stream-admin", "none")[0] == [{"CREATE"}, {"CREATE"}]
 
 
 def test_a_cluster_without_a_stream_admin_is_warned_about(tmp_path: Path) -> None:
     servers = [word for name in "abc" for word in ("--server", f"{name}={name}.example.org")]
-    assert "--stream-admin" in stream_rights(tmp_path, *servers)[1]
+    assert "may replace a stuck stream" in stream_rights(tmp_path, *servers)[1]
     assert stream_rights(tmp_path, "--stream-admin", AGGREGATOR)[1] == ""
 
 
