@@ -132,6 +132,10 @@ class PipelineIO(Protocol):
         """Return True if the aggregate signatures of these ticks are valid."""
         ...
 
+    async def wait_for_tick_checks(self, series: ObservationSlot) -> None:
+        """Wait for the calls of `verify_tick_signatures` that are running for this series now."""
+        ...
+
 
 @dataclass(frozen=True, slots=True)
 class SigningPermit(Generic[E]):
@@ -257,6 +261,8 @@ async def _check_tick_signatures(
     if unseen and not await io.verify_tick_signatures(unseen, scope):
         return NOT_CERTIFIED
     if isinstance(message, SeriesProposal):
+        # A series of known ticks needs no pairing check, so it would overtake a certificate that waits for its own.
+        await io.wait_for_tick_checks(scope.slot)
         # Check this last: a certificate may arrive during the pairing check, and only now is the series' end proven.
         return check_no_ticks_omitted(message, known(scope), phase)
     return None
