@@ -131,9 +131,9 @@ class NatsConnection:
                     return await attempt()
             except (nats.js.errors.NoStreamResponseError, nats.js.errors.NotFoundError) as error:
                 last_error = error
-                with suppress(TimeoutError, *Error):
+                with suppress(TimeoutError):
                     async with asyncio.timeout_at(min(deadline, clock() + attempt_timeout_s)):
-                        await self.streams.ensure_all(self.jetstream)
+                        await self.try_recreate_streams()
             except TimeoutError:
                 attempt_timeout_s *= 2
             except Error as error:
@@ -159,13 +159,8 @@ class NatsConnection:
                 self.jetstream, self.publisher = self.client.jetstream(timeout=HEARTBEAT_TIMEOUT_S), None
 
     async def try_recreate_streams(self) -> None:
-        """Recreate any streams that the server has lost. Raises BusError only for a permanent failure."""
+        """Recreate any streams that the server has lost. Failures are logged, not raised."""
         try:
             await self.streams.ensure_all(self.jetstream)
-        except BusError as error:
-            # A node that may not create the streams waits for one that may.
-            if error.reason is not Reason.BUS_UNREACHABLE:
-                raise
-            log.debug("streams cannot be created", error=error.detail)
         except Error as error:
             log.debug("streams cannot be created", error=describe_error(error))

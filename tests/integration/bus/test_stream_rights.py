@@ -23,6 +23,7 @@ from secured_bus import (
     request,
     secured_bus,
 )
+from structlog.testing import capture_logs
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_client import Error
@@ -160,3 +161,13 @@ async def test_beside_an_administrator_an_aggregator_waits_for_the_streams(bus: 
         await (await bus.connect(ADMIN)).ensure_streams(STREAMS)
         await (await bus.connect(agent(ALICE))).publish(answer(ALICE), b"signed")
         assert await next_of(responses) == (answer(ALICE), b"signed")
+
+
+async def test_a_rejected_connection_does_not_end_a_node_that_looks_for_lost_streams(bus: SecuredBus) -> None:
+    """A consumer recreates the streams after each failure, and an exception there would end the node."""
+    node = await bus.connect(ADMIN)
+    await node.ensure_streams(STREAMS)
+    node.refusals.connection_error = BusError(Reason.BUS_CERTIFICATE_EXPIRED, "certificate has expired.")
+    with capture_logs() as logs:
+        await node.try_recreate_streams()
+    assert [line["event"] for line in logs] == ["streams cannot be created"]
