@@ -7,6 +7,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -90,6 +91,21 @@ def test_without_faults_nothing_is_sent_twice_and_everything_completes() -> None
         assert outcome.ok
         assert outcome.counts.duplicates == 0
         assert outcome.counts.completed >= 12
+
+
+def test_a_simulation_waits_for_an_execution_that_starts_during_its_last_waits(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    plan = Plan(operators=1, aggregators=1, phases=1, faults=NONE)
+    without = simulate(plan, 0).counts.completed
+
+    async def start_another(world: SimulatedNetwork) -> None:
+        await world.execute()
+
+    monkeypatch.setattr(import_module(simulate.__module__), "wait_until_delivered", start_another)
+    outcome = simulate(plan, 0)
+    assert outcome.ok, outcome.violations
+    assert outcome.counts.completed > without
 
 
 def test_a_simulation_waits_for_the_execution_that_an_unmined_event_triggers() -> None:

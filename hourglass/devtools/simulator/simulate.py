@@ -197,6 +197,7 @@ async def _run(
     await wait_for_schedules(world)
     # The remaining executions must end without restarts, which could hide a node that is stuck.
     await wait_until_ended(world)
+    stuck = set(world.running_executions())
     await _wait_while(world.open_tasks, EXECUTION_TIMEOUT_S)
     await wait_until_delivered(world)
     if world.destination_chain is not None:
@@ -206,6 +207,9 @@ async def _run(
         world.paid_streams.claim_shares()
         await asyncio.sleep(2 * BLOCK_S)
         world.checker.check_paid_streams(calm_since)
+    if set(world.running_executions()) - stuck:
+        # A schedule can start an execution during any earlier wait, so this one must directly precede the check.
+        await _wait_while(lambda: _has_open_work(world), SCHEDULE_TIMEOUT_S)
     world.checker.check_final_state(must_complete)
     world.checker.check_liveness(calm_since)
     if FaultKind.TICK_RACES in world.plan.faults:
@@ -217,6 +221,13 @@ async def run_tick_races(world: SimulatedNetwork) -> None:
     races = await start_tick_races(world)
     await wait_until_ended(world, races)
     check_tick_races(world, races)
+
+
+def _has_open_work(world: SimulatedNetwork) -> bool:
+    checker = world.checker
+    return bool(
+        world.running_executions() or checker.schedules.pending_starts() or checker.undelivered_results()
+    )
 
 
 async def _inject_brief_faults(world: SimulatedNetwork) -> None:
