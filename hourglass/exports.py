@@ -1,6 +1,7 @@
 """The public names of the `hourglass` package, which `hourglass/__init__.py` imports lazily."""
 
 from hourglass.project.contract_addresses import contract_address
+from hourglass.workflow.alarms import Found
 from hourglass.workflow.approval_encoding import contract_approval
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
@@ -48,6 +49,7 @@ from hourglass.workflow.triggers import (
     chain_event,
     data_hash,
     delivered,
+    found,
     not_,
     oracle_within,
     price_above,
@@ -72,6 +74,7 @@ __all__ = [
     "Context",
     "ContractError",
     "EarlyStop",
+    "Found",
     "HttpRefusedError",
     "Latest",
     "NoResultError",
@@ -108,6 +111,7 @@ __all__ = [
     "decode_struct",
     "delivered",
     "encode_struct",
+    "found",
     "identical",
     "intersection",
     "key_id",

@@ -58,12 +58,17 @@ class AutomaticStarts:
         """True if the workflow has at least one `every`, `on_event` or `after` rule."""
         return bool(self.schedules or self.awaited or self.awaited_results)
 
+    @property
+    def _watches_for_alarms(self) -> bool:
+        """True if one of the phases defined so far is a stream with `until`."""
+        return False
+
     def every(
         self,
         when: Duration,
         *,
         payload: bytes = b"",
-        overlap: str = "skip",
+        overlap: str | None = None,
         catch_up: Duration = 0,
         starts: datetime | None = None,
         ends: datetime | None = None,
@@ -77,7 +82,7 @@ class AutomaticStarts:
             when: An interval such as "5m" or a timedelta, an alias such as "@daily", or a cron expression in UTC.
             payload: The payload of each execution.
             overlap: What to do if the previous execution is still running: "skip" the occurrence, "wait" for that
-                execution to end, or "start" anyway.
+                execution to end, or "start" anyway. Defaults to "skip", or to "wait" if a stream has `until=True`.
             catch_up: How late missed occurrences may still start after an outage, such as "6h". By default, only the
                 latest missed occurrence starts.
             starts: The timezone-aware time at which the schedule begins. Defaults to immediately.
@@ -96,6 +101,8 @@ class AutomaticStarts:
             workflow.every("0 8 * * 1-5", overlap="wait", catch_up="6h")
             ```
         """
+        if overlap is None:
+            overlap = "wait" if self._watches_for_alarms else "skip"
         new_schedule = build_schedule(
             when,
             payload=payload,

@@ -414,6 +414,20 @@ def require_condition(condition: object) -> None:
         )
 
 
+def alarm_condition(phase_index: PhaseIndex) -> Condition:
+    """Return the condition behind `found`: the result is not one word, as the result of an idle stream is."""
+    return Not(ResultCompare(phase_index, Comparison.AT_LEAST, -MAX_VALUE - 1))
+
+
+def alarm_phase_of(condition: Condition) -> PhaseIndex | None:
+    """Return the stream's index if the condition is an `alarm_condition`, otherwise None."""
+    match condition:
+        case Not(ResultCompare(index)) if condition == alarm_condition(index):
+            return index
+        case _:
+            return None
+
+
 def leaves_of(condition: Condition) -> Iterator[Condition]:
     """Yield the leaves of a condition tree, from left to right."""
     match condition:

@@ -23,6 +23,7 @@ from hourglass.workflow.trigger_conditions import (
     ResultCompare,
     ResultDelivered,
     TimeThreshold,
+    alarm_phase_of,
 )
 
 COMPARISON_PHRASES = {
@@ -77,6 +78,8 @@ def _condition_phrase(condition: Condition) -> str:
             return f"all of ({'; '.join(map(_condition_phrase, conditions))}) hold"
         case AnyOf(conditions):
             return f"any of ({'; '.join(map(_condition_phrase, conditions))}) holds"
+        case Not() if (index := alarm_phase_of(condition)) is not None:
+            return f"phase {index} has found an alarm"
         case Not(child):
             return f"it is not true that {_condition_phrase(child)}"
 

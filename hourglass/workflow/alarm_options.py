@@ -1,0 +1,91 @@
+"""The defaults and rules for a stream with `until=True`, and for the phases that wait for its alarm."""
+
+from collections.abc import Iterator
+from fractions import Fraction
+from typing import Any
+
+from hourglass.errors import DefinitionError
+from hourglass.workflow.alarms import DEFAULT_MAX_BACKOFF_S, empty_encoding
+from hourglass.workflow.authored_phase import Phase
+from hourglass.workflow.field_reducers import common_items, leaf_reducers
+from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.keyed.observations import KEYED
+from hourglass.workflow.phase_arguments import Duration, parse_seconds
+from hourglass.workflow.reducers import Reducer, identical, majority, stake_weighted_median
+from hourglass.workflow.stake_tolerance import format_percent
+from hourglass.workflow.trigger_conditions import AllOf, AnyOf, Condition, alarm_phase_of
+from hourglass.workflow.validation import MAX_TIMEOUT_S
+from hourglass.workflow.value_codecs import ValueType
+
+WATCH_TIMEOUT, ACTION_TIMEOUT = "1d", "5m"
+"""The default timeouts of the stream, and of a phase that waits for its alarm.
+
+A longer stream saves gas, but each start counts its whole deposit against the schedule's daily limit.
+"""
+MIN_TOLERANCE = Fraction(1, 3)
+"""The share of all stake below which operators must be unable to forge or suppress an alarm."""
+
+
+def default_alarm_reducer(value_type: ValueType[Any]) -> Reducer[Any]:
+    """Return the reducer under which more than half of the observing stake decides whether there is an alarm."""
+    shape = value_type.shape
+    if shape is not None and shape.item is not None:
+        return common_items("1/2")
+    return stake_weighted_median if shape is not None and shape.kind is int else majority
+
+
+def parse_max_backoff(given: Duration | None, where: str) -> int:
+    """Return the `max_backoff` option in seconds. Raises DefinitionError if it is out of range."""
+    seconds = DEFAULT_MAX_BACKOFF_S if given is None else parse_seconds(given, where, "its `max_backoff`")
+    if not 0 <= seconds <= MAX_TIMEOUT_S:
+        raise DefinitionError(
+            f"{where}: its `max_backoff` is {seconds} s; it must be 0 to {MAX_TIMEOUT_S} s."
+        )
+    return seconds
+
+
+def check_alarm_stream(phase: Phase[Any], reducer: Reducer[Any]) -> None:
+    """Raise DefinitionError if the phase's options do not suit a stream with `until`."""
+    where, settings = f"phase {phase.name!r}", phase.settings
+    if phase.value_type is KEYED or empty_encoding(phase.value_type) is None:
+        raise DefinitionError(
+            f"{where}: `until` waits for a value that is not empty, but {phase.value_type.name} has no empty value: "
+            "return a bool, an int, a string, bytes or a list."
+        )
+    if settings.on_failure != "fail":
+        # The contract evaluates `found` as "the result is not a number", which also holds without a result.
+        raise DefinitionError(
+            f"{where}: with `until`, a failure must fail the execution, or it would count as an alarm: remove "
+            "`on_failure`."
+        )
+    if settings.consumer or settings.remote_consumers:
+        raise DefinitionError(
+            f"{where}: a stream with `until` delivers nothing: move `deliver_to` to a phase with "
+            f"`when=found({phase.name})`."
+        )
+    if (weakness := _describe_weakness(phase, reducer)) is not None:
+        raise DefinitionError(
+            f"{where}: an alarm must withstand a third of the stake, but {weakness}. Use the default reducer and a "
+            'threshold of at least "66.67%".'
+        )
+
+
+def _describe_weakness(phase: Phase[Any], reducer: Reducer[Any]) -> str | None:
+    if identical in leaf_reducers(reducer):
+        return f"with the reducer {identical.name!r}, any operator can suppress it"
+    if reducer.tolerance is None:
+        return f"the stake that the custom reducer {reducer.name!r} withstands is unknown"
+    share = reducer.tolerance.share_of_total_stake(phase.settings.threshold)
+    if share >= MIN_TOLERANCE:
+        return None
+    stake = format_percent(share) if share else "any stake"
+    return f"with this threshold and the reducer {reducer.name!r}, {stake} can forge or suppress it"
+
+
+def awaited_alarms(condition: Condition) -> Iterator[PhaseIndex]:
+    """Yield the streams whose alarms the condition waits for with `found`."""
+    if (index := alarm_phase_of(condition)) is not None:
+        yield index
+    elif isinstance(condition, AllOf | AnyOf):
+        for child in condition.conditions:
+            yield from awaited_alarms(child)

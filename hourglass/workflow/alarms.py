@@ -1,0 +1,97 @@
+"""Streams that end at an alarm (`until=True`): which values are alarms, and how the result is encoded.
+
+The stop follows from a certified value. Operators never vote on it, so it is exactly as hard to forge or suppress as
+the value.
+"""
+
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+from hourglass.workflow import abi
+from hourglass.workflow.identifiers import WORD_BYTES, ChainTime
+from hourglass.workflow.value_codecs import ValueType
+
+T = TypeVar("T")
+IDLE_ABI, ALARM_ABI = ("uint32",), ("uint32", "uint64", "bytes")
+"""The ABI types of the two results: the certified count, followed after an alarm by its timestamp and value.
+
+The state machine compares only results of one word, so a condition can distinguish the two.
+"""
+EMPTY_LIST = abi.encode(["uint256[]"], [[]])
+
+ALARM_LIFETIME_S = 120
+"""Seconds after its tick's window for which an alarm can end the stream, so that nobody can save it for later."""
+MAX_BLIND_TICKS = 2
+"""The number of final ticks that an idle result may lack. With more, nobody was watching, and the phase fails."""
+FIRST_BACKOFF_S, DEFAULT_MAX_BACKOFF_S = 60, 3_600
+"""The first and, by default, the longest wait before an alarm that has not cleared ends another execution."""
+
+
+@dataclass(frozen=True)  # without slots, so that authors may write Found[int](…)
+class Found(Generic[T]):
+    """The result of a stream with `until=True`. It is true if the stream ended at an alarm.
+
+    Example:
+        ```python
+        alarm = Found([7, 9], time=1_790_000_000)
+        assert alarm and not Found([])
+        ```
+    """
+
+    value: T
+    """The value that ended the stream. If there was no alarm, this is the empty value, such as False or `[]`."""
+    time: ChainTime = ChainTime(0)
+    """The Unix timestamp of the alarm, or 0 if there was none."""
+    count: int = 1
+    """A lower bound on the number of certified ticks."""
+
+    def __bool__(self) -> bool:
+        return bool(self.time) or bool(self.value)
+
+
+def is_alarm(value: bytes) -> bool:
+    """Return False for the encodings of False, 0, an empty list, and a string or bytes with only zero bytes."""
+    return any(value) and value != EMPTY_LIST
+
+
+def encode_found(found: Found[bytes]) -> bytes:
+    """Encode a result whose value is already encoded, using `ALARM_ABI` or `IDLE_ABI`."""
+    if is_alarm(found.value):
+        return abi.encode(ALARM_ABI, [found.count, found.time, found.value])
+    return abi.encode(IDLE_ABI, [found.count])
+
+
+def decode_found(data: bytes) -> Found[bytes]:
+    """Decode a result, leaving its value encoded. An idle result has no bytes. Raises ValueError if it is invalid."""
+    if len(data) == WORD_BYTES:
+        return Found(b"", count=abi.decode(IDLE_ABI, data)[0])
+    count, time, value = abi.decode(ALARM_ABI, data)
+    if not is_alarm(value):
+        raise ValueError("the result has the layout of an alarm, but its value is empty")
+    return Found(value, ChainTime(time), count)
+
+
+def empty_encoding(codec: ValueType[T]) -> bytes | None:
+    """Return the encoding of a type's empty value, or None if it has none, like a dataclass."""
+    if codec.layout is not None and codec.layout.fields:
+        return None
+    for candidate in (b"", bytes(WORD_BYTES), EMPTY_LIST):
+        with suppress(ValueError):
+            codec.decode(candidate)
+            return candidate
+    return None
+
+
+def found_codec(inner: ValueType[T]) -> ValueType[Found[T]]:
+    """Return the codec for the result of a stream with `until` whose values use the codec `inner`."""
+
+    def to_bytes(found: Found[T]) -> bytes:
+        return encode_found(Found(inner.encode(found.value), found.time, found.count))
+
+    def from_bytes(data: bytes) -> Found[T]:
+        raw = decode_found(data)
+        return Found(inner.decode(raw.value or empty_encoding(inner) or b""), raw.time, raw.count)
+
+    layout = f"{IDLE_ABI[0]}, or after an alarm ({','.join(ALARM_ABI)}), the value as {inner.abi}"
+    return ValueType(Found, layout, to_bytes, from_bytes)
