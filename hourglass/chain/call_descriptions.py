@@ -18,6 +18,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import SELECTOR_BYTES, canonical_type
 from hourglass.chain.create2 import FACTORY, compute_create2_address
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.phase_guard import parse_phase_guard
 from hourglass.chain.roles import role_name
 from hourglass.common.keccak import keccak
 from hourglass.workflow.abi import decode_leniently, encode
@@ -54,6 +55,13 @@ def _describe(call: CallContract, is_summary: bool, depth: int = 0) -> tuple[str
     if not data:
         return "", f"{ETHER.format_amount(wei)} to {to}"
     ether = f", with {ETHER.format_amount(wei)}" if wei else ""
+    if guarded := parse_phase_guard(call):
+        machine, execution_id, phase = guarded
+        text = f"revert unless phase {phase} of execution 0x{execution_id.hex()} on {machine} is still active"
+        return (
+            "requireActivePhase",
+            f"{text} (a check that runs through the factory {to}, and changes nothing)",
+        )
     if to == FACTORY:
         address = compute_create2_address(data[WORD_BYTES:], data[:WORD_BYTES])
         return "deploy", f"deploy a contract to {address}{ether}"

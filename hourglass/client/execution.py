@@ -6,11 +6,12 @@ from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from hourglass.certificate.digests import definition_hash
-from hourglass.chain.calls import CancelExecution, Trigger
+from hourglass.chain.calls import Trigger
 from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.chain.results import is_stale, read_phase_result
 from hourglass.client.safe import acting_connection
 from hourglass.errors import ChainError, ConfigError, ExecutionError
+from hourglass.operations.cancelling import cancel
 from hourglass.operations.connection import Connection
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog
@@ -108,13 +109,14 @@ class Execution:
         )
 
     async def cancel(self) -> None:
-        """Cancel the execution. Only the account that started it may do so.
+        """Cancel the execution. The client's account must have started it, or own the schedule that did.
 
         Raises:
             RevertedError: The contract rejected the cancellation.
             ConfigError: The client is read-only.
         """
-        await acting_connection(self._connection).required_sender.send(CancelExecution(self.id))
+        connection = acting_connection(self._connection)
+        await cancel(connection.chain, connection.required_sender, self.id)
 
     async def why(self) -> str:
         """Explain what the execution is waiting for, or why it failed, like `hourglass why`.

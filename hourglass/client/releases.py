@@ -31,8 +31,8 @@ class Rollout:
         registrations: Each workflow's version that runs the release, by workflow name. Empty only if the client did
             not wait, and a quorum or a trust policy is not ready yet.
         schedules: The addresses of the declared schedules, if `deposit` was given.
-        remaining: Sentences that say what is left to do, such as a stream that continues on its old version. Empty if
-            the rollout is complete.
+        remaining: Sentences that say what is left to do, such as an execution that continues on its old version.
+            Empty if the rollout is complete.
     """
 
     digest: str
@@ -70,7 +70,8 @@ class ReleaseMethods(ABC):
 
         The method builds the bundle, uploads and announces it, proposes the definitions to their consumers' trust
         policies, and registers them once a stake quorum is ready. Running streams move to the new versions without a
-        gap. After an error or an interruption, call the method again to resume.
+        gap. The creator's executions that are still watching, with `watch` or `until`, are cancelled and restarted on
+        them. After an error or an interruption, call the method again to resume.
 
         The project's files are executed in this process, as they are on disk now. The bundle becomes public, and is
         uploaded even inside `as_safe`. The client must come from `from_network`.
@@ -91,7 +92,7 @@ class ReleaseMethods(ABC):
             skip_policies: Register without proposing the definitions to their consumers' trust policies.
             trigger_sources: Addresses that may trigger CONDITIONAL phases. By default, each workflow keeps those of
                 its latest version.
-            max_fee: The maximum fee of each registration and each restarted stream, in ether or whole tokens.
+            max_fee: The maximum fee of each registration and each restarted execution, in ether or whole tokens.
 
         Returns:
             The release's digest, and the versions and schedules that run it.
@@ -99,7 +100,8 @@ class ReleaseMethods(ABC):
         Raises:
             TimeoutError: A quorum, a trust policy or a stream's first value was not ready in time.
             ConfigError: The client is read-only or has no network file, an argument or the project is invalid, a policy
-                or the state machine rejects a workflow, or a stream would get a gap or could not be restarted.
+                or the state machine rejects a workflow, a stream would get a gap, or an execution could not be
+                restarted.
             ReleaseError: The project cannot be bundled.
             DefinitionError: A workflow is invalid.
             BusError: The bus is unreachable, or rejected the upload of a release without mirrors.
@@ -143,8 +145,8 @@ class ReleaseMethods(ABC):
     ) -> Rollout:
         """Register an earlier release's workflows and consumers as new versions, like `hourglass release rollback`.
 
-        The method needs no source and runs none of the release's code. Policies, schedules and streams switch as with
-        `publish`. A second call resumes the same rollback; to go further back, pass a digest.
+        The method needs no source and runs none of the release's code. Policies, schedules and executions switch as
+        with `publish`. A second call resumes the same rollback; to go further back, pass a digest.
 
         Args:
             digest: The release's digest, or at least its first 8 hex digits. Defaults to the previous release.
@@ -159,7 +161,7 @@ class ReleaseMethods(ABC):
             skip_policies: Register without proposing the definitions to their consumers' trust policies.
             trigger_sources: Addresses that may trigger CONDITIONAL phases. By default, each workflow keeps those of
                 its latest version.
-            max_fee: The maximum fee of each registration and each restarted stream, in ether or whole tokens.
+            max_fee: The maximum fee of each registration and each restarted execution, in ether or whole tokens.
 
         Returns:
             The restored release's digest, and the versions that now run it.
@@ -167,7 +169,7 @@ class ReleaseMethods(ABC):
         Raises:
             TimeoutError: A quorum, a trust policy or a stream's first value was not ready in time.
             ConfigError: The client is read-only or has no network file, there is no such release, a policy rejects a
-                workflow, or a stream would get a gap or could not be restarted.
+                workflow, a stream would get a gap, or an execution could not be restarted.
             BusError: The bus is unreachable.
             ChainError: An RPC request or a transaction failed.
 

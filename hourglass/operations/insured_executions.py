@@ -1,8 +1,10 @@
 """Starts insured executions for `hourglass workflow execute --cover`, and cancels them."""
 
 from hourglass.chain.calls import CallContract
+from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.port import ExecutionView
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.insurance.contract import EvmCover, build_account_call, started_execution_id
@@ -61,13 +63,13 @@ async def _authorize_insurance_account(payer: Payer, creator: Address, account: 
         )
 
 
-async def build_insured_cancel_call(payer: Payer, execution_id: ExecutionId) -> CallContract | None:
-    """Build the call that cancels the payer's insured execution, or return None for any other execution."""
-    view = await payer.chain.execution(execution_id)
-    if view is None or view.initiator == payer.address:
-        return None
+async def build_insured_cancel_call(
+    chain: EvmChain, buyer: Address, execution: ExecutionView
+) -> CallContract | None:
+    """Build the call that cancels the buyer's insured execution, or return None for any other execution."""
     try:
-        account = await (await EvmCover.find(payer.chain)).buyer_account_address(payer.address)
+        account = await (await EvmCover.find(chain)).buyer_account_address(buyer)
     except ConfigError:
         return None
-    return build_account_call(account, "cancel", execution_id) if view.initiator == account else None
+    is_insured = execution.initiator == account
+    return build_account_call(account, "cancel", execution.execution_id) if is_insured else None

@@ -48,7 +48,7 @@ TriggerSourcesOption = Annotated[
 MaxFeeOption = Annotated[
     str | None,
     typer.Option(
-        help="The maximum fee of each registration and each restarted stream, in ether or in whole units of the fee "
+        help="The maximum fee of each registration and each restarted execution, in ether or in whole units of the fee "
         "vault's token."
     ),
 ]
@@ -142,13 +142,14 @@ async def publish(
 
     The command builds the bundle, uploads it to the bus and announces it on-chain. Once enough operators are ready for
     every phase, it registers each workflow's next version. Schedules then run the new version, and running streams move
-    to it without a gap. Other running executions finish on their old code.
+    to it without a gap. Your executions that are still watching, with `watch` or `until`, are cancelled and restarted
+    on it. Other running executions finish on their old code.
 
     If consumers have trust policies, the new definitions are proposed to them on every chain, and registered only after
     the policies' delays. The command says when they end, and exits at once if that is later than --timeout.
 
     Run the command again to resume after an interruption, or to restore the bundle on a wiped bus. Exits with 4 if a
-    wait times out, and with 1 if the replacement of a stream cannot start.
+    wait times out, and with 1 if the replacement of an execution cannot start.
     """
     from hourglass.cli.release.switch_output import show_switch, switch_exit_code
     from hourglass.operations.project.settings import require_project
@@ -190,9 +191,9 @@ async def rollback(
 ) -> None:
     """Return to an earlier release, by registering its workflows and consumers again as new versions.
 
-    Needs no source, and runs none of the release's code. Policies, schedules and streams switch as with
+    Needs no source, and runs none of the release's code. Policies, schedules and executions switch as with
     `release publish`. Repeating the command resumes the same rollback; to go further back, name a digest. Exits with 4
-    if a wait times out, and with 1 if the replacement of a stream cannot start.
+    if a wait times out, and with 1 if the replacement of an execution cannot start.
     """
     from hourglass.cli.release.switch_output import show_switch, switch_exit_code
     from hourglass.operations.releases.rollback import roll_back

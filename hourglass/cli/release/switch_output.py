@@ -9,11 +9,13 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.schedule_rows import schedule_row
 from hourglass.cli.common.screen import print_note
+from hourglass.operations.releases.handover import Handover
+from hourglass.operations.releases.restarts import Restart
 from hourglass.operations.releases.switching import Switch, SwitchOptions
 
 
 def switch_exit_code(switch: Switch, options: SwitchOptions) -> Exit:
-    """Return FAILED if a stream's replacement did not start, or TIMEOUT if a wait ended too early."""
+    """Return FAILED if an execution's replacement did not start, or TIMEOUT if a wait ended too early."""
     if switch.has_failed:
         return Exit.FAILED
     return Exit.TIMEOUT if switch.has_timed_out(options) else Exit.FINE
@@ -32,6 +34,9 @@ def show_switch(switch: Switch, output: Format) -> None:
         fields["registered"] = versions or "not yet"
         if replaced := [step for step in switch.handovers if step.state == "replaced"]:
             fields["streams handed over"] = len(replaced)
+        for state in ("restarted", "cancelled"):
+            if count := sum(step.state == state for step in switch.restarts):
+                fields[f"waiting executions {state}"] = count
         if switch.schedules:
             fields["schedules"] = ", ".join(str(schedule.address) for schedule in switch.schedules)
         show_record(output, fields)
@@ -52,20 +57,21 @@ def _json_fields(switch: Switch) -> dict[str, Any]:
         }
         for name, registration in switch.registrations.items()
     ]
-    streams = [
-        {
-            "execution": f"0x{step.old.hex()}",
-            "state": step.state,
-            "replacement": None if step.new is None else f"0x{step.new.hex()}",
-            "detail": step.detail,
-        }
-        for step in switch.handovers
-    ]
     return {
         "registered": bool(switch.registrations),
         "readiness": None if switch.readiness is None else switch.readiness.as_json(),
         "proposals": [proposal.as_json() for proposal in switch.proposals],
         "workflows": workflows,
-        "streams": streams,
+        "streams": [_move_row(step) for step in switch.handovers],
+        "waiting executions": [_move_row(step) for step in switch.restarts],
         "schedules": [schedule_row(schedule.overview) for schedule in switch.schedules],
+    }
+
+
+def _move_row(step: Handover | Restart) -> dict[str, str | None]:
+    return {
+        "execution": f"0x{step.old.hex()}",
+        "state": step.state,
+        "replacement": None if step.new is None else f"0x{step.new.hex()}",
+        "detail": step.detail,
     }

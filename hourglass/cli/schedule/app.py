@@ -31,7 +31,7 @@ from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.operations.policies.starters import allow_in_policies
-from hourglass.operations.schedules.account import open_schedule_account
+from hourglass.operations.schedules.account import ScheduleAccount, open_schedule_account
 from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules, parse_limits
 from hourglass.operations.schedules.funding import warn_about_new_limits
 from hourglass.operations.schedules.renewals import (
@@ -52,6 +52,12 @@ WITHDRAW_ALL = 2**256 - 1
 ScheduleAddress = Annotated[
     str,
     typer.Argument(metavar="SCHEDULE", help="The schedule's address, as shown by `hourglass schedule list`."),
+]
+CancelOption = Annotated[
+    bool,
+    typer.Option(
+        "--cancel", help="Also cancel the schedule's running executions, even those that have begun to act."
+    ),
 ]
 PerDayOption = Annotated[
     str | None,
@@ -248,11 +254,13 @@ async def show_(context: AccountContext, address: ScheduleAddress, output: Outpu
 
 
 @app.command()
-async def pause(context: AccountContext, address: ScheduleAddress) -> None:
-    """Pause a schedule until it is resumed."""
+async def pause(context: AccountContext, address: ScheduleAddress, cancel: CancelOption = False) -> None:
+    """Pause a schedule until it is resumed. Its running executions continue, unless you pass --cancel."""
     account = await open_schedule_account(await context.payer())
     await account.send_owner_call(parse_address_argument(address), "setPaused", True)
     print_note("The schedule is paused.")
+    if cancel:
+        await _cancel_executions(account, address)
 
 
 @app.command()
@@ -329,14 +337,27 @@ async def trust(context: AccountContext, address: ScheduleAddress) -> None:
 
 
 @app.command()
-async def delete(context: AccountContext, address: ScheduleAddress) -> None:
-    """End a schedule, and withdraw the rest of its deposit."""
+async def delete(context: AccountContext, address: ScheduleAddress, cancel: CancelOption = False) -> None:
+    """End a schedule, and withdraw the rest of its deposit. Its running executions continue, unless you pass --cancel.
+
+    Run the command again to withdraw refunds that reach the schedule later.
+    """
     account = await open_schedule_account(await context.payer())
     current = await account.schedules.limits(parse_address_argument(address))
     ended = SpendingLimits(current.per_day_wei, current.max_gas_price_wei, 0)
     await account.send_owner_call(parse_address_argument(address), "setLimits", ended.as_tuple())
+    if cancel:
+        await _cancel_executions(account, address)
     await account.send_owner_call(parse_address_argument(address), "withdraw", WITHDRAW_ALL)
     print_note(f"The schedule has ended, and {account.address} has received the rest of its deposit.")
+
+
+async def _cancel_executions(account: ScheduleAccount, address: str) -> None:
+    cancelled = await account.cancel_executions(parse_address_argument(address))
+    for execution_id in cancelled:
+        print_note(f"Execution 0x{execution_id.hex()} is cancelled.")
+    if not cancelled:
+        print_note("The schedule has no running execution.")
 
 
 def _renewal_row(account: RenewalAccount) -> dict[str, Any]:

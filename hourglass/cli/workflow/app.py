@@ -324,7 +324,9 @@ async def approve(
 async def cancel(
     context: AccountContext, execution: ExecutionArgument, output: Output = Format.table
 ) -> None:
-    """Cancel a running execution. Only the account that started the execution can cancel it.
+    """Cancel a running execution that your account or one of your schedules started.
+
+    A schedule still starts its next occurrence. To stop that too, use `hourglass schedule pause --cancel`.
 
     Fees for phases that have not completed are credited to the payer; see `hourglass fees withdraw`. A cancelled
     insured execution gets no payout, and its fees are refunded by `hourglass cover withdraw`.

@@ -13,7 +13,7 @@ from hourglass.certificate.digests import approval_digest, approval_typed_data
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.certificate.slots import Slot
 from hourglass.chain.approvals import verified_approvals
-from hourglass.chain.calls import CancelExecution, Trigger
+from hourglass.chain.calls import Trigger
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import PhaseView
@@ -25,11 +25,10 @@ from hourglass.cli.common.screen import print_note
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.monitoring.status_client import send_approval
 from hourglass.operations.arguments import resolve_phase
-from hourglass.operations.insured_executions import build_insured_cancel_call
+from hourglass.operations.cancelling import cancel
 from hourglass.operations.network_config import NetworkConfig, read_access_token
 from hourglass.operations.payer import Payer
 from hourglass.operations.review.approver_checks import KEYS_ONLY_MESSAGE, supports_contract_approvals
-from hourglass.operations.schedules.renewals import build_replacement_cancel_call
 from hourglass.reasons import Reason
 from hourglass.records.approvals import multisig_conditions, parse_approvals
 from hourglass.secrets.files import decode_text
@@ -144,14 +143,11 @@ async def build_approval_typed_data(
 
 
 async def cancel_execution(context: Context, execution_id: ExecutionId) -> dict[str, Any]:
-    """Cancel an execution. An insurance or renewal account that started it is asked to cancel it."""
+    """Cancel an execution. A schedule, insurance or renewal account that started it is asked to cancel it."""
     payer = await context.payer()
-    call = (
-        await build_insured_cancel_call(payer, execution_id)
-        or await build_replacement_cancel_call(payer, execution_id)
-        or CancelExecution(execution_id)
+    receipt = await payer.progress.during(
+        "Sending the transaction", cancel(payer.chain, payer.sender, execution_id)
     )
-    receipt = await payer.send(call)
     return {"execution": "0x" + execution_id.hex(), "status": "CANCELLED", "gas used": receipt.gas_used}
 
 

@@ -11,30 +11,27 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from typing import Literal
 
-from hourglass.certificate.digests import workflow_id
-from hourglass.chain.calls import CancelExecution
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.extensions.schedules.contracts.renewals import is_renewal_account
+from hourglass.operations.cancelling import cancel
 from hourglass.operations.connection import Connection
 from hourglass.operations.fees import check_fee_limit
 from hourglass.operations.network_config import read_access_token
 from hourglass.operations.payer import Payer
-from hourglass.operations.releases.history import events_since
+from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
 from hourglass.operations.safe_mode import is_simulated
 from hourglass.operations.starting import start
 from hourglass.operations.streaming import verified_proofs
 from hourglass.records.sources import Sources
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId
+from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.series import decode_continuous_metadata
+from hourglass.workflow.watching import is_watcher
 
-MAX_VERSIONS = 64
-"""The number of recent versions that are searched for running streams."""
 OVERLAP_S = 5.0
 """Seconds for which a stream's old execution keeps running after its replacement has produced a value.
 
@@ -130,28 +127,19 @@ class StreamMover:
 
     async def _running_streams(self, even_if_all_latest: bool = False) -> AsyncIterator[RunningStream]:
         chain, latest = self.payer.chain, self.latest
-        identity = chain.chain_id, chain.state_machine, latest.creator, latest.definition.name
-        versions: dict[bytes, RegisteredWorkflow] = {}
-        for number in range(max(1, latest.version + 1 - MAX_VERSIONS), latest.version + 1):
-            version = await chain.workflow(workflow_id(*identity, number))
-            if version is not None and any(phase.is_stream for phase in version.definition.phases):
-                versions[version.workflow_id] = version
+        versions = {
+            version.workflow_id: version
+            for version in await recent_versions(chain, latest)
+            if any(phase.is_stream for phase in version.definition.phases)
+            and not is_watcher(version.definition)
+        }
         if not versions or (versions.keys() == {latest.workflow_id} and not even_if_all_latest):
             return
-        longest_s = max(
-            sum(phase.timeout_s * phase.options.effective_max_attempts for phase in version.definition.phases)
-            for version in versions.values()
-        )
-        since = ChainTime(max(0, (await chain.head()).timestamp - longest_s))
         starters: dict[Address, Starter | None] = {}
-        async for logged in events_since(
-            chain, since, "WorkflowExecutionStarted", (None, list(versions)), self.payer.progress
-        ):
-            if not isinstance(event := logged.event, WorkflowExecutionStarted):
-                continue
+        async for _, event in recent_starts(chain, versions.values(), self.payer.progress):
             if event.initiator not in starters:
                 starters[event.initiator] = await self._classify(event.initiator)
-            if (starter := starters[event.initiator]) and await self._is_running(event.execution_id):
+            if (starter := starters[event.initiator]) and await is_running(chain, event.execution_id):
                 yield RunningStream(event, versions[event.workflow_id], starter)
 
     async def _classify(self, initiator: Address) -> Starter | None:
@@ -176,7 +164,7 @@ class StreamMover:
         old, new = stream.version, self.latest
         if stream.starter == "other":
             return f"{stream.start.initiator} started it, so this account cannot restart it"
-        if not all(phase.is_stream for phase in (*old.definition.phases, *new.definition.phases)):
+        if not (old.definition.has_only_streams and new.definition.has_only_streams):
             return "the workflow also has phases that are not streams, which a restart would repeat or cancel"
         # A feed is bound to a phase's index and operator set, and a reader to its name.
         if any(
@@ -237,14 +225,7 @@ class StreamMover:
         return live
 
     async def _cancel(self, old: WorkflowExecutionStarted) -> None:
-        if not await self._is_running(old.execution_id):
+        if not await is_running(self.payer.chain, old.execution_id):
             return
-        if old.initiator == self.payer.address:
-            await self.payer.send(CancelExecution(old.execution_id))
-        else:
-            await self.payer.send(EvmSchedules.build_owner_call(old.initiator, "cancel", old.execution_id))
-            self.payer.progress.mark_rerun_safe()
-
-    async def _is_running(self, execution_id: ExecutionId) -> bool:
-        view = await self.payer.chain.execution(execution_id)
-        return view is not None and view.status is ExecutionStatus.RUNNING
+        await cancel(self.payer.chain, self.payer.sender, old.execution_id)
+        self.payer.progress.mark_rerun_safe()

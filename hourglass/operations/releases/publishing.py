@@ -28,6 +28,7 @@ from hourglass.operations.releases.building import build_project
 from hourglass.operations.releases.history import require_releases, short_digest
 from hourglass.operations.releases.schedule_checks import check_schedules
 from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
+from hourglass.operations.releases.waiting import announce_restarts
 from hourglass.operations.review.network_checks import PlannedRegistration
 from hourglass.operations.review.offline import offline_findings
 from hourglass.operations.schedules.account import open_schedule_account
@@ -120,6 +121,7 @@ async def publish_project(
         await check_schedules(
             payer, definition, declared, creates_declared=limits is not None, force=options.force
         )
+        await announce_restarts(payer, definition)
     async with open_bus(payer, options) as bus:
         await _upload(payer, bus, bundle, has_mirrors=bool(mirrors or (known and known.mirrors)))
         await _announce(payer, releases, switch.project, bundle, tuple(mirrors), known)

@@ -10,6 +10,7 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.releases.history import read_history, require_releases, short_digest
 from hourglass.operations.releases.schedule_checks import check_schedules
 from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
+from hourglass.operations.releases.waiting import announce_restarts
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow, TriggerMode, WorkflowDefinition
 from hourglass.workflow.release import release_of
@@ -63,6 +64,7 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
     for definition in definitions:
         await check_schedules(payer, definition, None, force=options.force)
         await _warn_about_trigger_sources(payer, versions[definition.name], options)
+        await announce_restarts(payer, definition)
     switch = Switch(target.project, target.digest)
     async with open_bus(payer, options) as bus:
         await switch_to(payer, bus, switch, definitions, options)

@@ -1,7 +1,8 @@
 """Switches workflows to an announced release.
 
 The steps are: propose the definitions to their consumers' trust policies, wait until the policies admit them and enough
-operators are ready, register the new workflow versions, and move running streams to those versions.
+operators are ready, register the new workflow versions, and move running streams and waiting executions to those
+versions.
 """
 
 import asyncio
@@ -22,9 +23,12 @@ from hourglass.operations.registration import (
 )
 from hourglass.operations.releases.handover import Handover, StreamMover
 from hourglass.operations.releases.readiness import Readiness, operators_of, read_agent_notes, read_quorums
+from hourglass.operations.releases.restarts import MAX_PER_BATCH, Restart, Restarter
+from hourglass.operations.releases.waiting import MAX_SHOWN
+from hourglass.operations.safe_mode import is_for_safe, is_simulated
 from hourglass.operations.schedules.creating import CreatedSchedule
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 
 FIRST_POLL_S, MAX_POLL_S = 0.25, 5.0
@@ -64,12 +68,15 @@ class Switch:
     proposals: list[Proposal] = field(default_factory=list)
     """The proposals whose delay has not ended."""
     handovers: list[Handover] = field(default_factory=list)
+    restarts: list[Restart] = field(default_factory=list)
     schedules: list[CreatedSchedule] = field(default_factory=list)
 
     @property
     def has_failed(self) -> bool:
-        """True if a stream's replacement did not start."""
-        return any(step.state == "failed" for step in self.handovers)
+        """True if the replacement of a stream or of a waiting execution did not start."""
+        return any(step.state == "failed" for step in self.handovers) or any(
+            step.state == "failed" for step in self.restarts
+        )
 
     def has_timed_out(self, options: SwitchOptions) -> bool:
         """Return True if a wait for operators, a trust policy or a stream's first value ended too early."""
@@ -90,6 +97,7 @@ class Switch:
             steps.append(
                 "! Readers that start now get no values from those streams, only from the latest version."
             )
+        steps += self._remaining_restarts()
         lacks_quorum = self.readiness is not None and not self.readiness.has_quorum
         if self.proposals:
             steps.append(resume_advice(self.proposals))
@@ -98,6 +106,21 @@ class Switch:
                 "No quorum is ready, so nothing was registered. → Follow it with `hourglass release status`, and run "
                 "this command again to finish."
             )
+        return steps
+
+    def _remaining_restarts(self) -> list[str]:
+        failed, kept = (
+            [step for step in self.restarts if step.state == state] for state in ("failed", "kept")
+        )
+        steps = [f"! The execution 0x{step.old.hex()} was not restarted: {step.detail}." for step in failed]
+        steps += [
+            f"! The execution 0x{step.old.hex()} continues on its own version: {step.detail}."
+            for step in kept[:MAX_SHOWN]
+        ]
+        if len(kept) > MAX_SHOWN:
+            steps.append(f"! So do {len(kept) - MAX_SHOWN:,} more executions, which `-o json` lists.")
+        if kept:
+            steps.append("→ Whoever started such an execution can end it with `hourglass workflow cancel`.")
         return steps
 
 
@@ -168,10 +191,27 @@ async def switch_to(
         switch.registrations[definition.name] = await register(
             payer, definition, trigger_sources=sources, max_fee=options.max_fee
         )
-    for registration in switch.registrations.values():
-        if (latest := await chain.workflow(registration.workflow_id)) is not None:
-            mover = StreamMover(payer, latest, options.max_fee)
-            switch.handovers += await mover.move(min(options.timeout_s, HANDOVER_TIMEOUT_S))
+    registered = [await chain.workflow(each.workflow_id) for each in switch.registrations.values()]
+    await _move_executions(payer, switch, [version for version in registered if version is not None], options)
+
+
+async def _move_executions(
+    payer: Payer, switch: Switch, versions: Sequence[RegisteredWorkflow], options: SwitchOptions
+) -> None:
+    """Hand the running streams over to the registered versions, and restart the waiting executions on them."""
+    postponement = ""
+    if is_simulated():
+        # A cancellation reverts once its execution has moved on, and must not take a registration with it.
+        postponement = "run this command again after the Safe has executed the batch, to restart it"
+    elif switch.readiness is not None and not switch.readiness.has_quorum:
+        postponement = "no quorum is ready for the new version. Run this command again once one is"
+    for latest in versions:
+        mover = StreamMover(payer, latest, options.max_fee)
+        switch.handovers += await mover.move(min(options.timeout_s, HANDOVER_TIMEOUT_S))
+    for latest in versions:
+        moved = sum(step.state in ("restarted", "cancelled") for step in switch.restarts)
+        limit = MAX_PER_BATCH - moved if is_for_safe() else None
+        switch.restarts += await Restarter(payer, latest, options.max_fee).restart(postponement, limit)
 
 
 async def _wait_for_quorum(

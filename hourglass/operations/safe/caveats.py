@@ -31,6 +31,10 @@ _CAVEATS = {
     (
         "setAggregators",
     ): "The batch replaces the whole list of aggregators, including changes made until then.",
+    ("requireActivePhase",): (
+        "The batch reverts if an execution that it restarts has stopped waiting by then, so that no action is cut off "
+        "or repeated. Run the command again in that case."
+    ),
     ("trigger", "cancelExecution", "deliver", "settle"): (
         "The batch reverts if the execution has moved on by then, or if a deadline has passed."
     ),

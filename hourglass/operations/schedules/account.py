@@ -9,8 +9,9 @@ from hourglass.errors import ConfigError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.operations.payer import Payer
+from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, ExecutionId
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +23,21 @@ class ScheduleAccount(Payer):
     async def send_owner_call(self, schedule: Address, function: str, *arguments: Any) -> Receipt:
         """Send an owner-only call to a schedule."""
         return await self.send(self.schedules.build_owner_call(schedule, function, *arguments))
+
+    async def cancel_executions(self, schedule: Address) -> list[ExecutionId]:
+        """Cancel every running execution that a schedule started, and return their IDs. Raises ChainError."""
+        chain, overview = self.chain, await self.schedules.get_overview(schedule)
+        latest = await chain.latest_workflow(overview.creator, overview.workflow)
+        if latest is None:
+            return []
+        starts = recent_starts(chain, await recent_versions(chain, latest), self.progress)
+        cancelled = []
+        for execution_id in [start.execution_id async for _, start in starts if start.initiator == schedule]:
+            if await is_running(chain, execution_id):
+                await self.send_owner_call(schedule, "cancel", execution_id)
+                self.progress.mark_rerun_safe()
+                cancelled.append(execution_id)
+        return cancelled
 
     async def find_abandoned(self) -> list[ScheduleOverview]:
         """Return the account's funded schedules in earlier `Schedules` contracts that the network file does not name.

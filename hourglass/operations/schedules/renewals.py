@@ -14,7 +14,6 @@ from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.renewals import (
     RenewalAccount,
     Renewals,
-    is_renewal_account,
     open_renewals,
 )
 from hourglass.extensions.schedules.contracts.status import format_ether
@@ -24,7 +23,7 @@ from hourglass.operations.policies.starters import allow_in_policies, explain_un
 from hourglass.operations.progress import Progress
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.workflow.identifiers import Address
 
 RENEWAL_GAS = 550_000
 """An estimate of the gas of one renewal."""
@@ -167,13 +166,3 @@ async def _explain_shortfall(
         costs = f"{format_ether(available_wei)} a day, and a start costs about {format_ether(cost_wei)}"
         return f"may spend {costs}. Raise its deposit or --per-day with `hourglass schedule renewals`"
     return ""
-
-
-async def build_replacement_cancel_call(payer: Payer, execution_id: ExecutionId) -> CallContract | None:
-    """Return the call that cancels an execution, or None unless the payer's renewal account started it."""
-    execution = await payer.chain.execution(execution_id)
-    if execution is None or execution.initiator == payer.address:
-        return None
-    if not await is_renewal_account(payer.chain, payer.network.chain, payer.address, execution.initiator):
-        return None
-    return EvmSchedules.build_owner_call(execution.initiator, "cancel", execution_id)

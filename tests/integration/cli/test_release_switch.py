@@ -12,11 +12,12 @@ from typing import Any
 import pytest
 import yaml
 from fee_vaults import open_vault
+from real_safe import RealSafe
 from shared_chain import SharedChain
 from typer.testing import CliRunner
 
 from hourglass.chain.call_descriptions import describe_call
-from hourglass.chain.calls import Call, CallContract, Receipt
+from hourglass.chain.calls import Call, CallContract, CheckPhaseTimeout, Receipt
 from hourglass.chain.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
@@ -24,19 +25,23 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.release.switch_output import switch_exit_code
-from hourglass.errors import ConfigError
+from hourglass.client import Client
+from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.insurance.contract import SECOND_VERSION, EvmCover
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
+from hourglass.operations.cancelling import cancel
 from hourglass.operations.payer import Payer
 from hourglass.operations.registration import register
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.releases.publishing import load_workflows, publish_project
 from hourglass.operations.releases.rollback import roll_back
 from hourglass.operations.releases.switching import Switch, SwitchOptions
+from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
 from hourglass.operations.starting import start
-from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
+from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, PhaseIndex
 from hourglass.workflow.release import release_of
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
 
@@ -78,6 +83,7 @@ class Interrupted(BaseException):
 class Author:
     payer: Payer
     folder: Path
+    anvil: DevelopmentChain
 
     def publishing(self, code: int, *workflows: str, deposit: str | None = None) -> Command:
         project, config = self.folder / f"release-{code}", self.payer.network.chain
@@ -141,7 +147,7 @@ async def author_on(shared_chain: SharedChain, folder: Path) -> AsyncIterator[Au
         settings |= {"chains": [other], "aggregators": [chain.rpc_url]}
         file.write_text(json.dumps(settings))
         async with open_silent_payer(load_network(file)) as payer:
-            yield Author(payer, folder)
+            yield Author(payer, folder, chain)
 
 
 @pytest.fixture(autouse=True)
@@ -272,7 +278,7 @@ async def test_an_empty_schedule_does_not_block_the_handover_of_other_streams(
         assert [step.state for step in switch.handovers] == ["failed", "replaced"]
         assert "DepositTooSmall" in switch.handovers[0].detail
         assert switch_exit_code(switch, FORCED) is Exit.FAILED
-        assert not await StreamMover(payer, faulty)._is_running(own)
+        assert not await is_running(payer.chain, own)
 
 
 @pytest.mark.usefixtures("live_streams")
@@ -447,3 +453,270 @@ async def test_rollback_from_local_files_returns_to_the_last_release(
         await register(payer, local.compile(), drop_release=True)
         for _ in range(2):
             assert (await roll_back(payer, None, None, FORCED)).digest == last.digest
+
+
+# ── Waiting executions ────────────────────────────────────────────────────────────────────────────────────
+
+WATCHING = """
+from hourglass import Context, Workflow, price_above
+
+guard = Workflow("guard")
+TERMS = dict(operator_set=1, threshold="66.67%")
+guard.every("1m", overlap="wait")
+
+async def missing(ctx: Context) -> int:
+    return {code}
+
+@guard.conditional(**TERMS, timeout="1h", watch=missing, when=price_above(9), skip_if_unmet=True)
+async def alarm(ctx: Context) -> bool:
+    return True
+
+@guard.immediate(**TERMS, timeout="1d", after=[alarm])
+async def act(ctx: Context) -> bool:
+    return True
+"""
+UNTIL = """
+from hourglass import Context, Workflow, found
+
+guard = Workflow("guard")
+TERMS = dict(operator_set=1, threshold="66.67%")
+guard.every("1m", overlap="wait")
+
+@guard.continuous(**TERMS, timeout="1h", interval="12s", keep="latest", until=True)
+async def alarm(ctx: Context) -> bool:
+    return {code} > 9
+
+@guard.conditional(**TERMS, timeout="1d", after=[alarm], when=found(alarm))
+async def act(ctx: Context) -> bool:
+    return True
+"""
+
+
+@pytest.fixture
+def watching(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(globals(), "SOURCE", WATCHING)
+
+
+async def running_guards(payer: Payer, creator: Address | None = None) -> list[tuple[Address, bytes, int]]:
+    """Return the initiator, payload and version of each running execution, oldest first."""
+    latest = await payer.chain.latest_workflow(creator or payer.address, "guard")
+    assert latest is not None
+    versions = await recent_versions(payer.chain, latest)
+    numbers = {version.workflow_id: version.version for version in versions}
+    return [
+        (started.initiator, started.payload, numbers[started.workflow_id])
+        async for _, started in recent_starts(payer.chain, versions, payer.progress)
+        if await is_running(payer.chain, started.execution_id)
+    ]
+
+
+async def start_guard(payer: Payer, payload: bytes, creator: Address | None = None) -> ExecutionId:
+    latest = await payer.chain.latest_workflow(creator or payer.address, "guard")
+    assert latest is not None
+    return await start(payer.chain, payer.sender, latest, payload)
+
+
+async def run_now(payer: Payer, schedule: Address) -> ExecutionId:
+    receipt = await payer.send(EvmSchedules.build_owner_call(schedule, "startNow"))
+    return ExecutionId(receipt.events[0].event.execution_id)  # type: ignore[union-attr]
+
+
+async def advance(payer: Payer, seconds: int) -> None:
+    await payer.chain.rpc.request("evm_increaseTime", seconds)
+    await payer.chain.rpc.request("evm_mine")
+
+
+async def end_the_wait(payer: Payer, execution: ExecutionId) -> None:
+    """Move an execution on to its acting phase. No operator runs, so a timeout stands for the alarm."""
+    await advance(payer, 3_601)
+    await payer.send(CheckPhaseTimeout(execution, PhaseIndex(0)))
+    assert await is_running(payer.chain, execution)
+
+
+@pytest.mark.usefixtures("watching")
+async def test_waiting_executions_restart_once_however_often_the_switch_is_interrupted(
+    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    send = TransactionSender.send
+    async with author_on(shared_chain, tmp_path) as author:
+        payer = author.payer
+        await open_vault(payer.chain, payer.sender.account)
+        schedule = (await author.publishing(1, "guard", deposit="1")()).schedules[0].address
+        await author.publishing(2, "guard")()
+        await run_now(payer, schedule)
+        for payload in (b"twice", b"twice"):
+            await start_guard(payer, payload)
+        # The creator ended this execution before the switch, so it must stay cancelled.
+        await author.run("workflow", "cancel", f"0x{(await start_guard(payer, b'ended')).hex()}")
+
+        async def send_and_stop(sender: Any, call: Call, *arguments: Any) -> Receipt:
+            await send(sender, call, *arguments)
+            assert len(await running_guards(payer)) <= 3, "an execution overlaps with its replacement"
+            raise Interrupted
+
+        await advance(payer, 120)  # An occurrence is due, and waits for the running execution.
+        monkeypatch.setattr(TransactionSender, "send", send_and_stop)
+        for _ in range(12):
+            with suppress(Interrupted):
+                assert not (await roll_back(payer, None, None, FORCED)).restarts
+                break
+        expected = [(schedule, b"", 3), *[(payer.address, b"twice", 3)] * 2]
+        assert await running_guards(payer) == expected
+
+
+@pytest.mark.usefixtures("watching")
+async def test_a_switch_announces_its_restarts_and_keeps_acting_executions_and_third_parties(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        payer = author.payer
+        await author.publishing(1, "guard")()
+        await author.publishing(2, "guard")()
+        acting = await start_guard(payer, b"acting")
+        await end_the_wait(payer, acting)
+        waiting, other = await start_guard(payer, b"waiting"), author.anvil.accounts[3]
+        sender = payer.sender.for_network(payer.chain, payer.network, other, payer.progress)
+        theirs = await start_guard(replace(payer, sender=sender), b"theirs", payer.address)
+        said = await author.run("release", "rollback", "--force")
+        assert said.index(f"Cancel and restart 0x{waiting.hex()}") < said.index("registerWorkflow")
+        for kept in (acting, theirs):
+            assert f"0x{kept.hex()} continues on its own version" in said
+        assert await running_guards(payer) == [
+            (payer.address, b"acting", 2),
+            (other.address, b"theirs", 2),
+            (payer.address, b"waiting", 3),
+        ]
+
+
+@pytest.mark.parametrize(("interval", "state", "running"), [("1m", "cancelled", 0), ("1d", "restarted", 1)])
+async def test_a_restart_does_not_race_an_imminent_occurrence(
+    shared_chain: SharedChain,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    interval: str,
+    state: str,
+    running: int,
+) -> None:
+    monkeypatch.setitem(globals(), "SOURCE", WATCHING.replace('"1m"', f'"{interval}"'))
+    async with author_on(shared_chain, tmp_path) as author:
+        payer, timed = author.payer, load_contract("TimedSchedule")
+        schedule = (await author.publishing(1, "guard", deposit="1")()).schedules[0].address
+        ((first,),) = await payer.chain.view(timed, schedule, "upcoming", 1)
+        await payer.chain.rpc.request("evm_setNextBlockTimestamp", hex(first))
+        await payer.chain.rpc.request("evm_mine")
+        await payer.send(CallContract(schedule, timed.encode_call("start")))
+        # The chain's clock stands still, so that the next occurrence does not fall due on a slow machine.
+        await payer.chain.rpc.request("anvil_setBlockTimestampInterval", 1)
+        try:
+            (step,) = (await author.publishing(2, "guard")()).restarts
+        finally:
+            await payer.chain.rpc.request("anvil_removeBlockTimestampInterval")
+        assert (step.state, await running_guards(payer)) == (state, [(schedule, b"", 2)] * running)
+
+
+@pytest.mark.parametrize("source", [WATCHING, UNTIL], ids=["watch", "until"])
+async def test_a_waiting_execution_restarts_unless_its_replacement_cannot_start(
+    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: str
+) -> None:
+    monkeypatch.setitem(globals(), "SOURCE", source)
+    async with author_on(shared_chain, tmp_path) as author:
+        payer = author.payer
+        await open_vault(payer.chain, payer.sender.account)
+        schedule = (await author.publishing(1, "guard", deposit="1")()).schedules[0].address
+        await run_now(payer, schedule)
+        await start_guard(payer, b"own")
+        await payer.send(EvmSchedules.build_owner_call(schedule, "withdraw", 2**256 - 1))
+        switch = await author.publishing(2, "guard")()
+        assert [step.state for step in switch.restarts] == ["failed", "restarted"]
+        assert not switch.handovers
+        assert switch_exit_code(switch, FORCED) is Exit.FAILED
+        assert await running_guards(payer) == [(schedule, b"", 1), (payer.address, b"own", 2)]
+
+
+@pytest.mark.usefixtures("watching")
+async def test_an_execution_that_moves_on_just_before_its_cancellation_is_not_restarted(
+    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        payer = author.payer
+        await author.publishing(1, "guard")()
+        execution = await start_guard(payer, b"")
+
+        async def cancel_late(*arguments: Any) -> Receipt:
+            await end_the_wait(payer, execution)
+            return await cancel(*arguments)
+
+        monkeypatch.setattr("hourglass.operations.releases.restarts.cancel", cancel_late)
+        assert [step.state for step in (await author.publishing(2, "guard")()).restarts] == ["failed"]
+        assert not (await roll_back(payer, None, None, FORCED)).restarts
+        assert await running_guards(payer) == []
+
+
+@pytest.mark.usefixtures("watching")
+async def test_a_safes_batch_restarts_an_execution_only_while_it_still_waits(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        payer, safe = author.payer, await RealSafe.deploy(author.anvil)
+        allow = payer.chain.machine.encode_call("authorizeWorkflowCreator", str(safe.address), True)
+        await payer.send(CallContract(payer.chain.state_machine, allow))
+        mirrors = [payer.network.chain.rpc_url.replace("http", "https")]
+        async with Client.from_network(tmp_path / "network.yaml") as client:
+
+            async def propose(code: int) -> Any:
+                async with client.as_safe(safe.address, tmp_path) as batches:
+                    rollout = await client.publish(
+                        tmp_path / f"release-{code}", force=True, mirrors=mirrors, deposit="1"
+                    )
+                return batches[0], rollout
+
+            for code in (1, 2):
+                author.publishing(code, "guard")
+            batch, rollout = await propose(1)
+            await safe.execute_file(batch.file)
+            schedule = Address.parse(rollout.schedules[0])
+            await safe.execute([(schedule, 0, EvmSchedules.build_owner_call(schedule, "startNow").data)])
+            (old,) = await payer.chain.view(load_contract("TimedSchedule"), schedule, "lastExecution")
+            batch, rollout = await propose(2)
+            assert "cancel" not in [call.function for call in batch.calls]
+            assert rollout.remaining
+            await safe.execute_file(batch.file)
+            batch, _ = await propose(2)
+            assert [call.function for call in batch.calls] == ["requireActivePhase", "cancel", "startNow"]
+
+            planned = await payer.chain.rpc.request("evm_snapshot")
+            await end_the_wait(payer, ExecutionId(old))
+            with pytest.raises(ChainError):
+                await safe.execute_file(batch.file)
+            assert await running_guards(payer, safe.address) == [(schedule, b"", 1)]
+
+            await author.anvil.request("evm_revert", planned)
+            # A third party runs the guard first, which must not block the batch.
+            async with open_silent_payer(payer.network) as after_revert:
+                await after_revert.send(CallContract(batch.calls[0].to, batch.calls[0].data))
+                await safe.execute_file(batch.file)
+                assert await running_guards(after_revert, safe.address) == [(schedule, b"", 2)]
+
+
+@pytest.mark.usefixtures("watching")
+async def test_only_its_owner_cancels_what_a_schedule_started(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        payer, config = author.payer, author.payer.network.chain
+        schedule = (await author.publishing(1, "guard", deposit="1")()).schedules[0].address
+        (workflow,) = load_workflows(tmp_path / "release-1")
+        first, second = await run_now(payer, schedule), await run_now(payer, schedule)
+        async with Client(config.rpc_url, str(payer.chain.state_machine), author.anvil.accounts[3]) as other:
+            with pytest.raises(RevertedError, match="NotTheOwner"):
+                await other.execution(workflow, first).cancel()
+        async with Client.from_network(tmp_path / "network.yaml") as client:
+            await client.execution(workflow, first).cancel()
+        await author.run("workflow", "cancel", f"0x{second.hex()}")
+        assert await running_guards(payer) == []
+        await start_guard(payer, b"own")
+        for command in ("pause", "delete"):
+            await run_now(payer, schedule)
+            await run_now(payer, schedule)
+            await author.run("schedule", command, str(schedule), "--cancel")
+            assert await running_guards(payer) == [(payer.address, b"own", 1)]

@@ -52,7 +52,14 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.extensions.schedules.contracts.port import SpendingLimits as SpendingLimits
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, TxHash
+from hourglass.workflow.identifiers import (
+    ADDRESS_BYTES,
+    WORD_BYTES,
+    Address,
+    BlockNumber,
+    ExecutionId,
+    TxHash,
+)
 from hourglass.workflow.schedules import Overlap, Schedule
 from hourglass.workflow.starting_event import ResultEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
@@ -345,6 +352,11 @@ class EvmSchedules(LogBasedSchedules):
         """Return True if a time-based schedule starts an occurrence even while its last execution is running."""
         ((*_, overlap, _cron),) = await self._read_schedule(schedule, "terms")
         return Overlap(overlap) is Overlap.START
+
+    async def last_execution(self, schedule: Address) -> ExecutionId | None:
+        """Return a time-based schedule's latest execution. A schedule that allows overlaps records none."""
+        (found,) = await self._read_schedule(schedule, "lastExecution")
+        return ExecutionId(found) if any(found) else None
 
     async def due_timestamp(self, schedule: Address) -> int | None:
         """Return the timestamp of a time-based schedule's due occurrence, or None if nothing is due."""

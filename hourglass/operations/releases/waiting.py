@@ -1,0 +1,193 @@
+"""Finds a workflow's waiting executions on earlier versions, and decides what a switch does with each. Sends nothing.
+
+Progress is read from the chain. A waiting execution that was cancelled after the latest registration, and has no
+successor, marks a restart that was interrupted.
+"""
+
+from dataclasses import dataclass
+from typing import Literal
+
+from hourglass.chain.port import ExecutionView
+from hourglass.extensions.schedules.contracts.client import ScheduleView, open_schedules
+from hourglass.operations.payer import Payer
+from hourglass.operations.releases.history import events_since
+from hourglass.operations.running_executions import earliest_start, recent_starts, recent_versions
+from hourglass.operations.safe_mode import is_for_safe
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.events import LoggedEvent, WorkflowCancelled, WorkflowExecutionStarted
+from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.watching import is_watcher, starts_by_watching
+
+MAX_SHOWN = 10
+"""The number of executions that a message names. Anyone can start executions, so their number has no bound."""
+Start = tuple[LoggedEvent, WorkflowExecutionStarted]
+
+
+@dataclass(frozen=True, slots=True)
+class RestartPlan:
+    """What a switch will do with one execution."""
+
+    execution: ExecutionView
+    version: RegisteredWorkflow
+    action: Literal["restart", "cancel", "keep"]
+    schedule: ScheduleView | None = None
+    """The creator's time-based schedule that started the execution."""
+    reason: str = ""
+    """Why the execution is kept, or why it needs no replacement."""
+
+    @property
+    def is_cancelled(self) -> bool:
+        """True if an earlier run has already cancelled the execution."""
+        return self.execution.status is ExecutionStatus.CANCELLED
+
+    def describe(self) -> str:
+        """Return a sentence that announces the action."""
+        subject = f"0x{self.execution.execution_id.hex()} (version {self.version.version})"
+        if self.action != "restart":
+            return f"{self.action.capitalize()} {subject}: {self.reason}."
+        payer = "your account" if self.schedule is None else f"schedule {self.schedule.address}"
+        verb = "Restart the cancelled" if self.is_cancelled else "Cancel and restart"
+        return f"{verb} {subject}. The fee is paid by {payer}."
+
+
+async def announce_restarts(payer: Payer, definition: WorkflowDefinition) -> None:
+    """Report what registering this definition would mean for waiting executions, before a switch sends anything."""
+    latest = await payer.chain.latest_workflow(payer.address, definition.name)
+    if latest is not None and latest.definition != definition:
+        plans = await plan_restarts(payer, latest, definition)
+        show_plans(
+            payer, f"After registering {definition.name}, unless these executions move on first:", plans
+        )
+
+
+def show_plans(payer: Payer, heading: str, plans: list[RestartPlan]) -> None:
+    """Report every action that sends a transaction, and the first executions that are kept."""
+    kept = [plan for plan in plans if plan.action == "keep"]
+    lines = [
+        plan.describe() for plan in (*(plan for plan in plans if plan.action != "keep"), *kept[:MAX_SHOWN])
+    ]
+    if len(kept) > MAX_SHOWN:
+        lines.append(f"Keep {len(kept) - MAX_SHOWN:,} more.")
+    if lines:
+        payer.progress.note("\n  ".join([heading, *lines]))
+
+
+async def plan_restarts(
+    payer: Payer, latest: RegisteredWorkflow, upcoming: WorkflowDefinition | None = None
+) -> list[RestartPlan]:
+    """Plan the move to `latest`, or to `upcoming` if that definition is about to replace it. Raises ChainError."""
+    chain = payer.chain
+    versions = {
+        version.workflow_id: version
+        for version in await recent_versions(chain, latest)
+        if is_watcher(version.definition)
+    }
+    current = None if upcoming else latest.workflow_id
+    if not versions.keys() - {current}:
+        return []
+    starts = [start async for start in recent_starts(chain, versions.values(), payer.progress)]
+    successors = [(logged, start) for logged, start in starts if start.workflow_id == current]
+    old = [
+        view
+        for _, start in starts
+        if start.workflow_id != current and (view := await chain.execution(start.execution_id))
+    ]
+    cancelled = [view for view in old if view.status is ExecutionStatus.CANCELLED and not view.resolved]
+    # A Safe's batch is atomic, so it cannot have been interrupted.
+    if upcoming or is_for_safe():
+        cancelled = []
+    pending = [view for view in old if view.status is ExecutionStatus.RUNNING]
+    if cancelled:
+        pending += await _without_successor(payer, latest, list(versions.values()), cancelled, successors)
+    plans = [
+        await _plan(payer, view, versions[view.workflow_id], upcoming or latest.definition)
+        for view in pending
+    ]
+    # A schedule needs only one execution that watches.
+    served = {
+        start.initiator
+        for _, start in successors
+        if any(plan.schedule and plan.schedule.address == start.initiator for plan in plans)
+        and (view := await chain.execution(start.execution_id))
+        and view.status is ExecutionStatus.RUNNING
+    }
+    for number, plan in enumerate(plans):
+        if plan.action == "restart" and plan.schedule is not None:
+            if plan.schedule.address in served:
+                reason = "another execution of its schedule runs the new version"
+                plans[number] = RestartPlan(plan.execution, plan.version, "cancel", plan.schedule, reason)
+            served.add(plan.schedule.address)
+    return [plan for plan in plans if not plan.is_cancelled or _should_resume(plan)]
+
+
+def _should_resume(plan: RestartPlan) -> bool:
+    """Return True unless the cancellation was final. An owner stops a schedule by pausing or ending it first."""
+    is_stopped = plan.schedule is not None and (plan.schedule.is_paused or not plan.schedule.limits.runs)
+    return plan.action == "restart" and not is_stopped
+
+
+async def _plan(
+    payer: Payer, execution: ExecutionView, version: RegisteredWorkflow, target: WorkflowDefinition
+) -> RestartPlan:
+    def keep(reason: str) -> RestartPlan:
+        return RestartPlan(execution, version, "keep", reason=reason)
+
+    initiator, schedule = execution.initiator, None
+    if initiator != payer.address:
+        schedules = await open_schedules(payer.chain, payer.network.chain)
+        if schedules is None or await schedules.owner_of(initiator) != payer.address:
+            return keep(f"{initiator} started it and paid for it")
+        if (await schedules.get_overview(initiator)).is_for_events:
+            return keep("an event started it, and operators may reject a second start for that event")
+        schedule = await schedules.view(initiator)
+    if not starts_by_watching(version.definition):
+        return keep("a restart would repeat a phase, or could lose an event or approvals")
+    if not await is_waiting(payer, execution, version):
+        return keep("it has stopped waiting, and a restart could act twice")
+    if starts_by_watching(target):
+        return RestartPlan(execution, version, "restart", schedule)
+    if schedule is None:
+        return keep("the new version does not start by watching, so a restart could act at once")
+    reason = "the new version does not start by watching, so it runs at the schedule's next occurrence"
+    return RestartPlan(execution, version, "cancel", schedule, reason)
+
+
+async def is_waiting(payer: Payer, execution: ExecutionView, version: RegisteredWorkflow) -> bool:
+    """Return True if every first phase is still active, so that the execution has no result and runs no fallback."""
+    for index in version.definition.first_phases:
+        phase = await payer.chain.phase(execution.execution_id, index)
+        if phase is None or phase.status is not PhaseStatus.ACTIVE:
+            return False
+    return True
+
+
+async def _without_successor(
+    payer: Payer,
+    latest: RegisteredWorkflow,
+    versions: list[RegisteredWorkflow],
+    cancelled: list[ExecutionView],
+    successors: list[Start],
+) -> list[ExecutionView]:
+    """Return the executions that were cancelled after `latest` was registered, and that no later start replaces."""
+    chain, progress = payer.chain, payer.progress
+    since, registered_at = await earliest_start(chain, versions), (0, 0)
+    async for logged in events_since(chain, since, "WorkflowRegistered", ([latest.workflow_id],), progress):
+        registered_at = _position(logged)
+    by_id, unclaimed, found = {view.execution_id: view for view in cancelled}, list(successors), []
+    async for logged in events_since(chain, since, "WorkflowCancelled", (), progress):
+        if not isinstance(logged.event, WorkflowCancelled) or _position(logged) < registered_at:
+            continue
+        if (view := by_id.get(logged.event.execution_id)) is None:
+            continue
+        for started_at, start in unclaimed:
+            is_alike = (start.initiator, start.payload) == (view.initiator, view.payload)
+            if is_alike and _position(started_at) > _position(logged):
+                unclaimed.remove((started_at, start))
+                break
+        else:
+            found.append(view)
+    return found
+
+
+def _position(logged: LoggedEvent) -> tuple[int, int]:
+    return logged.block, logged.log_index

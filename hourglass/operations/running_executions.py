@@ -1,0 +1,49 @@
+"""Finds the executions of a workflow's recent versions that may still be running."""
+
+from collections.abc import AsyncIterator, Collection
+
+from hourglass.certificate.digests import workflow_id
+from hourglass.chain.client import EvmChain
+from hourglass.operations.progress import Progress
+from hourglass.operations.releases.history import events_since
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
+from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.identifiers import ChainTime, ExecutionId
+
+MAX_VERSIONS = 64
+"""The number of recent versions that are searched."""
+
+
+async def recent_versions(chain: EvmChain, latest: RegisteredWorkflow) -> list[RegisteredWorkflow]:
+    """Return up to `MAX_VERSIONS` versions of a workflow, ending with `latest`."""
+    identity = chain.chain_id, chain.state_machine, latest.creator, latest.definition.name
+    numbers = range(max(1, latest.version + 1 - MAX_VERSIONS), latest.version + 1)
+    return [
+        version for number in numbers if (version := await chain.workflow(workflow_id(*identity, number)))
+    ]
+
+
+async def earliest_start(chain: EvmChain, versions: Collection[RegisteredWorkflow]) -> ChainTime:
+    """Return the earliest time at which an execution of these versions can have started, if it is still on time."""
+    longest_s = max(
+        sum(phase.timeout_s * phase.options.effective_max_attempts for phase in version.definition.phases)
+        for version in versions
+    )
+    return ChainTime(max(0, (await chain.head()).timestamp - longest_s))
+
+
+async def recent_starts(
+    chain: EvmChain, versions: Collection[RegisteredWorkflow], progress: Progress
+) -> AsyncIterator[tuple[LoggedEvent, WorkflowExecutionStarted]]:
+    """Yield the starts of these versions since `earliest_start`, oldest first, each with its position on the chain."""
+    since, ids = await earliest_start(chain, versions), [version.workflow_id for version in versions]
+    async for logged in events_since(chain, since, "WorkflowExecutionStarted", (None, ids), progress):
+        if isinstance(logged.event, WorkflowExecutionStarted):
+            yield logged, logged.event
+
+
+async def is_running(chain: EvmChain, execution_id: ExecutionId) -> bool:
+    """Return True if the execution exists and has not ended."""
+    view = await chain.execution(execution_id)
+    return view is not None and view.status is ExecutionStatus.RUNNING
