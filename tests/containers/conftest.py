@@ -92,6 +92,8 @@ async def driver(hosts: Hosts) -> AsyncIterator[NetworkDriver]:
             "rpc_url": hosts.url("chain", CHAIN_PORT),
             "chain_id": DEFAULT_CHAIN_ID,
             "state_machine": str(deployment.state_machine),
+            # Tests block the event loop while they call Docker, which counts against the requests in flight.
+            "request_timeout_s": PATIENCE_S,
         },
         "aggregators": [hosts.url(name, API_PORT) for name in AGGREGATORS],
         "names": {str(address): name for name, address in hosts.written.operators.items()},

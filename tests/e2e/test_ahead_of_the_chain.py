@@ -1,27 +1,69 @@
-"""Workflows on blocks that take their time, over real processes and a real chain."""
+"""Speculative execution over real processes and a real chain, whose blocks the test mines by hand."""
 
+import asyncio
+from collections.abc import Coroutine
 from pathlib import Path
+from typing import Any, TypeVar
 
 import pytest
 from local_network_driver import LocalNetworkDriver, Start
 
+from hourglass.chain.block_time import MEDIAN_BLOCKS
+from hourglass.chain.calls import ExecuteWorkflow
+from hourglass.chain.decoding import decode_execution
+from hourglass.chain.registration import register
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.monitoring.status_client import fetch_status
+from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId
 
 pytestmark = pytest.mark.slow
 
-BLOCK_S = 4
+T = TypeVar("T")
+BLOCK_S = 12
+NEVER_S = 3_600
+"""A mining interval that no test outlasts."""
 
 
-async def until_pace_is_known(play: LocalNetworkDriver) -> None:
-    """The chain was set up with a block for each transaction: aggregators judge its pace by the latest ones."""
-    first = (await play.chain.head()).number
+async def mine_next_block(play: LocalNetworkDriver) -> None:
+    """Mine a block one slot after the head, and wait until the aggregator has read the block."""
+    await play.network.anvil.increase_time(BLOCK_S)
+    head = await play.chain.head()
 
-    async def has_gone_on() -> bool:
-        return (await play.chain.head()).number >= first + 3
+    async def has_read_block() -> bool:
+        status = await asyncio.to_thread(fetch_status, play.network.api_url)
+        return status is not None and status["head"] == head.number
 
-    await play.until("blocks at an even pace", has_gone_on)
+    await play.until("the aggregator to read the block", has_read_block)
+
+
+async def mine_transaction(play: LocalNetworkDriver, sending: Coroutine[Any, Any, T]) -> T:
+    """Send a transaction and mine it in the next block."""
+
+    async def is_in_mempool() -> bool:
+        return int((await play.network.anvil.request("txpool_status"))["pending"], 16) > 0
+
+    async with asyncio.TaskGroup() as tasks:
+        sent = tasks.create_task(sending)
+        await play.until("the transaction", is_in_mempool)
+        await mine_next_block(play)
+    return sent.result()
+
+
+async def until_next_block_completes(play: LocalNetworkDriver, execution: ExecutionId) -> None:
+    """Wait until the transactions in the mempool suffice to complete the execution."""
+    machine = play.chain.machine
+    data = machine.encode_call("getExecution", execution)
+    call = {"to": str(play.chain.state_machine), "data": f"0x{data.hex()}"}
+
+    async def would_complete() -> bool:
+        returned = await play.network.anvil.request("eth_call", call, "pending")
+        (view,) = machine.decode_result("getExecution", bytes.fromhex(returned[2:]))
+        return decode_execution(view).status is ExecutionStatus.COMPLETED
+
+    await play.until("every phase's result in the mempool", would_complete)
 
 
 async def blocks_taken(play: LocalNetworkDriver, execution: ExecutionId) -> int:
@@ -35,9 +77,22 @@ async def blocks_taken(play: LocalNetworkDriver, execution: ExecutionId) -> int:
 @pytest.mark.parametrize("workflow", ["row", "mixed"])
 async def test_a_workflow_takes_one_block(workflow: str, start: Start, workflows: Path) -> None:
     spec = f"{workflows / 'in_a_row.py'}:{workflow}"
-    play = await start(spec, block_s=BLOCK_S)
-    await until_pace_is_known(play)
-    execution = await play.execute(spec, b"four")
+    play = await start(spec, block_s=NEVER_S)
+    sender = TransactionSender(play.chain, play.admin)
+    registered = await mine_transaction(play, register(sender, load_workflow(spec).compile()))
+    # The aggregator speculates only after it has measured the block time.
+    for _ in range(MEDIAN_BLOCKS):
+        await mine_next_block(play)
+    receipt = await mine_transaction(
+        play, sender.send(ExecuteWorkflow(registered.event.workflow_id, b"four"))
+    )
+    (execution,) = (
+        logged.event.execution_id
+        for logged in receipt.events
+        if isinstance(logged.event, WorkflowExecutionStarted)
+    )
+    await until_next_block_completes(play, execution)
+    await mine_next_block(play)
     assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
     assert int.from_bytes((await play.phase(execution, 4)).result, "big") >= 8
     assert await blocks_taken(play, execution) == 1

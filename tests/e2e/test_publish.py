@@ -17,18 +17,24 @@ import yaml
 from commands import refusal, run
 from local_network_driver import LocalNetworkDriver
 
+from hourglass.bus.nats import NatsBus
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.client import Client
 from hourglass.client.execution import Execution
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.stream_feed import read_feed
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow import abi
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.workflow.streams import StreamValue
+from messages.subjects import PHASES
+from messages.types import TickCertificate
+from messages.wire import decode
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -125,14 +131,25 @@ def accepting(*stakes: int) -> list[OperatorPlan]:
     return [OperatorPlan(f"operator-{n}", stake, (), releases={}) for n, stake in enumerate(stakes, 1)]
 
 
+async def certified_times(network: NetworkConfig, execution: str) -> list[int]:
+    """Return the times of the stream's certified ticks, from the bus."""
+    assert network.bus is not None
+    async with NatsBus.connect(network.bus) as bus:
+        messages = [decode(kept.data) async for kept in bus.read(PHASES.name, (f"tick.*.{execution[2:]}.0",))]
+    return [
+        StreamValue.decode(message.certified.value).time
+        for message in messages
+        if isinstance(message, TickCertificate)
+    ]
+
+
 @pytest.mark.parametrize(
-    ("stakes", "max_step_s"),
-    # A machine that is busy with other tests misses some ticks, with or without a handover.
-    [((1,), 20), pytest.param((30, 25, 20, 15, 10), 1, marks=pytest.mark.slow)],
-    ids=["short", "no-missed-tick"],
+    "stakes",
+    [(1,), pytest.param((30, 25, 20, 15, 10), marks=pytest.mark.slow)],
+    ids=["one operator", "five operators"],
 )
 async def test_upgrade_and_rollback_keep_the_stream_and_each_execution_s_code(
-    tmp_path: Path, stakes: tuple[int, ...], max_step_s: int
+    tmp_path: Path, stakes: tuple[int, ...]
 ) -> None:
     async with author_on(tmp_path, *accepting(*stakes)) as author:
         client, pids = author.client, [node.process.pid for node in author.play.network.agents]
@@ -178,9 +195,11 @@ async def test_upgrade_and_rollback_keep_the_stream_and_each_execution_s_code(
             "RUNNING",
         ]
         assert [node.process.pid for node in author.play.network.agents] == pids
+        certified = [await certified_times(author.play.config, each) for each in executions]
+    # A busy machine misses ticks with or without a handover. A handover causes no gap if the executions overlap.
+    assert all(max(old) >= min(new) for old, new in pairwise(certified)), certified
     assert [value for value, _ in groupby(value for _, value in author.values)] == [1, 2, 1]
-    steps = [later - earlier for (earlier, _), (later, _) in pairwise(author.values)]
-    assert 1 <= min(steps) <= max(steps) <= max_step_s, author.values
+    assert all(earlier < later for (earlier, _), (later, _) in pairwise(author.values)), author.values
 
 
 @pytest.mark.slow

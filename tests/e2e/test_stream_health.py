@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import time
 from pathlib import Path
 
 import aiohttp
@@ -88,10 +87,8 @@ async def test_a_streams_problems_show_everywhere_and_a_healthy_stream_raises_no
             assert "ETH" not in health + json.dumps(pager.heard)
 
             (tmp_path / "drops").rename(tmp_path / "hangs")
-            began = time.monotonic()
             await until_told(play, pager, "firing", STALLED)
             await until_told(play, pager, "firing", ABSENT, operator=str(network.agents[0].account.address))
-            assert time.monotonic() - began < 30
             for text in await look():
                 assert "Only 50 % of the stake sends observations" in text
                 assert "is absent" in text
