@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from effort import PATIENCE
+from effort import PATIENCE, poll_interval_s
 from forked_commands import can_fork, run_forked
 
 from agent.performers.code_files import RELOADED
@@ -83,10 +83,11 @@ class Shell:
 
 def until(what: str, holds: Callable[[], bool]) -> None:
     """Wait until this holds; fail if it does not."""
-    deadline = time.monotonic() + PATIENCE_S
+    began = time.monotonic()
     while not holds():
-        if time.monotonic() > deadline:
+        if (waited_s := time.monotonic() - began) > PATIENCE_S:
             pytest.fail(f"{what} did not come")
+        time.sleep(poll_interval_s(waited_s))
 
 
 @contextmanager

@@ -1,12 +1,13 @@
 """Starts executions in any running network, wherever its nodes run, and waits for what follows."""
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 import pytest
-from effort import PATIENCE
+from effort import PATIENCE, poll_interval_s
 
 from hourglass.chain.calls import Account, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
@@ -47,10 +48,11 @@ class NetworkDriver:
 
     async def until(self, what: str, holds: Callable[[], Awaitable[bool]]) -> None:
         """Wait for a condition; when it does not come, fail with every node's log."""
+        began = time.monotonic()
         try:
             async with asyncio.timeout(self.patience_s):
                 while not await holds():
-                    await asyncio.sleep(0.05)
+                    await asyncio.sleep(poll_interval_s(time.monotonic() - began))
         except TimeoutError:
             logs = "\n".join(f"── {name}\n{text[-LAST_WORDS:]}" for name, text in self.logs().items())
             pytest.fail(f"waited {self.patience_s:.0f} s for: {what}\n{logs}")
