@@ -23,6 +23,7 @@ EXPORTED = (
     "FeeVault",
     "StreamFeeVault",
     "StreamMeter",
+    "FeeClaims",
     "Deliveries",
     "Reports",
     "Releases",

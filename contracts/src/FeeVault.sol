@@ -36,6 +36,8 @@ contract FeeVault is FeeCredits {
     uint256 private constant BASIS_POINTS = 10_000;
     uint256 private constant SIGNED_WEIGHT_BITS = 152;
     uint256 private constant WORD_BITS = 256;
+    /// @dev The number of operators whose claims are recorded in `Pool.firstClaimed`.
+    uint256 private constant FIRST_OPERATORS = 96;
 
     // ── Storage ──────────────────────────────────────────────────────────────────────────────────────
 
@@ -48,15 +50,23 @@ contract FeeVault is FeeCredits {
     }
 
     /// @dev The reward pool of a phase. Settlement writes the first slot, plus one bitmap word for each group of 256
-    /// operators that includes a non-signer. The operator table is looked up in the state machine.
+    /// operators that includes a non-signer. A claim writes only the second slot, unless the table is large.
     struct Pool {
         uint96 amount; //        96
         uint8 weightShift; // 104: all weights of this phase are shifted right by this many bits
         uint152 signedWeight; // 256: zero until the phase is settled
-        uint96 paid;
+        uint96 paid; //          96
+        uint64 tableKey; //     160: the key in `_tables`, or zero until the first claim
+        uint96 firstClaimed; // 256: a bitmap that takes the place of the first bits of `claimed`
         mapping(uint256 word => uint256) nonSigners;
         mapping(uint256 word => uint256) claimed;
         bytes32 signersHash; // hash of the signer list for ECDSA phases, zero for BN254 phases
+    }
+
+    struct Table {
+        address avs;
+        uint32 operatorSetId;
+        uint32 referenceTimestamp;
     }
 
     /// @inheritdoc IFeeVault
@@ -64,6 +74,8 @@ contract FeeVault is FeeCredits {
 
     mapping(bytes32 executionId => Escrow) internal _escrows;
     mapping(bytes32 executionId => mapping(uint32 phaseIndex => Pool)) private _pools;
+    /// @dev A cache, because reading a phase from the state machine costs more than the rest of a claim.
+    mapping(uint64 key => Table) private _tables;
 
     modifier onlyMachine() {
         if (msg.sender != machine) revert OnlyMachine(machine, msg.sender);
@@ -160,8 +172,8 @@ contract FeeVault is FeeCredits {
     ) external returns (uint256 amount) {
         Pool storage pool = _settledPool(executionId, phaseIndex, false);
         if (_isBitSet(pool.nonSigners, operatorIndex)) revert NotASigner(operatorIndex);
-        if (_isBitSet(pool.claimed, operatorIndex)) revert AlreadyClaimed(operatorIndex);
-        (OperatorSet memory operatorSet, uint32 referenceTimestamp) = _tableOf(executionId, phaseIndex);
+        if (_hasClaimed(pool, operatorIndex)) revert AlreadyClaimed(operatorIndex);
+        (OperatorSet memory operatorSet, uint32 referenceTimestamp) = _cachedTableOf(executionId, phaseIndex, pool);
         _requireInTable(operatorSet, referenceTimestamp, operatorIndex, info, proof);
         address operator = _operatorOf(operatorSet, info);
         amount = _shareOf(pool, operatorIndex, info.weights);
@@ -176,8 +188,8 @@ contract FeeVault is FeeCredits {
     {
         Pool storage pool = _settledPool(executionId, phaseIndex, true);
         if (keccak256(abi.encode(signers)) != pool.signersHash) revert OtherSigners(executionId, phaseIndex);
-        if (_isBitSet(pool.claimed, operatorIndex)) revert AlreadyClaimed(operatorIndex);
-        (OperatorSet memory operatorSet, uint32 referenceTimestamp) = _tableOf(executionId, phaseIndex);
+        if (_hasClaimed(pool, operatorIndex)) revert AlreadyClaimed(operatorIndex);
+        (OperatorSet memory operatorSet, uint32 referenceTimestamp) = _cachedTableOf(executionId, phaseIndex, pool);
         address verifier = IWorkflowStateMachine(machine).ecdsaVerifier();
         IECDSACertificateVerifierTypes.ECDSAOperatorInfo memory info =
             IECDSACertificateVerifier(verifier).getOperatorInfo(operatorSet, referenceTimestamp, operatorIndex);
@@ -226,7 +238,7 @@ contract FeeVault is FeeCredits {
 
     /// @inheritdoc IFeeVault
     function hasClaimed(bytes32 executionId, uint32 phaseIndex, uint32 operatorIndex) external view returns (bool) {
-        return _isBitSet(_pools[executionId][phaseIndex].claimed, operatorIndex);
+        return _hasClaimed(_pools[executionId][phaseIndex], operatorIndex);
     }
 
     // ── Internals: settlement ────────────────────────────────────────────────────────────────────────
@@ -325,6 +337,35 @@ contract FeeVault is FeeCredits {
         if ((pool.signersHash != 0) != bySigners) revert OtherCurve(executionId, phaseIndex);
     }
 
+    /// @dev Returns `_tableOf`, and caches it for the pool's later claims. A table whose key is taken by another table
+    /// is not cached, so a collision costs only gas.
+    function _cachedTableOf(bytes32 executionId, uint32 phaseIndex, Pool storage pool)
+        private
+        returns (OperatorSet memory operatorSet, uint32 referenceTimestamp)
+    {
+        Table storage table;
+        if (pool.tableKey != 0) {
+            table = _tables[pool.tableKey];
+            return (OperatorSet(table.avs, table.operatorSetId), table.referenceTimestamp);
+        }
+        (operatorSet, referenceTimestamp) = _tableOf(executionId, phaseIndex);
+        (address avs, uint32 id) = (operatorSet.avs, operatorSet.id);
+        uint64 key = uint64(uint256(keccak256(abi.encode(avs, id, referenceTimestamp))));
+        table = _tables[key];
+        if (table.referenceTimestamp == 0) {
+            (table.avs, table.operatorSetId, table.referenceTimestamp) = (avs, id, referenceTimestamp);
+        }
+        // A table with the timestamp zero looks like a free entry, and could be overwritten.
+        if (
+            referenceTimestamp != 0 && table.referenceTimestamp == referenceTimestamp && table.avs == avs
+                && table.operatorSetId == id
+        ) pool.tableKey = key;
+    }
+
+    function _hasClaimed(Pool storage pool, uint32 index) private view returns (bool) {
+        return index < FIRST_OPERATORS ? pool.firstClaimed >> index & 1 == 1 : _isBitSet(pool.claimed, index);
+    }
+
     function _requireInTable(
         OperatorSet memory operatorSet,
         uint32 referenceTimestamp,
@@ -384,7 +425,8 @@ contract FeeVault is FeeCredits {
         address operator,
         uint256 amount
     ) private {
-        _setBit(pool.claimed, operatorIndex);
+        if (operatorIndex < FIRST_OPERATORS) pool.firstClaimed |= uint96(1) << operatorIndex;
+        else _setBit(pool.claimed, operatorIndex);
         pool.paid += uint96(amount);
         emit ShareClaimed(executionId, phaseIndex, operatorIndex, operator, amount);
         _credit(_tokenOf(executionId), operator, amount);

@@ -24,6 +24,8 @@ interface IReimbursedTarget {
 /// @notice A sponsor deposits ether, sets a daily limit and lists the contracts that it pays for. A relayer sends its
 /// call through this contract, which forwards the call and pays the relayer in the same transaction. A call either does
 /// useful work and is paid, or reverts. The contract has no owner, and has the same address on every chain.
+/// If a sponsor lists several relayers, none of them can keep the others from updating a feed: each may spend only half
+/// of the day's budget on updates, and each interval admits a second call from another relayer than the first.
 /// @dev Invariants: the contract holds the sum of all balances, and no payment takes a sponsor's spending on one UTC
 /// day above its limit. Every function that changes state is `nonReentrant`, so a target cannot change a sponsor's
 /// terms during a call, and no gas is measured twice.
@@ -44,6 +46,9 @@ contract GasDeposits is ReentrancyGuardTransient {
     error GasAboveCap(uint256 cap, uint256 actual);
     /// @notice The sponsor's balance or remaining daily limit is too small. Deposit more, or raise the limit.
     error GasDepositTooSmall(uint256 available, uint256 needed);
+    /// @notice This relayer has spent its half of the sponsor's daily budget on feed updates. Leave the update to
+    /// another relayer, or have the sponsor raise the limit.
+    error RelayerShareSpent(uint256 available, uint256 needed);
     /// @notice The feed ignored the update, or has no `latestRound` function. Submit a newer value.
     error FeedNotAdvanced(address feed);
     /// @notice A third party started the execution, so the creator does not pay. Call RemoteDeliveries directly.
@@ -66,6 +71,7 @@ contract GasDeposits is ReentrancyGuardTransient {
     uint256 public constant VALUE_GRACE = 30;
     /// @dev A lower bound on the gas used after the measurement: a storage write, an event and the transfer.
     uint256 private constant PAYMENT_GAS = 10_000;
+    uint256 private constant UNLIMITED = type(uint256).max;
     /// @dev The first word of a keyed proof: the offset of its `StreamProofs.Proof`, after three words.
     uint256 private constant KEYED_HEAD_BYTES = 96;
     /// @dev The GasPriceOracle predeploy of OP Stack chains. The address has no code on other chains.
@@ -86,11 +92,17 @@ contract GasDeposits is ReentrancyGuardTransient {
         uint32 interval;
         uint64 paidAt; // the start of the current interval
         bool isListed; // true once the target is in `Account.targets`
+        uint8 openedBy; // the position of the relayer that opened the interval, or zero if no second call is left
+    }
+
+    struct Share {
+        uint96 spent; // wei paid for feed updates on `day`
+        uint64 day;
     }
 
     mapping(address sponsor => Account) private _accounts;
-    /// @notice Returns a sponsor's settings for a target, and the time at which its current interval started.
-    mapping(address sponsor => mapping(address target => Target)) public targetOf;
+    mapping(address sponsor => mapping(address target => Target)) private _targets;
+    mapping(address sponsor => mapping(address relayer => Share)) private _shares;
 
     // ── Sponsors ─────────────────────────────────────────────────────────────────────────────────────
 
@@ -126,10 +138,10 @@ contract GasDeposits is ReentrancyGuardTransient {
     /// @notice Lists a feed or a RemoteDeliveries contract that the caller pays for. The caller trusts the target to
     /// report useful work truthfully.
     /// @param maxGas The most gas that one call may use, including its calldata. Zero stops payments.
-    /// @param interval The minimum number of seconds between two paid calls. For a feed, it starts when the paid
-    /// value was signed, so that an old value cannot keep out a fresh one.
+    /// @param interval The minimum number of seconds between two paid calls, apart from one more call by another listed
+    /// relayer. For a feed, it starts when the paid value was signed, so that an old value cannot keep out a fresh one.
     function setTarget(address target, uint32 maxGas, uint32 interval) external nonReentrant {
-        Target storage settings = targetOf[msg.sender][target];
+        Target storage settings = _targets[msg.sender][target];
         if (!settings.isListed) _accounts[msg.sender].targets.push(target);
         (settings.maxGas, settings.interval, settings.isListed) = (maxGas, interval, true);
         emit TargetSet(msg.sender, target, maxGas, interval);
@@ -142,8 +154,8 @@ contract GasDeposits is ReentrancyGuardTransient {
     /// @return amount The wei paid.
     /// Requirements: the sponsor pays for this feed (TargetNotSponsored) and caller (RelayerNotSponsored), at this time
     /// (PaidTooRecently) and gas price (GasPriceAboveCap); the value is recent enough (ValueBeforeInterval); the feed's
-    /// `latestRound` increases (FeedNotAdvanced); the sponsor covers the gas used (GasAboveCap, GasDepositTooSmall);
-    /// the proof has no extra bytes (PaddedProof).
+    /// `latestRound` increases (FeedNotAdvanced); the sponsor covers the gas used (GasAboveCap, GasDepositTooSmall),
+    /// also within the caller's share (RelayerShareSpent); the proof has no extra bytes (PaddedProof).
     function updateFeed(address sponsor, address feed, bytes calldata proof)
         external
         nonReentrant
@@ -151,12 +163,15 @@ contract GasDeposits is ReentrancyGuardTransient {
     {
         uint256 gasAtStart = gasleft();
         _admit(sponsor, feed, abi.decode(proof, (StreamProofs.Proof)).time);
+        uint256 share = _takeShare(sponsor);
         uint256 round = _latestRound(feed);
         IReimbursedTarget(feed).update(proof);
         if (_latestRound(feed) <= round) revert FeedNotAdvanced(feed);
         // Checked last, so that the feed's own errors take precedence.
         _requireMinimal(feed, proof);
-        return _reimburse(sponsor, feed, gasAtStart, abi.encodeCall(this.updateFeed, (sponsor, feed, proof)));
+        amount = _reimburse(sponsor, feed, gasAtStart, abi.encodeCall(this.updateFeed, (sponsor, feed, proof)));
+        if (amount > share) revert RelayerShareSpent(share, amount);
+        if (share != UNLIMITED) _shares[sponsor][msg.sender].spent += uint96(amount);
     }
 
     /// @notice Calls `deliveries.deliver(report, certificate)` and reimburses the caller from the balance of the
@@ -192,6 +207,28 @@ contract GasDeposits is ReentrancyGuardTransient {
         return (account.balance, _available(account), account.perDay, account.maxGasPrice, account.relayers);
     }
 
+    /// @notice Returns a sponsor's settings for a target, and the time at which its current interval started.
+    function targetOf(address sponsor, address target)
+        external
+        view
+        returns (uint32 maxGas, uint32 interval, uint64 paidAt, bool isListed)
+    {
+        Target storage settings = _targets[sponsor][target];
+        return (settings.maxGas, settings.interval, settings.paidAt, settings.isListed);
+    }
+
+    /// @notice Returns the wei that a listed relayer can still be paid for feed updates today, and whether it may make
+    /// the second call of the feed's current interval.
+    function shareOf(address sponsor, address feed, address relayer)
+        external
+        view
+        returns (uint256 available, bool hasSecondCall)
+    {
+        Account storage account = _accounts[sponsor];
+        available = Math.min(_available(account), _shareLeft(account, _shares[sponsor][relayer]));
+        hasSecondCall = _hasSecondCall(_targets[sponsor][feed], _positionOf(account.relayers, relayer));
+    }
+
     /// @notice Returns every contract that a sponsor has listed, including those whose `maxGas` is now zero.
     function targetsOf(address sponsor) external view returns (address[] memory) {
         return _accounts[sponsor].targets;
@@ -203,17 +240,41 @@ contract GasDeposits is ReentrancyGuardTransient {
     /// The next interval starts at `time`, but never before the last one has ended and never in the future.
     function _admit(address sponsor, address target, uint256 time) private {
         Account storage account = _accounts[sponsor];
-        Target storage settings = targetOf[sponsor][target];
+        Target storage settings = _targets[sponsor][target];
         if (settings.maxGas == 0) revert TargetNotSponsored(sponsor, target);
-        if (!_allowsCaller(account.relayers)) revert RelayerNotSponsored(sponsor, msg.sender);
+        uint8 position = _positionOf(account.relayers, msg.sender);
+        if (position == 0 && account.relayers.length != 0) revert RelayerNotSponsored(sponsor, msg.sender);
         uint256 dueAt = uint256(settings.paidAt) + settings.interval;
-        if (block.timestamp < dueAt) revert PaidTooRecently(dueAt);
+        if (block.timestamp >= dueAt) {
+            settings.paidAt = uint64(Math.max(dueAt, Math.min(time, block.timestamp)));
+            settings.openedBy = position;
+        } else {
+            if (!_hasSecondCall(settings, position)) revert PaidTooRecently(dueAt);
+            (dueAt, settings.openedBy) = (settings.paidAt, 0);
+        }
         if (time + VALUE_GRACE < dueAt) revert ValueBeforeInterval(dueAt - VALUE_GRACE, time);
         uint256 price = GasPrices.refunded(type(uint256).max);
         if (price > account.maxGasPrice) revert GasPriceAboveCap(account.maxGasPrice, price);
         uint256 available = _available(account);
         if (available <= PAYMENT_GAS * price) revert GasDepositTooSmall(available, PAYMENT_GAS * price + 1);
-        settings.paidAt = uint64(Math.max(dueAt, Math.min(time, block.timestamp)));
+    }
+
+    function _hasSecondCall(Target storage settings, uint8 position) private view returns (bool) {
+        return position != 0 && settings.openedBy != 0 && settings.openedBy != position;
+    }
+
+    /// @dev Returns the rest of the caller's share, and moves its record to today.
+    function _takeShare(address sponsor) private returns (uint256 left) {
+        Share storage share = _shares[sponsor][msg.sender];
+        left = _shareLeft(_accounts[sponsor], share);
+        if (left != UNLIMITED && share.day != _today()) (share.spent, share.day) = (0, _today());
+    }
+
+    /// @dev The day's budget is the daily limit or, if that is less, what the deposit can pay in all.
+    function _shareLeft(Account storage account, Share storage share) private view returns (uint256) {
+        if (account.relayers.length < 2) return UNLIMITED;
+        uint256 half = Math.min(account.perDay, uint256(account.balance) + _spentToday(account)) / 2;
+        return share.day == _today() ? half - Math.min(half, share.spent) : half;
     }
 
     /// @dev Other feeds would ignore a keyed proof's entries, so only a keyed feed may get them.
@@ -238,7 +299,7 @@ contract GasDeposits is ReentrancyGuardTransient {
         }
         Account storage account = _accounts[sponsor];
         uint256 available = _available(account);
-        uint256 maxGas = targetOf[sponsor][target].maxGas;
+        uint256 maxGas = _targets[sponsor][target].maxGas;
         uint256 gasUsed = gasAtStart + PAYMENT_GAS - gasleft();
         if (gasUsed > maxGas) revert GasAboveCap(maxGas, gasUsed);
         amount = Math.min(amount + gasUsed * GasPrices.refunded(account.maxGasPrice), maxGas * account.maxGasPrice);
@@ -266,12 +327,13 @@ contract GasDeposits is ReentrancyGuardTransient {
         return success && result.length == 32 ? abi.decode(result, (uint256)) : 0;
     }
 
-    function _allowsCaller(address[] storage relayers) private view returns (bool) {
+    /// @dev Returns a relayer's position in the list, counted from 1, or zero if it is not listed.
+    function _positionOf(address[] storage relayers, address relayer) private view returns (uint8) {
         uint256 count = relayers.length;
         for (uint256 i = 0; i < count; ++i) {
-            if (relayers[i] == msg.sender) return true;
+            if (relayers[i] == relayer) return uint8(i + 1);
         }
-        return count == 0;
+        return 0;
     }
 
     function _available(Account storage account) private view returns (uint256) {

@@ -16,11 +16,28 @@ import {StreamPlans} from "./libraries/StreamPlans.sol";
 /// @dev Invariant: an execution's deposit in the vault covers its bill's `reserved` and `gasLeft`, and the price of all
 /// ticks that can still be settled.
 abstract contract StreamBills is IStreamMeter {
-    /// @dev The total duration and number of all attempts of a workflow's streams.
+    /// @dev The total duration, ticks and number of all attempts of a workflow's streams.
     struct Extent {
         bool known;
         uint64 duration;
+        uint64 ticks;
         uint32 attempts;
+    }
+
+    /// @dev Tariffs are numbered and immutable, so that a bill stores only a number. Tariff 0 charges nothing.
+    struct Tariff {
+        Rate rate;
+        uint96 tickFee;
+    }
+
+    /// @dev The stored form of a `Bill`.
+    struct Account {
+        address vault;
+        uint32 scheduleId;
+        uint32 tariffId;
+        bool closed;
+        uint128 gasLeft;
+        uint128 reserved;
     }
 
     bytes32 private constant FEE_MANAGER_ROLE = keccak256("FEE_MANAGER_ROLE");
@@ -35,10 +52,12 @@ abstract contract StreamBills is IStreamMeter {
     /// @notice The state machine whose streams this contract meters.
     IWorkflowStateMachine public immutable machine;
 
-    mapping(address token => Rate) private _rates;
+    uint32 private _lastTariffId;
+    mapping(uint32 tariffId => Tariff) private _tariffs;
+    mapping(address token => uint32) private _tariffIds;
     /// @dev A cache, because definitions never change and are expensive to read.
     mapping(bytes32 workflowId => Extent) private _extents;
-    mapping(bytes32 executionId => Bill) internal _bills;
+    mapping(bytes32 executionId => Account) internal _bills;
 
     constructor(address machine_) {
         if (machine_ == address(0)) revert IFeeVaultErrors.ZeroAddress();
@@ -47,14 +66,21 @@ abstract contract StreamBills is IStreamMeter {
 
     /// @inheritdoc IStreamMeter
     function setRate(address token, Rate calldata rate) external {
+        setRateWithTickFee(token, rate, 0);
+    }
+
+    /// @inheritdoc IStreamMeter
+    function setRateWithTickFee(address token, Rate calldata rate, uint96 tickFee) public {
         if (!IAccessControl(address(machine)).hasRole(FEE_MANAGER_ROLE, msg.sender)) {
             revert IAccessControl.AccessControlUnauthorizedAccount(msg.sender, FEE_MANAGER_ROLE);
         }
         if (rate.period == 0 || rate.window < MIN_WINDOW || rate.window > MAX_WINDOW) {
             revert RateOutOfRange(rate.period, rate.window);
         }
-        _rates[token] = rate;
+        _tariffIds[token] = ++_lastTariffId;
+        _tariffs[_lastTariffId] = Tariff(rate, tickFee);
         emit RateSet(token, rate);
+        emit TickFeeSet(token, tickFee);
     }
 
     /// @inheritdoc IStreamMeter
@@ -62,8 +88,8 @@ abstract contract StreamBills is IStreamMeter {
         external
         returns (uint256 deposit)
     {
-        Rate memory rate = _rates[token];
-        if (rate.perSecond == 0) return 0;
+        Tariff storage tariff = _tariffs[_tariffIds[token]];
+        if (_tickPrice(tariff, 1) == 0) return 0;
         Extent memory extent = _extents[workflowId];
         if (!extent.known) _extents[workflowId] = extent = _measure(workflowId);
         if (extent.duration == 0) return 0;
@@ -71,17 +97,17 @@ abstract contract StreamBills is IStreamMeter {
         if (msg.sender != vault) revert OnlyVault(vault, msg.sender);
         if (_bills[executionId].vault != address(0)) revert IFeeVaultErrors.AlreadyOpen(executionId);
         uint256 forGas;
-        (deposit, forGas) = _price(extent, rate);
-        _bills[executionId] = Bill(vault, scheduleId, false, SafeCast.toUint128(forGas), 0, rate);
+        (deposit, forGas) = _price(extent, tariff);
+        _bills[executionId] = Account(vault, scheduleId, _tariffIds[token], false, SafeCast.toUint128(forGas), 0);
         emit BillOpened(executionId, vault, deposit);
     }
 
     /// @inheritdoc IStreamMeter
     function close(bytes32 executionId) external returns (uint256 refund) {
         uint256 gasAtStart = _startMeasuring(abi.encodeCall(this.close, (executionId)));
-        Bill storage bill = _openBill(executionId);
+        Account storage bill = _openBill(executionId);
         (uint256 amount, uint256 endedAt) = IStreamFeeVault(bill.vault).depositOf(executionId);
-        uint256 closesAt = endedAt == 0 ? 0 : endedAt + bill.rate.window;
+        uint256 closesAt = endedAt == 0 ? 0 : endedAt + _tariffOf(bill).rate.window;
         if (closesAt == 0 || block.timestamp < closesAt) revert BillNotDue(closesAt);
         bill.closed = true;
         address payer = machine.getExecution(executionId).initiator;
@@ -94,8 +120,8 @@ abstract contract StreamBills is IStreamMeter {
 
     /// @inheritdoc IStreamMeter
     function quote(bytes32 workflowId, address token) external view returns (uint256 deposit) {
-        Rate memory rate = _rates[token];
-        if (rate.perSecond == 0) return 0;
+        Tariff storage tariff = _tariffs[_tariffIds[token]];
+        if (_tickPrice(tariff, 1) == 0) return 0;
         Extent memory extent = _extents[workflowId];
         if (!extent.known) {
             // Tools also ask for the price of a workflow before they register it.
@@ -103,24 +129,49 @@ abstract contract StreamBills is IStreamMeter {
                 extent = _measure(workflowId);
             } catch {}
         }
-        if (extent.duration != 0) (deposit,) = _price(extent, rate);
+        if (extent.duration != 0) (deposit,) = _price(extent, tariff);
     }
 
     /// @inheritdoc IStreamMeter
     function rateOf(address token) external view returns (Rate memory) {
-        return _rates[token];
+        return _tariffs[_tariffIds[token]].rate;
+    }
+
+    /// @inheritdoc IStreamMeter
+    function tickFeeOf(address token) external view returns (uint96) {
+        return _tariffs[_tariffIds[token]].tickFee;
+    }
+
+    /// @inheritdoc IStreamMeter
+    function billedTickFee(bytes32 executionId) external view returns (uint96) {
+        return _tariffOf(_bills[executionId]).tickFee;
     }
 
     /// @inheritdoc IStreamMeter
     function billOf(bytes32 executionId) external view returns (Bill memory) {
-        return _bills[executionId];
+        Account storage bill = _bills[executionId];
+        return Bill(bill.vault, bill.scheduleId, bill.closed, bill.gasLeft, bill.reserved, _tariffOf(bill).rate);
     }
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    function _openBill(bytes32 executionId) internal view returns (Bill storage bill) {
+    function _openBill(bytes32 executionId) internal view returns (Account storage bill) {
         bill = _bills[executionId];
         if (bill.vault == address(0) || bill.closed) revert NoOpenBill(executionId);
+    }
+
+    function _tariffOf(Account storage bill) internal view returns (Tariff storage) {
+        return _tariffs[bill.tariffId];
+    }
+
+    function _tickPrice(Tariff storage tariff, uint256 interval) internal view returns (uint256) {
+        return tariff.tickFee + tariff.rate.perSecond * interval;
+    }
+
+    /// @dev Returns the price of a full period, which is the same for every interval. It bounds both the pay that is
+    /// unsettled at any time, and the gas for settlements in proportion to the fee.
+    function _periodPrice(Tariff storage tariff) internal view returns (uint256) {
+        return _tickPrice(tariff, 1) * tariff.rate.period;
     }
 
     function _isAggregator() internal view returns (bool) {
@@ -131,7 +182,7 @@ abstract contract StreamBills is IStreamMeter {
         return false;
     }
 
-    function _scheduleOf(Bill storage bill) internal view returns (IFeeVaultTypes.FeeSchedule memory) {
+    function _scheduleOf(Account storage bill) internal view returns (IFeeVaultTypes.FeeSchedule memory) {
         return IFeeVault(bill.vault).scheduleAt(bill.scheduleId);
     }
 
@@ -146,19 +197,25 @@ abstract contract StreamBills is IStreamMeter {
 
     /// @dev Credits the caller with the gas that it has used. There is no bounty, so extra calls earn nothing.
     function _reimburse(bytes32 executionId, uint256 gasAtStart) internal returns (uint256 amount) {
-        Bill storage bill = _bills[executionId];
+        Account storage bill = _bills[executionId];
         IFeeVaultTypes.FeeSchedule memory schedule = _scheduleOf(bill);
         uint256 cost = (gasAtStart - gasleft() + PAYMENT_GAS) * GasPrices.refunded(schedule.maxGasPrice);
-        amount = Math.min(cost * schedule.gasRate / ONE_ETHER, Math.min(bill.rate.gasAllowance, bill.gasLeft));
+        uint256 limit = Math.min(_tariffOf(bill).rate.gasAllowance, bill.gasLeft);
+        amount = Math.min(cost * schedule.gasRate / ONE_ETHER, limit);
         bill.gasLeft -= uint128(amount);
         _pay(executionId, msg.sender, amount);
     }
 
     /// @dev Each attempt can end with a short period, and closing the bill takes one more call.
-    function _price(Extent memory extent, Rate memory rate) private pure returns (uint256 deposit, uint256 forGas) {
-        uint256 periods = uint256(extent.duration) / rate.period + extent.attempts;
-        forGas = (CALLS_PER_PERIOD * periods + 1) * rate.gasAllowance;
-        deposit = uint256(extent.duration) * rate.perSecond + forGas;
+    function _price(Extent memory extent, Tariff storage tariff)
+        private
+        view
+        returns (uint256 deposit, uint256 forGas)
+    {
+        uint256 forTicks = uint256(extent.duration) * tariff.rate.perSecond + uint256(extent.ticks) * tariff.tickFee;
+        uint256 periods = forTicks / _periodPrice(tariff) + extent.attempts;
+        forGas = (CALLS_PER_PERIOD * periods + 1) * tariff.rate.gasAllowance;
+        deposit = forTicks + forGas;
     }
 
     /// @dev A tick pays for a whole interval, so each timeout is rounded up to whole intervals.
@@ -170,7 +227,9 @@ abstract contract StreamBills is IStreamMeter {
             uint256 interval = StreamPlans.intervalOf(phases[i]);
             if (interval == 0) continue;
             uint256 attempts = Math.max(options[i].maxAttempts, 1);
-            extent.duration += uint64(Math.ceilDiv(phases[i].timeout, interval) * interval * attempts);
+            uint256 ticks = Math.ceilDiv(phases[i].timeout, interval) * attempts;
+            extent.duration += uint64(ticks * interval);
+            extent.ticks += uint64(ticks);
             extent.attempts += uint32(attempts);
         }
     }

@@ -17,7 +17,7 @@ import {OperatorInfoTree} from "./libraries/OperatorInfoTree.sol";
 import {StreamPlans} from "./libraries/StreamPlans.sol";
 import {TickCertificates} from "./libraries/TickCertificates.sol";
 
-/// @title Meter that charges streams by time, and pays operators for the ticks that they signed
+/// @title Meter that charges streams by tick and by time, and pays operators for the ticks that they signed
 /// @notice IStreamMeter documents the functions.
 /// @dev The meter calls only the state machine, its verifiers, its vault and the key registrar, none of which calls
 /// third parties on its behalf.
@@ -36,6 +36,10 @@ contract StreamMeter is StreamBills {
     /// @dev The counters are arrays rather than mappings, so that eight operators share a storage slot.
     struct Stream {
         Progress progress;
+        // Copied from the phase, because reading it from the state machine costs more than the rest of a claim.
+        address avs;
+        uint32 operatorSetId;
+        Types.CurveType curve;
         mapping(uint32 lastTick => bytes32) periodHashes;
         mapping(uint32 lastTick => mapping(address aggregator => bool)) reported;
         uint32[MAX_OPERATORS] missed;
@@ -136,7 +140,7 @@ contract StreamMeter is StreamBills {
         MinimalProofs.requireCertificate(signed.certificate);
         uint32 lastTick = uint32(Math.min(signed.tick, _dueTicks(id.executionId, phase, progress.interval)));
         if (count == progress.count || lastTick <= progress.lastTick) revert NoNewTicks(progress.ticks);
-        _requireFullPeriodOrEnd(id, phase, uint256(lastTick - progress.lastTick) * progress.interval);
+        _requireFullPeriodOrEnd(id, phase, lastTick - progress.lastTick, progress.interval);
 
         (period.firstTick, period.lastTick, period.settler) = (progress.lastTick + 1, lastTick, msg.sender);
         if (count > progress.count) {
@@ -155,10 +159,12 @@ contract StreamMeter is StreamBills {
     function _begin(StreamId calldata id, Types.PhaseView memory phase) private {
         uint32 interval = StreamPlans.intervalOf(machine.getWorkflowPhases(phase.workflowId)[id.phaseIndex]);
         if (interval == 0) revert NotACurrentStream(id.phaseIndex, id.attempt);
-        Bill storage bill = _bills[id.executionId];
-        uint256 price = uint256(bill.rate.perSecond) * interval;
+        Account storage bill = _bills[id.executionId];
+        uint256 price = _tickPrice(_tariffOf(bill), interval);
         uint256 perTick = price - price * _scheduleOf(bill).protocolBps / BASIS_POINTS;
-        Progress storage progress = _stream(id).progress;
+        Stream storage stream = _stream(id);
+        (stream.avs, stream.operatorSetId, stream.curve) = (phase.avs, phase.operatorSetId, phase.curve);
+        Progress storage progress = stream.progress;
         progress.referenceTimestamp = phase.referenceTimestamp;
         progress.operators = uint32(TickCertificates.operatorCount(machine, phase));
         (progress.interval, progress.perTick) = (interval, uint128(perTick));
@@ -177,20 +183,26 @@ contract StreamMeter is StreamBills {
 
     /// @dev Limits the number of periods, each of which costs the payer gas. Every aggregator has its own short period
     /// at the end, so that none can block the others by settling with an old tick.
-    function _requireFullPeriodOrEnd(StreamId calldata id, Types.PhaseView memory phase, uint256 length) private {
-        uint256 minimum = _bills[id.executionId].rate.period;
-        if (length >= minimum) return;
+    function _requireFullPeriodOrEnd(
+        StreamId calldata id,
+        Types.PhaseView memory phase,
+        uint256 ticks,
+        uint256 interval
+    ) private {
+        Tariff storage tariff = _tariffOf(_bills[id.executionId]);
+        uint256 minimum = Math.ceilDiv(_periodPrice(tariff), _tickPrice(tariff, interval));
+        if (ticks >= minimum) return;
         bool isTicking = phase.executionStatus == Types.ExecutionStatus.RUNNING
             && phase.status == Types.PhaseStatus.ACTIVE && block.timestamp + FINAL_MARGIN < phase.deadline;
-        if (isTicking) revert PeriodTooShort(minimum, length);
+        if (isTicking) revert PeriodTooShort(minimum * interval, ticks * interval);
         _reportOnce(_stream(id), STREAM_END);
     }
 
     function _divide(bytes32 executionId, Progress storage progress, uint256 ticks) private {
-        Bill storage bill = _bills[executionId];
+        Account storage bill = _bills[executionId];
         uint256 toOperators = ticks * progress.perTick;
         bill.reserved += SafeCast.toUint128(toOperators);
-        uint256 toProtocol = ticks * progress.interval * bill.rate.perSecond - toOperators;
+        uint256 toProtocol = ticks * _tickPrice(_tariffOf(bill), progress.interval) - toOperators;
         _pay(executionId, _scheduleOf(bill).protocolRecipient, toProtocol);
     }
 
@@ -260,9 +272,7 @@ contract StreamMeter is StreamBills {
         IBN254CertificateVerifierTypes.BN254OperatorInfo calldata info,
         bytes calldata proof
     ) private view returns (Member memory member) {
-        Types.PhaseView memory phase = machine.getPhase(id.executionId, id.phaseIndex);
-        // A later attempt may have pinned another table.
-        phase.referenceTimestamp = _stream(id).progress.referenceTimestamp;
+        Types.PhaseView memory phase = _pinnedTable(_stream(id));
         address verifier = TickCertificates.verifierOf(machine, phase);
         bytes memory key;
         if (phase.curve == Types.CurveType.ECDSA) {
@@ -273,6 +283,12 @@ contract StreamMeter is StreamBills {
         }
         member.totalWeight = TickCertificates.totalWeights(verifier, phase)[0];
         member.operator = _operatorOf(TickCertificates.operatorSetOf(phase), key);
+    }
+
+    /// @dev Returns a view of the phase in which only the fields that identify this attempt's table are set.
+    function _pinnedTable(Stream storage stream) private view returns (Types.PhaseView memory phase) {
+        (phase.avs, phase.operatorSetId, phase.curve) = (stream.avs, stream.operatorSetId, stream.curve);
+        phase.referenceTimestamp = stream.progress.referenceTimestamp;
     }
 
     function _operatorOf(OperatorSet memory operatorSet, bytes memory key) private view returns (address operator) {

@@ -120,8 +120,8 @@ SECTIONS = (
     ),
     Section(
         "Stream fees",
-        "Errors of `StreamMeter` and `StreamFeeVault`, in addition to the fee vault's.",
-        ("interfaces/IStreamMeter.sol",),
+        "Errors of `StreamMeter`, `StreamFeeVault` and `FeeClaims`, in addition to the fee vault's.",
+        ("interfaces/IStreamMeter.sol", "FeeClaims.sol"),
     ),
     Section(
         "Pricing and insurance",

@@ -58,6 +58,7 @@ SECTIONS = (
     Section("FeeVault", ("interfaces/IFeeVault.sol", "interfaces/IFeeCredits.sol")),
     Section("StreamFeeVault", ("interfaces/IStreamMeter.sol", "interfaces/IFeeVault.sol"), "FeeVault"),
     Section("StreamMeter", ("interfaces/IStreamMeter.sol",)),
+    Section("FeeClaims", ("FeeClaims.sol",)),
     Section("Deliveries", ("Deliveries.sol", *RESULTS)),
     Section("Reports", ("Reports.sol", *RESULTS)),
     Section("RemoteDeliveries", ("RemoteDeliveries.sol", *RESULTS)),

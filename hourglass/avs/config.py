@@ -136,12 +136,18 @@ class FeesConfig(StrictModel):
     """The highest gas price, in wei, at which an aggregator is reimbursed."""
     gas_rate: Amount | None = Field(default=None, le=MAX_FEE)
     """Token units paid per ether of gas cost. Default: full reimbursement with ether, and none with a token."""
+    stream_fee_per_tick: Amount = Field(default=0, le=MAX_FEE)
+    """The price of one certified tick of a stream, which pays for the operators' work."""
     stream_fee_per_second: Amount = Field(default=0, le=MAX_FEE)
-    """The price of one second of one stream. With 0, a stream costs only its phase fee."""
+    """The price of one second of one stream, whatever its interval. If both prices are 0, a stream costs only its
+    phase fee.
+    """
     stream_gas_allowance: Amount = Field(default=0, le=MAX_FEE)
     """The most that an aggregator is reimbursed for one settlement of a stream."""
     stream_period_s: int = Field(default=DEFAULT_PERIOD_S, gt=0, lt=2**32)
-    """The least stream time that one settlement covers."""
+    """The least time that one settlement covers, for a stream that ticks each second. A slower stream is settled once
+    its ticks cost as much.
+    """
     stream_window_s: int = Field(default=DEFAULT_WINDOW_S, ge=60, le=7 * DAY_S)
     """The time after an execution's end in which aggregators can settle its streams."""
 

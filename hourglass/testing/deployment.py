@@ -59,12 +59,13 @@ LOCAL_FEES = FeesConfig(
     phase_fee=10**16,
     protocol_bps=1_000,
     submitter_bounty=10**14,
-    stream_fee_per_second=10**12,
+    stream_fee_per_tick=99 * 10**10,
+    stream_fee_per_second=10**10,
     stream_gas_allowance=2 * 10**15,
     stream_period_s=60,
     stream_window_s=60,
 )
-"""The schedule of `hourglass dev --fees`. Streams are settled every minute, so that earnings appear quickly."""
+"""The schedule of `hourglass dev --fees`. Streams are settled about every 60 ticks, so that earnings appear early."""
 
 
 OperatorSetRef = int | OperatorSetId

@@ -23,6 +23,7 @@ EXPORTED = (
     "EquivocationJudge",
     "EventSchedule",
     "ExecutionCover",
+    "FeeClaims",
     "FeeVault",
     "FixedCall",
     "FlatFeeHook",

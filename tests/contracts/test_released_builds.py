@@ -21,7 +21,7 @@ from hourglass.cli.doctor.released_contracts import REPLACED_BUILDS, known_flaws
 DERIVED_ADDRESSES = {
     "ERC1967Proxy": "0x8cCcE24E8e8bD364F6Ca50D1D19fD77645c4Ea36",
     "ExecutionCover": "0x66721eBe082dcC02fE29A6422E565B0205AC9B0E",
-    "GasDeposits": "0x9cA01D97412AE211e0Aa98594696B3Cae494dB58",
+    "GasDeposits": "0xB9F4E9Db1642Ae6ceB24557DAE98c7B2ED069d36",
     "Releases": "0x5FDEf45666dfc213b4c8Ae9E255e3Cbdfd46D161",
     "Renewals": "0x88c7f1347dd3d1C1d457E251E1F074DC315ae0af",
     "TimelockController": "0xe6f4003B126AE494d4A885269D440E4495C40921",

@@ -21,7 +21,7 @@ interface IStreamFeeVault {
     function meter() external view returns (address);
 }
 
-/// @title Charges streams by time, and pays operators for the ticks that they signed
+/// @title Charges streams by tick and by time, and pays operators for the ticks that they signed
 /// @notice An execution with a stream prepays the stream's whole duration into the fee vault. Aggregators then settle
 /// it in periods. The count of certified ticks, which a quorum signs with every value, determines the charge. Each
 /// operator earns its share of the table's stake for every tick that it did not miss. Aggregators report the missed
@@ -31,9 +31,11 @@ interface IStreamMeter {
     // ── Types ────────────────────────────────────────────────────────────────────────────────────────
 
     /// @notice The price of streams in one token. Amounts are in the token's smallest unit.
-    /// @param perSecond The price of one second of one stream. Zero turns the charge off.
+    /// @param perSecond The price of one second of one stream. A tick costs one interval at this price, plus the tick
+    /// fee. If both are zero, streams are not charged.
     /// @param gasAllowance The maximum gas reimbursement for one call of `settle`, `correct` or `close`.
-    /// @param period The seconds of a stream that one settlement covers at least, except at the stream's end.
+    /// @param period The seconds that one settlement covers at least, except at the stream's end, for a stream that
+    /// ticks each second. A period of a slower stream lasts until its ticks cost as much.
     /// @param window The seconds after an execution's end that aggregators have to settle and correct.
     struct Rate {
         uint96 perSecond;
@@ -110,6 +112,8 @@ interface IStreamMeter {
     // ── Events ───────────────────────────────────────────────────────────────────────────────────────
 
     event RateSet(address indexed token, Rate rate);
+    /// @notice Emitted after each `RateSet`.
+    event TickFeeSet(address indexed token, uint96 tickFee);
     event BillOpened(bytes32 indexed executionId, address indexed vault, uint256 deposit);
     /// @notice Emitted when a period is settled, and again after each correction.
     event PeriodReported(bytes32 indexed executionId, uint32 indexed phaseIndex, uint32 attempt, Period period);
@@ -157,11 +161,17 @@ interface IStreamMeter {
 
     // ── Fee manager and vault ────────────────────────────────────────────────────────────────────────
 
-    /// @notice Sets the rate for executions that start while the vault's fee schedule uses this token.
+    /// @notice Sets the rate, without a tick fee, for executions that start while the vault's fee schedule uses this
+    /// token.
     /// Requirements: the caller has FEE_MANAGER_ROLE on the state machine (AccessControlUnauthorizedAccount); the period
     /// and the window are in range (RateOutOfRange).
     /// @param token The ERC-20 token, or zero for ether.
     function setRate(address token, Rate calldata rate) external;
+
+    /// @notice Sets the rate and the tick fee for executions that start while the vault's fee schedule uses this token.
+    /// The requirements are those of `setRate`.
+    /// @param tickFee The price of one certified tick, whatever the stream's interval.
+    function setRateWithTickFee(address token, Rate calldata rate, uint96 tickFee) external;
 
     /// @notice Opens an execution's bill, and returns the deposit that the vault must collect. Without a stream or a
     /// rate, there is no bill and the deposit is zero.
@@ -218,6 +228,12 @@ interface IStreamMeter {
 
     /// @notice Returns the current rate in a token.
     function rateOf(address token) external view returns (Rate memory);
+
+    /// @notice Returns the current tick fee in a token.
+    function tickFeeOf(address token) external view returns (uint96);
+
+    /// @notice Returns the tick fee when an execution started. It applies until the bill is closed.
+    function billedTickFee(bytes32 executionId) external view returns (uint96);
 
     /// @notice Returns an execution's bill. All fields are zero if the execution paid for no stream.
     function billOf(bytes32 executionId) external view returns (Bill memory);

@@ -137,6 +137,66 @@ contract GasDepositsFeedTest is Streamed {
         _refuses(_proof(0), GasDeposits.TargetNotSponsored.selector);
     }
 
+    function _listThree(uint96 perDay) private returns (address[] memory relayers) {
+        relayers = new address[](3);
+        (relayers[0], relayers[1], relayers[2]) = (relayer, named("second"), named("third"));
+        deposits.setTerms(perDay, 10 gwei, relayers);
+    }
+
+    /// @dev Sends needless updates until the next one does not fit in the relayer's share.
+    function _spendShare() private {
+        while (true) {
+            vm.warp(block.timestamp + 1);
+            bytes memory proof = _proof(0);
+            money.fee(1 gwei);
+            money.txGasPrice(2 gwei);
+            vm.prank(relayer, relayer);
+            try deposits.updateFeed(address(this), feed, proof) {}
+            catch {
+                return;
+            }
+        }
+    }
+
+    function test_aListedRelayerSpendsAtMostHalfOfTheDailyLimit() external {
+        address[] memory relayers = _listThree(0.004 ether);
+        _spendShare();
+        _refuses(_proof(0), GasDeposits.RelayerShareSpent.selector);
+        vm.assertTrue(relayer.balance <= 0.002 ether, "half");
+        relayer = relayers[1];
+        _relay(_proof(0));
+        vm.warp(block.timestamp + 1 days);
+        (uint256 available,) = deposits.shareOf(address(this), feed, relayers[0]);
+        vm.assertEq(available, 0.002 ether, "the next day");
+    }
+
+    function test_aListedRelayerSpendsAtMostHalfOfALowBalance() external {
+        address[] memory relayers = _listThree(1 ether);
+        deposits.withdraw(0.996 ether, named("creator"));
+        _spendShare();
+        _refuses(_proof(0), GasDeposits.RelayerShareSpent.selector);
+        relayer = relayers[1];
+        _relay(_proof(0));
+    }
+
+    function test_aListedRelayerCannotKeepAnotherOutOfAnInterval() external {
+        address[] memory relayers = _listThree(1 ether);
+        deposits.setTarget(feed, MAX_GAS, 60);
+        for (uint256 i = 0; i < 2; ++i) {
+            relayer = relayers[0];
+            _relay(_proof(0));
+            vm.warp(block.timestamp + 1);
+            _refuses(_proof(0), GasDeposits.PaidTooRecently.selector);
+            relayer = relayers[1];
+            _refuses(_proof(32), GasDeposits.ValueBeforeInterval.selector);
+            _relay(_proof(0));
+            vm.warp(block.timestamp + 1);
+            relayer = relayers[2];
+            _refuses(_proof(0), GasDeposits.PaidTooRecently.selector);
+            vm.warp(block.timestamp + 58);
+        }
+    }
+
     function test_aCreatorWhoWithdrawsFirstGetsNoUpdate() external {
         deposits.withdraw(type(uint256).max, named("creator"));
         _refuses(_proof(0), GasDeposits.GasDepositTooSmall.selector);

@@ -67,6 +67,42 @@ contract StreamMeterTest is MeteredStreams {
         vm.assertEq(meter.quote(twice, ETHER), 1_500 * uint256(PER_SECOND) + 35 * uint256(ALLOWANCE), "two of 750 s");
     }
 
+    function test_aSlowStreamPaysByTheTick() external {
+        meter.setRateWithTickFee(ETHER, Meter.Rate(0, 0, PERIOD, WINDOW), PER_SECOND);
+        bytes32 slow = registered(one(stream(60)));
+        vm.assertEq(meter.quote(workflowId, ETHER), 60 * meter.quote(slow, ETHER), "a sixtieth");
+        id = executed(slow, payer);
+        vm.warp(START + 299);
+        _cancel();
+        _settle(0, 500, 500, nobody);
+        vm.assertEq(meter.progressOf(id).ticks, 5, "only the ticks that were due");
+        vm.assertEq(_closed(), 5 * uint256(PER_SECOND), "refund");
+        for (uint16 i = 0; i < MEMBERS; ++i) {
+            (uint256 earned,) = claimed(id, i);
+            vm.assertEq(earned, shareOf(i, 5), "by stake");
+        }
+        vm.assertEq(depositOf(id.executionId), 0, "nothing is left");
+    }
+
+    function test_aSlowStreamsPeriodLastsUntilItCostsAsMuch() external {
+        // A full period costs 100 · 10, and a tick costs 9 + 3.
+        meter.setRateWithTickFee(ETHER, Meter.Rate(1, 1, PERIOD, WINDOW), 9);
+        id = executed(registered(one(stream(3))), payer);
+        vm.assertEq(depositOf(id.executionId), 200 * 12 + 7, "two full periods, a short one and the refund");
+        vm.warp(START + 300);
+        _refused(listed[0], tickOf(id, 83, 83), Meter.PeriodTooShort.selector);
+        _settle(0, 84, 84, nobody);
+    }
+
+    function test_aRunningStreamKeepsItsTickFee() external {
+        meter.setRateWithTickFee(ETHER, Meter.Rate(0, 0, PERIOD, WINDOW), 7);
+        bytes32 later = executed(workflowId, payer).executionId;
+        meter.setRate(ETHER, Meter.Rate(PER_SECOND, ALLOWANCE, PERIOD, WINDOW));
+        vm.assertEq(meter.tickFeeOf(ETHER), 0, "current");
+        vm.assertEq(meter.billedTickFee(later), 7, "started with a tick fee");
+        vm.assertEq(meter.billedTickFee(id.executionId), 0, "started without one");
+    }
+
     function test_otherWorkflowsPayNoDeposit() external {
         bytes32 series = registered(one(continuous("series", 60, 1)));
         vm.assertEq(meter.billOf(executed(series, payer).executionId).vault, address(0), "a series");

@@ -5,6 +5,7 @@ from hourglass.avs.config import FeesConfig
 from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.avs.steps.contracts import state_machine
 from hourglass.avs.values import UNITS
+from hourglass.chain.fees.streams import StreamMeter, StreamRate
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 EMPTY_SCHEDULE = (ZERO_ADDRESS, 0, ZERO_ADDRESS, 0, ZERO_ADDRESS, 0, 0, 0, 0)
@@ -31,17 +32,33 @@ async def configure_fees(deployment: AvsDeployment) -> Findings:
 
 
 async def _set_stream_rate(site: Site, fees: FeesConfig, unit: str) -> Findings:
-    price, token = fees.stream_fee_per_second, _or_zero(fees.token)
+    wanted = StreamRate(
+        fees.stream_fee_per_second,
+        fees.stream_gas_allowance,
+        fees.stream_period_s,
+        fees.stream_window_s,
+        fees.stream_fee_per_tick,
+    )
+    remedy, token = "Deploy a StreamFeeVault, and name it in `contracts.fee_vault`.", _or_zero(fees.token)
     if "stream_meter" not in site.addresses:
-        if price:
-            remedy = "Deploy a StreamFeeVault, and name it in `contracts.fee_vault`."
+        if wanted.tick_price(1):
             yield Note(site.chain_id, f"The adopted fee vault cannot charge streams by time. {remedy}")
         return
-    meter = Target(site, "StreamMeter", site.addresses["stream_meter"])
-    wanted = price, fees.stream_gas_allowance, fees.stream_period_s, fees.stream_window_s
-    current = tuple(await meter.read("rateOf", token, default=(0, 0, 0, 0)))
-    if current != wanted and (price or current[0]):
-        yield meter.change(f"set the stream rate: {price:,} {unit} per second", "setRate", token, wanted)
+    meter, current = Target(site, "StreamMeter", site.addresses["stream_meter"]), StreamRate(0, 0, 0, 0)
+    if await site.chain.has_code(meter.address):
+        deployed = StreamMeter(site.chain, meter.address)
+        if wanted.per_tick and not await deployed.supports_tick_fee():
+            # Setting only the price per second would make streams nearly free.
+            unchanged = (
+                "The adopted stream meter cannot charge `stream_fee_per_tick`, so its rate stays as it is."
+            )
+            yield Note(site.chain_id, f"{unchanged} {remedy}")
+            return
+        current = await deployed.rate(token)
+    if current != wanted and (wanted.tick_price(1) or current.tick_price(1)):
+        per_tick = f" and {wanted.per_tick:,} per tick" if wanted.per_tick else ""
+        description = f"set the stream rate: {wanted.per_second:,} {unit} per second{per_tick}"
+        yield meter.change(description, *wanted.as_call(token))
 
 
 def _schedule(

@@ -1,13 +1,13 @@
 """The creation code and configuration calls of a fee vault that charges streams by time. Does no I/O."""
 
-from dataclasses import astuple, dataclass
+from dataclasses import dataclass
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import compute_create2_address
 from hourglass.chain.fees.streams import StreamRate
 from hourglass.chain.fees.vault import FeeSchedule
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+from hourglass.workflow.identifiers import Address
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class VaultDeployment:
 
     def build_set_rate_call(self, token: Address | None, rate: StreamRate) -> CallContract:
         """Build the call that sets the price of streams in the schedule's token. Requires the fee manager role."""
-        data = load_contract("StreamMeter").encode_call("setRate", token or ZERO_ADDRESS, astuple(rate))
+        data = load_contract("StreamMeter").encode_call(*rate.as_call(token))
         return CallContract(self.meter, data)
 
     def build_set_vault_call(self) -> CallContract:

@@ -9,10 +9,10 @@ from hourglass.chain.port import Block, Chain
 from hourglass.workflow.identifiers import Address
 
 CONTRACT = "GasDeposits"
-GAS_DEPOSITS = Address.parse("0x9cA01D97412AE211e0Aa98594696B3Cae494dB58")
+GAS_DEPOSITS = Address.parse("0xB9F4E9Db1642Ae6ceB24557DAE98c7B2ED069d36")
 """The contract's CREATE2 address, which is the same on every chain."""
 EARLIER_GAS_DEPOSITS = Address.parse("0x3800c32eCd36B919f8c6e5a3367be9eDAAA7dA3c")
-"""The address of release 0.6.0's build, which has the same functions and also reimburses padded calls."""
+"""The address of release 0.6.0's build, which has no relayers' shares and also reimburses padded calls."""
 MAX_RELAYERS = 16
 WHOLE_BALANCE = 2**256 - 1
 """The amount with which `withdraw` pays out the whole balance."""
@@ -47,6 +47,16 @@ class GasTarget:
 
 
 @dataclass(frozen=True, slots=True)
+class FeedShare:
+    """The part of a sponsor's deposit that one of several listed relayers may use for a feed's updates."""
+
+    available: int
+    """The wei that the relayer can still be paid today. It may spend half of the day's budget."""
+    has_second_call: bool
+    """True if another relayer opened the feed's current interval, and its second call is still free."""
+
+
+@dataclass(frozen=True, slots=True)
 class GasDeposits:
     """Reads the contract at one block. A chain without the contract has no deposits. Reads may raise ChainError."""
 
@@ -71,6 +81,15 @@ class GasDeposits:
     async def target(self, sponsor: Address, target: Address) -> GasTarget:
         """Return a sponsor's settings for a contract."""
         return GasTarget(*(await self._read("targetOf", sponsor, target))[:3])
+
+    async def feed_share(self, sponsor: Address, feed: Address, relayer: Address) -> FeedShare | None:
+        """Return a listed relayer's share of a sponsor's deposit, or None for the earlier build, which has none."""
+        found = (
+            ()
+            if self.address == EARLIER_GAS_DEPOSITS
+            else await self._read("shareOf", sponsor, feed, relayer)
+        )
+        return FeedShare(*found) if found else None
 
     async def targets(self, sponsor: Address) -> dict[Address, GasTarget]:
         """Return the contracts that a sponsor pays for."""

@@ -1,8 +1,8 @@
-"""Client for the `StreamMeter` contract, which charges streams by time and pays operators by the tick."""
+"""Client for the `StreamMeter` contract, which charges streams and pays operators by the tick."""
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Mapping, Sequence
-from dataclasses import astuple, dataclass, field
+from dataclasses import astuple, dataclass, field, replace
 from functools import partial
 from typing import Any
 
@@ -40,26 +40,47 @@ class StreamRate:
     """The price of streams. Amounts are in the fee token's smallest unit."""
 
     per_second: int
-    """The price of one second of one stream. 0 turns the charge off."""
+    """The price of one second of one stream, whatever its interval."""
     gas_allowance: int
     """The maximum gas reimbursement for one settlement, correction or refund."""
     period_s: int = DEFAULT_PERIOD_S
-    """The seconds of a stream that one settlement covers at least, except at the stream's end."""
+    """The seconds that one settlement covers at least, for a stream that ticks each second. See `period_ticks`."""
     window_s: int = DEFAULT_WINDOW_S
     """The seconds between an execution's end and its refund, in which aggregators settle the last ticks."""
+    per_tick: int = 0
+    """The price of one certified tick, on top of its seconds. The meter of release 0.6.0 has none."""
+
+    def tick_price(self, interval_s: int) -> int:
+        """Return the price of one certified tick of a stream with this interval."""
+        return self.per_tick + self.per_second * interval_s
+
+    def period_ticks(self, interval_s: int) -> int:
+        """Return the fewest ticks in a full period. They cost as much as `period_s` ticks at one per second.
+
+        The pay that is unsettled at any time therefore has the same bound for every interval.
+        """
+        return -(-self.tick_price(1) * self.period_s // max(self.tick_price(interval_s), 1))
 
     def deposit_for(self, definition: WorkflowDefinition) -> int:
         """Return the deposit for one execution of a workflow, as the contract computes it after registration."""
-        seconds = attempts = 0
+        price = attempts = 0
         for phase in definition.phases:
             if phase.is_stream:
                 interval_s = decode_continuous_metadata(phase.metadata).interval_s
                 attempts += (count := max(phase.options.max_attempts, 1))
-                seconds += -(-phase.timeout_s // interval_s) * interval_s * count
-        if not seconds or not self.per_second:
+                price += -(-phase.timeout_s // interval_s) * count * self.tick_price(interval_s)
+        if not price:
             return 0
-        calls = CALLS_PER_PERIOD * (seconds // self.period_s + attempts) + 1
-        return seconds * self.per_second + calls * self.gas_allowance
+        calls = CALLS_PER_PERIOD * (price // (self.tick_price(1) * self.period_s) + attempts) + 1
+        return price + calls * self.gas_allowance
+
+    def as_call(self, token: Address | None) -> tuple[str, *tuple[object, ...]]:
+        """Return the name and arguments of the meter's function that sets this rate in a token, or in ether for None.
+
+        A rate without a tick fee uses the function that the meters of all releases have.
+        """
+        arguments = token or ZERO_ADDRESS, (self.per_second, self.gas_allowance, self.period_s, self.window_s)
+        return ("setRateWithTickFee", *arguments, self.per_tick) if self.per_tick else ("setRate", *arguments)
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,6 +190,23 @@ class Meter(ABC):
             event["executionId"] async for event in self._events("BillClosed", (), first, closed_by)
         }
 
+    async def unclaimed_streams(
+        self, operator: Address, first: BlockNumber, last: BlockNumber
+    ) -> set[tuple[ExecutionId, PhaseIndex]]:
+        """Return the stream phases with a period in these blocks that is not older than the operator's last claim.
+
+        A claim's event does not name its attempt, so a stream that was retried is always included.
+        """
+        reported, claimed, retried = {}, {}, set()
+        async for event in self._events("PeriodReported", (), first, last):
+            reported[key := (event["executionId"], event["phaseIndex"])] = event["block"]
+            if event["attempt"] > 1:
+                retried.add(key)
+        async for event in self._events("StreamShareClaimed", (), first, last):
+            if event["operator"] == operator:
+                claimed[event["executionId"], event["phaseIndex"]] = event["block"]
+        return retried | {key for key, block in reported.items() if block >= claimed.get(key, 0)}
+
     async def _events(
         self, name: str, topics: Sequence[bytes], first: BlockNumber, last: BlockNumber
     ) -> AsyncIterator[dict[str, Any]]:
@@ -176,7 +214,7 @@ class Meter(ABC):
         async for _, logs in read_in_ranges(read, first, last, size=RangeSize(FIRST_RANGE, WIDEST_RANGE)):
             for log in logs:
                 if known := _meter_contract().event(list(log.topics), log.data):
-                    yield known[1]
+                    yield known[1] | {"block": log.block}
 
     # ── Calls ─────────────────────────────────────────────────────────────────────────────────────────
 
@@ -235,16 +273,25 @@ class StreamMeter(DeployedContract, Meter):
 
     async def rate(self, token: Address | None) -> StreamRate:
         """Return the current rate in a token, or in ether for None."""
-        return StreamRate(*await self.read_one("rateOf", token or ZERO_ADDRESS))
+        rate = StreamRate(*await self.read_one("rateOf", token or ZERO_ADDRESS))
+        return replace(rate, per_tick=await self._read_tick_fee("tickFeeOf", token or ZERO_ADDRESS))
 
     async def bill(self, execution: ExecutionId) -> Bill | None:
         """Return an execution's bill, or None if it paid for no stream here."""
         vault, schedule_id, is_closed, gas_left, reserved, rate = await self.read_one("billOf", execution)
+        if vault == ZERO_ADDRESS:
+            return None
+        rate = replace(StreamRate(*rate), per_tick=await self._read_tick_fee("billedTickFee", execution))
+        return Bill(vault, schedule_id, is_closed, reserved, rate, gas_left)
+
+    async def supports_tick_fee(self) -> bool:
+        """Return False for the meter of release 0.6.0, which charges only by time."""
         return (
-            None
-            if vault == ZERO_ADDRESS
-            else Bill(vault, schedule_id, is_closed, reserved, StreamRate(*rate), gas_left)
+            await self.chain.view_or_none(self.contract, self.address, "tickFeeOf", ZERO_ADDRESS) is not None
         )
+
+    async def _read_tick_fee(self, function: str, argument: bytes) -> int:
+        return int(await self.chain.view_or_none(self.contract, self.address, function, argument) or 0)
 
     async def deposit(self, execution: ExecutionId, bill: Bill) -> Deposit:
         """Return the remaining deposit of an execution."""

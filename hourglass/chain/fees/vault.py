@@ -1,7 +1,9 @@
 """Client for a state machine's fee vault: prices, balances, reward claims and withdrawals."""
 
+from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from functools import partial
+from typing import Any
 
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.calls import CallContract
@@ -232,6 +234,28 @@ class FeeVault(DeployedContract):
     async def has_claimed(self, execution: ExecutionId, phase: PhaseIndex, operator_index: int) -> bool:
         """Return True if the operator's share of the phase's reward has been claimed."""
         return bool(await self.read_one("hasClaimed", execution, phase, operator_index))
+
+    async def unclaimed_phases(
+        self, operator: Address, first: BlockNumber, last: BlockNumber
+    ) -> set[tuple[ExecutionId, PhaseIndex]]:
+        """Return the phases settled in these blocks that the operator has not claimed, even if it did not sign."""
+        settled, claimed = set(), set()
+        async for event in self._events("PhaseSettled", first, last):
+            if event["pool"]:
+                settled.add((event["executionId"], event["phaseIndex"]))
+        async for event in self._events("ShareClaimed", first, last):
+            if event["operator"] == operator:
+                claimed.add((event["executionId"], event["phaseIndex"]))
+        return settled - claimed
+
+    async def _events(
+        self, name: str, first: BlockNumber, last: BlockNumber
+    ) -> AsyncIterator[dict[str, Any]]:
+        read = partial(self.chain.logs_matching, self.address, (self.contract.event_topic(name),))
+        async for _, logs in read_in_ranges(read, first, last, size=RangeSize(FIRST_RANGE, WIDEST_RANGE)):
+            for log in logs:
+                if known := self.contract.event(list(log.topics), log.data):
+                    yield known[1]
 
     # ── Calls ─────────────────────────────────────────────────────────────────────────────────────────
 

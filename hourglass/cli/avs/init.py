@@ -45,7 +45,8 @@ fees:
   phase_fee: 0.01 ether
   submitter_bounty: 0.0001 ether
   protocol_bps: 1000
-  stream_fee_per_second: 0.000001 ether
+  stream_fee_per_tick: 0.00000099 ether
+  stream_fee_per_second: 0.00000001 ether
   stream_gas_allowance: 0.002 ether
 
 bus:

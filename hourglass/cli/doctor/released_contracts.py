@@ -143,6 +143,7 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("Schedules", "babd88a9"): (EARLY_STARTS, LOST_EVENTS, PADDED_STARTS),
     Build("Schedules", "f1ac5e8d"): (EARLY_STARTS, PADDED_STARTS),
     Build("Schedules", "dbc3f360"): (PADDED_STARTS,),
+    Build("StreamFeeVault", "dbc3f360"): (),
     Build("StreamFeed", "f1ac5e8d"): (UNLIMITED_FEED,),
     Build("StreamMeter", "dbc3f360"): (PADDED_SETTLEMENTS,),
     Build("TimedSchedule", "babd88a9"): (PADDED_STARTS,),

@@ -1,6 +1,5 @@
 """`hourglass fees`: shows prices, and manages operators' fee shares, credit and allowances in the fee vault."""
 
-from dataclasses import asdict
 from typing import Annotated, Any
 
 import typer
@@ -16,19 +15,21 @@ from hourglass.cli.common.arguments import (
     parse_address_argument,
     parse_execution_id,
 )
+from hourglass.cli.common.completion import complete_executions
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
-from hourglass.cli.common.progress import await_with_progress, show_progress
+from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.fees.claims import FeeClaimer
+from hourglass.cli.fees.claims import Claim, collect, decline_unprofitable, find_unclaimed, read_claims
+from hourglass.cli.fees.shares import PhaseShares
 from hourglass.cli.fees.stream_bills import StreamBill
 from hourglass.common.amounts import format_gwei
 from hourglass.errors import ConfigError
 from hourglass.operations.arguments import resolve_phase
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 
 app = typer.Typer()
 
@@ -72,40 +73,49 @@ async def show_(
 @app.command()
 async def claim(
     context: AccountContext,
-    execution: ExecutionArgument,
+    execution: Annotated[
+        str | None,
+        typer.Argument(
+            help="The execution's ID. Default: every execution with an unclaimed share.",
+            autocompletion=complete_executions,
+        ),
+    ] = None,
     phase: Annotated[
         str | None, typer.Argument(help="The phase's name or zero-based index. Default: all phases.")
     ] = None,
     operator: Annotated[
         str | None, typer.Option(help="The operator's address. Default: the sending account.")
     ] = None,
+    from_block: Annotated[
+        int | None, typer.Option(min=0, help="Search only the shares that were settled from this block on.")
+    ] = None,
     vault: VaultOption = None,
     output: Output = Format.table,
 ) -> None:
     """Claim an operator's pay for completed phases and settled stream ticks, and add it to the operator's credit.
 
+    Without EXECUTION, claims all shares in batches, which costs much less gas for each. A share that is worth less
+    than its gas is left for later.
+
     Anyone may claim on behalf of any operator. Exits with 1 if there was nothing to claim.
     """
-    operator_address, execution_id = context.address(operator), parse_execution_id(execution)
+    operator_address = context.address(operator)
+    if execution is not None and from_block is not None:
+        raise invalid_config_error("--from-block searches all executions: omit it, or omit EXECUTION.")
+    execution_id = None if execution is None else parse_execution_id(execution)
     payer = await context.payer()
-    paid_vault = await await_with_progress(
-        "Finding the vault", _find_paid_vault(payer.chain, vault, execution_id)
-    )
-    claims = FeeClaimer(payer, paid_vault, execution_id, operator_address)
-    definition = (await fetch_execution_workflow(payer.chain, execution_id)).definition
-    all_phases = map(PhaseIndex, range(len(definition.phases)))
-    streams, rows = await StreamBill.find(claims.vault, execution_id), []
-    for index in all_phases if phase is None else [resolve_phase(definition, phase)]:
-        claim = await await_with_progress("Claiming", claims.claim(index))
-        rows.append({"phase": index, "name": definition.phases[index].name, **asdict(claim)})
-        for stream in () if streams is None else streams.streams:
-            if streams is not None and stream.id.phase == index:
-                claim = await await_with_progress("Claiming", streams.claim(payer, stream, operator_address))
-                rows.append({"phase": index, "name": stream.name, **asdict(claim)})
-    if streams is not None and not streams.streams and not streams.bill.is_closed:
-        print_note(
-            f"No ticks are settled yet. Aggregators settle them every {streams.bill.rate.period_s:,} s."
-        )
+    with show_progress("Finding the shares"):
+        if execution_id is None:
+            claims = await _find_all_claims(payer.chain, vault, operator_address, from_block)
+        else:
+            paid_vault = await _find_paid_vault(payer.chain, vault, execution_id)
+            claims = await _find_claims(PhaseShares(paid_vault, execution_id, operator_address), phase)
+    rows = [
+        claim.as_row() if execution else {"execution": f"0x{claim.execution.hex()}"} | claim.as_row()
+        for claim in await collect(payer, claims)
+    ]
+    if not rows:
+        print_note(f"{operator_address} has no unclaimed shares.")
     print_rows(output, f"Shares of {operator_address}", rows)
     raise typer.Exit(Exit.FINE if any(row["claimed"] for row in rows) else Exit.FAILED)
 
@@ -143,8 +153,7 @@ async def refund(
 ) -> None:
     """Credit an ended execution's payer with its unused stream deposit, and with the ticks that operators missed.
 
-    Anyone may do this for any payer. It takes one transaction for each operator that missed ticks. Exits with 1 if
-    there was nothing to refund.
+    Anyone may do this for any payer. Exits with 1 if there was nothing to refund.
     """
     execution_id, payer = parse_execution_id(execution), await context.payer()
     with show_progress("Querying the stream meter"):
@@ -254,6 +263,43 @@ async def allow(
     show_record(output, fields | {"left now": ETHER.format_amount(remaining_wei)})
 
 
+async def _find_claims(shares: PhaseShares, phase: str | None) -> list[Claim]:
+    """Return an operator's shares of one execution, or of one of its phases."""
+    definition = (await fetch_execution_workflow(shares.vault.chain, shares.execution)).definition
+    phases = (
+        map(PhaseIndex, range(len(definition.phases)))
+        if phase is None
+        else [resolve_phase(definition, phase)]
+    )
+    bill = await StreamBill.find(shares.vault, shares.execution)
+    if bill is not None and not bill.streams and not bill.bill.is_closed:
+        print_note(f"No ticks are settled yet. Aggregators settle them every {bill.period_s:,} s.")
+    return await read_claims(shares, phases, bill)
+
+
+async def _find_all_claims(
+    chain: EvmChain, address: str | None, operator: Address, from_block: int | None
+) -> list[Claim]:
+    """Return an operator's unclaimed shares in the vault at `address`, or in every vault that has been in use."""
+    start, last = await chain.start_block(), (await chain.head()).number
+    vaults = [] if address else await FeeVault.find_installed(chain, start, last)
+    current = await FeeVault.find(chain) if vaults else await _find_vault(chain, address)
+    if current is not None and current not in vaults:
+        vaults.append(current)
+    claims = []
+    for vault in vaults:
+        found = await find_unclaimed(
+            vault, operator, start if from_block is None else BlockNumber(from_block)
+        )
+        if found and vault != current:
+            print_note(
+                f"Some shares are in a replaced vault. To withdraw them, pass --vault {vault.address}."
+            )
+        claims += found
+    fees = await chain.fees()
+    return decline_unprofitable(claims, fees.base_fee_wei + fees.priority_fee_wei)
+
+
 async def _price_fields(vault: FeeVault) -> dict[str, Any]:
     schedule = await vault.fee_schedule()
     currency = await read_currency(vault.chain, schedule.token)
@@ -262,7 +308,9 @@ async def _price_fields(vault: FeeVault) -> dict[str, Any]:
     if meter is not None:
         rate = await meter.rate(schedule.token)
         streams = {
-            "to stream, by the day": currency.format_amount(rate.per_second * DAY_S),
+            "to stream, by the day": currency.format_amount(rate.tick_price(1) * DAY_S),
+            "of that, for each tick": currency.format_amount(rate.per_tick),
+            "and for each second": currency.format_amount(rate.per_second),
             "streams are settled every": f"{rate.period_s:,} s",
             "gas for a settlement, at most": currency.format_amount(rate.gas_allowance),
         }

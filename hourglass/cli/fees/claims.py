@@ -1,70 +1,95 @@
-"""Claims an operator's share of each phase's fee, for one execution."""
+"""Finds an operator's shares in one execution or in all, and claims them together."""
 
-from dataclasses import dataclass
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 
-from hourglass.certificate.operator_table import OperatorTable
-from hourglass.chain.fees.tokens import read_currency
+from hourglass.chain.fees.streams import StreamMeter
 from hourglass.chain.fees.vault import FeeVault
+from hourglass.cli.common.arguments import fetch_execution_workflow
+from hourglass.cli.fees.shares import PER_SHARE_ERRORS, PhaseShares, Share
+from hourglass.cli.fees.stream_bills import StreamBill
 from hourglass.errors import ChainError
+from hourglass.operations.claims import send_claims
 from hourglass.operations.payer import Payer
-from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 
-PER_PHASE_ERRORS = frozenset({Reason.TABLE_UNAVAILABLE, Reason.TABLE_MISMATCH, Reason.CALL_REFUSED})
-"""The errors that affect the fee claim of only one phase. After such an error, the other phases are still claimed."""
-
-
-@dataclass(frozen=True, slots=True)
-class ClaimResult:
-    """The outcome of one phase's claim."""
-
-    claimed: bool
-    share: str
-    outcome: str
+BATCHED_CLAIM_GAS = 60_000
+"""About the gas of one claim in a batch. A share that is worth less waits for a lower gas price."""
 
 
 @dataclass(frozen=True, slots=True)
-class FeeClaimer:
-    """Claims one operator's share of the fees of one execution."""
+class Claim:
+    """A share, and the phase that earned it."""
 
-    payer: Payer
-    vault: FeeVault
     execution: ExecutionId
-    operator: Address
+    phase: PhaseIndex
+    name: str
+    share: Share
 
-    async def claim(self, phase: PhaseIndex) -> ClaimResult:
-        """Claim the operator's share of one phase's fee. Raises ChainError for errors that affect all phases."""
+    def as_row(self) -> dict[str, object]:
+        """Return the display fields of a claim that `collect` has returned."""
+        outcome = {"claimed": self.share.call is not None, "share": self.share.amount}
+        return {"phase": self.phase, "name": self.name, **outcome, "outcome": self.share.outcome}
+
+
+async def read_claims(
+    shares: PhaseShares, phases: Iterable[PhaseIndex], bill: StreamBill | None
+) -> list[Claim]:
+    """Return the operator's share of each phase, followed by its shares of that phase's ticks."""
+    execution, claims = shares.execution, []
+    definition = (await fetch_execution_workflow(shares.vault.chain, execution)).definition
+    for index in phases:
+        found = [await shares.read(index)]
+        if bill is not None:
+            streams = (stream for stream in bill.streams if stream.id.phase == index)
+            found += [await bill.read_share(stream, shares.operator) for stream in streams]
+        claims += [Claim(execution, index, definition.phases[index].name, share) for share in found]
+    return claims
+
+
+async def find_unclaimed(vault: FeeVault, operator: Address, first: BlockNumber) -> list[Claim]:
+    """Return the operator's unclaimed shares of the phases and ticks that were settled from block `first` on."""
+    last, meter = (await vault.chain.head()).number, await StreamMeter.of_vault(vault)
+    streams = set() if meter is None else await meter.unclaimed_streams(operator, first, last)
+    phases: dict[ExecutionId, list[PhaseIndex]] = {}
+    for execution, phase in sorted(await vault.unclaimed_phases(operator, first, last) | streams):
+        phases.setdefault(execution, []).append(phase)
+    streaming, claims = {execution for execution, _ in streams}, []
+    for execution, indices in phases.items():
         try:
-            return await self._claim(phase)
+            bill = await StreamBill.find(vault, execution) if execution in streaming else None
         except ChainError as error:
-            if error.reason not in PER_PHASE_ERRORS:
+            if error.reason not in PER_SHARE_ERRORS:
                 raise
-            return ClaimResult(False, "", f"not claimed: {error}")
+            claims.append(Claim(execution, indices[0], "", Share("").declined(error)))
+            bill = None
+        claims += await read_claims(PhaseShares(vault, execution, operator), indices, bill)
+    return [claim for claim in claims if claim.share.call or claim.share.is_declined]
 
-    async def _claim(self, phase: PhaseIndex) -> ClaimResult:
-        pool = await self.vault.reward_pool(self.execution, phase)
-        if pool is None:
-            return ClaimResult(
-                False, "", "not settled: the phase has not completed, or nothing was paid for it"
-            )
-        table = await self.payer.chain.operator_table(pool.operator_set, pool.reference_timestamp)
-        index = table.index_of(self.operator)
-        if index is None:
-            return ClaimResult(False, "", f"the operator was not in {pool.operator_set} then")
-        if isinstance(table, OperatorTable):
-            signed = await self.vault.has_signed(self.execution, phase, index)
-            call = self.vault.build_claim_call(self.execution, phase, table, index)
-        else:
-            signers = await self.vault.signers(self.execution, phase)
-            signed = table.operators[index].key in signers
-            call = self.vault.build_ecdsa_claim_call(self.execution, phase, index, signers)
-        if not signed:
-            return ClaimResult(False, "", "did not sign")
-        currency = await read_currency(self.payer.chain, pool.token)
-        share = pool.share_of(table.operators[index].weights[0])
-        if await self.vault.has_claimed(self.execution, phase, index):
-            return ClaimResult(False, currency.format_amount(share), "claimed before")
-        if not share:
-            return ClaimResult(False, "", "its share rounds down to nothing")
-        await self.payer.send(call)
-        return ClaimResult(True, currency.format_amount(share), "claimed")
+
+def decline_unprofitable(claims: Iterable[Claim], gas_price_wei: int) -> list[Claim]:
+    """Decline the shares in ether that are worth less than the gas for claiming them."""
+    return [
+        replace(claim, share=claim.share.declined("it is worth less than its gas"))
+        if claim.share.wei is not None and claim.share.wei < BATCHED_CLAIM_GAS * gas_price_wei
+        else claim
+        for claim in claims
+    ]
+
+
+async def collect(payer: Payer, claims: Sequence[Claim]) -> list[Claim]:
+    """Send the claims together. Return them, with those declined that would have reverted the batch."""
+    checked = [replace(claim, share=await _simulate(payer, claim.share)) for claim in claims]
+    await send_claims(payer, [claim.share.call for claim in checked if claim.share.call])
+    return checked
+
+
+async def _simulate(payer: Payer, share: Share) -> Share:
+    try:
+        if share.call is not None:
+            await payer.chain.estimate_gas(share.call, payer.address)
+    except ChainError as error:
+        if error.reason not in PER_SHARE_ERRORS:
+            raise
+        return share.declined(error)
+    return share

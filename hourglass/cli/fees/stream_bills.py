@@ -1,19 +1,21 @@
-"""Reads an execution's stream bill, and sends its claims and its refund."""
+"""Reads an execution's stream bill, and its operators' shares, and sends its refund."""
 
 from dataclasses import dataclass
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain.fees.streams import Bill, Progress, StreamId, StreamMeter
-from hourglass.chain.fees.tokens import Currency, read_currency
+from hourglass.chain.fees.tokens import ETHER, Currency, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.arguments import fetch_execution_workflow
-from hourglass.cli.fees.claims import ClaimResult
+from hourglass.cli.fees.shares import Share
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError
+from hourglass.operations.claims import send_claims
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.identifiers import Address, Attempt, ExecutionId, PhaseIndex
+from hourglass.workflow.series import decode_continuous_metadata
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +47,8 @@ class StreamBill:
     bill: Bill
     currency: Currency
     streams: tuple[SettledStream, ...]
+    period_s: int
+    """The seconds between two settlements of the execution's fastest stream."""
 
     @classmethod
     async def find(cls, vault: FeeVault, execution: ExecutionId) -> "StreamBill | None":
@@ -53,8 +57,8 @@ class StreamBill:
         bill = None if meter is None else await meter.bill(execution)
         if meter is None or bill is None:
             return None
-        streams = []
-        for index, phase in enumerate((await fetch_execution_workflow(chain, execution)).definition.phases):
+        streams, phases = [], (await fetch_execution_workflow(chain, execution)).definition.phases
+        for index, phase in enumerate(phases):
             view = await chain.phase(execution, PhaseIndex(index)) if phase.is_stream else None
             if view is None:
                 continue
@@ -64,9 +68,12 @@ class StreamBill:
                 if progress.ticks:
                     table = await chain.operator_table(view.operator_set, progress.reference_timestamp)
                     streams.append(SettledStream(stream, phase.name, progress, table))
-        return cls(
-            execution, meter, bill, await read_currency(chain, await meter.token(bill)), tuple(streams)
+        interval_s = min(
+            decode_continuous_metadata(phase.metadata).interval_s for phase in phases if phase.is_stream
         )
+        period_s = bill.rate.period_ticks(interval_s) * interval_s
+        currency = await read_currency(chain, await meter.token(bill))
+        return cls(execution, meter, bill, currency, tuple(streams), period_s)
 
     @classmethod
     async def find_or_raise(cls, vault: FeeVault, execution: ExecutionId) -> "StreamBill":
@@ -83,6 +90,9 @@ class StreamBill:
         amount, rate = self.currency.format_amount, self.bill.rate
         deposit = await self.meter.deposit(self.execution, self.bill)
         seconds = sum(stream.progress.ticks * stream.progress.interval_s for stream in self.streams)
+        price = sum(
+            stream.progress.ticks * rate.tick_price(stream.progress.interval_s) for stream in self.streams
+        )
         state = "refunded" if self.bill.is_closed else "settling" if deposit.ended_at else "running"
         refund_from = f"{rate.window_s:,} s after the execution ends"
         if deposit.ended_at:
@@ -90,12 +100,13 @@ class StreamBill:
         return {
             "state": state,
             "price per second": amount(rate.per_second),
+            "price per tick": amount(rate.per_tick),
             "seconds settled": seconds,
-            "price of those seconds": amount(seconds * rate.per_second),
+            "price of those seconds": amount(price),
             "not yet claimed": amount(self.bill.reserved),
             "deposit left": amount(deposit.amount - self.bill.reserved),
             "of that, set aside for gas": amount(self.bill.gas_left),
-            "settled every": f"{rate.period_s:,} s",
+            "settled every": f"{self.period_s:,} s",
             "refund from": refund_from,
         }
 
@@ -121,19 +132,20 @@ class StreamBill:
                 )
         return rows
 
-    async def claim(self, payer: Payer, stream: SettledStream, operator: Address) -> ClaimResult:
-        """Claim an operator's pay for the ticks of a stream that are settled so far."""
+    async def read_share(self, stream: SettledStream, operator: Address) -> Share:
+        """Return an operator's unclaimed pay for the ticks of a stream that are settled so far."""
         index = stream.table.index_of(operator)
         if index is None:
-            return ClaimResult(False, "", f"ticks: the operator was not in {stream.table.operator_set} then")
+            return Share(f"ticks: the operator was not in {stream.table.operator_set} then")
         missed, claimed = await self.meter.operator_ticks(stream.id, index)
         signed = stream.progress.ticks - missed
         ticks = f"{signed:,} of {stream.progress.ticks:,} ticks"
         share = stream.share_of(index, signed) - stream.share_of(index, claimed)
         if share <= 0:
-            return ClaimResult(False, "", f"{ticks}: nothing more to claim")
-        await payer.send(self.meter.build_claim_call(stream.id, stream.table, index))
-        return ClaimResult(True, self.currency.format_amount(share), f"{ticks}: claimed")
+            return Share(f"{ticks}: nothing more to claim")
+        call = self.meter.build_claim_call(stream.id, stream.table, index)
+        wei = share if self.currency == ETHER else None
+        return Share(f"{ticks}: claimed", self.currency.format_amount(share), call, wei)
 
     async def refund(self, payer: Payer) -> list[dict[str, object]]:
         """Credit the execution's payer with the unused deposit and the missed ticks. Return a row for each credit.
@@ -146,15 +158,16 @@ class StreamBill:
             await self._require_due(deposit.ended_at)
             await payer.send(self.meter.build_close_call(self.execution), "Refunding the deposit")
             rows.append({"for": "unused time and gas", "refund": amount(deposit.amount - self.bill.reserved)})
+        claims = []
         for stream in self.streams:
             for index, operator in enumerate(stream.operators):
                 missed, claimed = await self.meter.operator_ticks(stream.id, index)
                 if missed and claimed < (ticks := stream.progress.ticks):
-                    call = self.meter.build_claim_call(stream.id, stream.table, index)
-                    await payer.send(call, "Refunding missed ticks")
+                    claims.append(self.meter.build_claim_call(stream.id, stream.table, index))
                     returned = stream.share_of(index, ticks) - stream.share_of(index, ticks - missed)
                     what = f"{missed:,} ticks of {stream.name} that {operator} missed"
                     rows.append({"for": what, "refund": amount(returned)})
+        await send_claims(payer, claims)
         return rows
 
     async def _require_due(self, ended_at: int) -> None:

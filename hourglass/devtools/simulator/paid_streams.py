@@ -6,7 +6,7 @@ The aggregators settle, refund and renew the streams. `oracle/money.py` checks t
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import astuple, dataclass, field
+from dataclasses import dataclass, field
 from functools import partial
 from random import Random
 from typing import NamedTuple
@@ -25,7 +25,7 @@ from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.chain.tables.acceptance import TableCheck, TableId
 from hourglass.devtools.simulator.oracle.money import MoneyOracle
 from hourglass.devtools.simulator.schedules import ETHER, GWEI
-from hourglass.devtools.simulator.workflows import BN254_SET, ECDSA_SET, PAID_INTERVAL_S, paid_workflow
+from hourglass.devtools.simulator.workflows import BN254_SET, ECDSA_SET, paid_workflow
 from hourglass.devtools.simulator.workloads import LATEST_START_S
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
@@ -39,7 +39,6 @@ from hourglass.testing.fakes.chain.schedule_state import RENEWALS, renewal_accou
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
-    ZERO_ADDRESS,
     Address,
     ChainId,
     ExecutionId,
@@ -49,7 +48,8 @@ from hourglass.workflow.identifiers import (
 PAID_STREAM_PROBABILITY = 0.25
 """The probability that a simulation with extra workloads has a fee vault."""
 SCHEDULE = FeeSchedule(None, 0, None, 0, Address(b"\x7e" * ADDRESS_BYTES), 1_250, 100 * GWEI, 0, ETHER)
-RATE = StreamRate(per_second=10**15 + 7, gas_allowance=10**15, period_s=2 * PAID_INTERVAL_S, window_s=60)
+RATE = StreamRate(per_second=10**15 + 7, gas_allowance=10**15, period_s=13, window_s=60, per_tick=10**15 + 3)
+"""A period lasts two ticks."""
 """The price does not divide evenly among the operators. The allowance covers a call, except during a fee spike."""
 READING_CHAIN_ID = ChainId(10)
 """A chain on which contracts read the streams. It is simulated only as far as it accepts or rejects operator tables."""
@@ -112,7 +112,7 @@ class PaidStreams:
         for call in (
             RegisterWorkflow(self._definition),
             _build_call("StreamFeeVault", VAULT, "setSchedule", SCHEDULE.as_struct()),
-            _build_call("StreamMeter", METER, "setRate", ZERO_ADDRESS, astuple(RATE)),
+            _build_call("StreamMeter", METER, *RATE.as_call(None)),
             _build_call("WorkflowStateMachine", self.ledger.home.state_machine, "setFeeVault", VAULT),
             _build_call("Renewals", RENEWALS, "create", limits.as_tuple(), value_wei=ETHER),
             _build_call("Deliveries", DELIVERIES, "setStarter", account, True),

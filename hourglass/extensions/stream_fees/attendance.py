@@ -4,7 +4,7 @@ A certificate does not show who signed: it holds a bare quorum of ECDSA signatur
 within a tenth of a second. The record therefore also counts late signatures, which the caller verifies.
 """
 
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
@@ -32,8 +32,12 @@ class Attendance:
     _recent: dict[Address, deque[Attestation]] = field(default_factory=dict)
     _open: deque[tuple[float, Decision]] = field(default_factory=deque)
     """The certified ticks that still accept late signatures, each with the time of its certificate."""
+    _first: int = 0
+    """The tick that the lowest bit of each bitmap stands for."""
+    _recorded: int = 0
+    """A bitmap of the recorded ticks. A period has thousands of ticks, and a node may serve hundreds of streams."""
     _absent: dict[int, int] = field(default_factory=dict)
-    """For each recorded tick, a bitmask of the table indices that did not sign it."""
+    """For each table index, a bitmap of the recorded ticks that it did not sign."""
 
     def add_attestation(self, message: Attestation) -> None:
         """Keep a table member's unverified attestation."""
@@ -60,21 +64,29 @@ class Attendance:
 
     def record(self, tick: int, signers: Iterable[Address]) -> None:
         """Record a certified tick and all operators with a valid signature."""
-        absent = map(self.table.index_of, self.table.members.difference(signers))
-        self._absent[tick] = sum(1 << index for index in absent if index is not None)
+        if tick < self._first:
+            return
+        bit = 1 << (tick - self._first)
+        if self._recorded & bit:
+            self._absent = {index: ticks & ~bit for index, ticks in self._absent.items()}
+        self._recorded |= bit
+        for index in map(self.table.index_of, self.table.members.difference(signers)):
+            if index is not None:
+                self._absent[index] = self._absent.get(index, 0) | bit
 
     def missed(self, first: int, last: int, ticks: int) -> dict[int, int] | None:
         """Return how many of a period's `ticks` each table index missed, or None if this node saw none of them.
 
         A node that saw only some ticks, as after a restart, assumes that the others were alike.
         """
-        seen = Counter(mask for tick, mask in self._absent.items() if first <= tick <= last)
+        low, high = max(first - self._first, 0), min(last + 1 - self._first, self._recorded.bit_length())
+        period = (1 << high) - (1 << low) if low < high else 0
+        seen = (self._recorded & period).bit_count()
         if not seen:
             return None
-        counts = Counter[int]()
-        for mask, times in seen.items():
-            counts.update({index: times for index in range(mask.bit_length()) if mask >> index & 1})
-        scaled = {index: count * ticks // seen.total() for index, count in counts.items()}
+        scaled = {
+            index: (absent & period).bit_count() * ticks // seen for index, absent in self._absent.items()
+        }
         return {index: count for index, count in scaled.items() if count}
 
     def correction(self, period: Period) -> Mapping[int, int] | None:
@@ -87,4 +99,6 @@ class Attendance:
 
     def forget_before(self, tick: int) -> None:
         """Drop the record of earlier ticks."""
-        self._absent = {known: mask for known, mask in self._absent.items() if known >= tick}
+        dropped = max(tick - self._first, 0)
+        self._first, self._recorded = self._first + dropped, self._recorded >> dropped
+        self._absent = {index: ticks >> dropped for index, ticks in self._absent.items() if ticks >> dropped}

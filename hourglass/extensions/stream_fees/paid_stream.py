@@ -55,7 +55,7 @@ class PaidStream:
         if self.latest is None:
             return False
         last = min(self.latest.slot.tick, self.schedule.tick_at(chain_time))
-        return (last - settled_tick) * self.schedule.interval_s >= rate.period_s
+        return last - settled_tick >= rate.period_ticks(self.schedule.interval_s)
 
     def has_unsettled_ticks(self, settled: Progress) -> bool:
         """Return True if the latest tick would change the meter's count."""

@@ -142,7 +142,8 @@ async def test_a_changed_file_changes_only_what_differs(launch: Launch) -> None:
         operators=[OTHER, *before["operators"][2:]],
         creators=[OTHER],
         metadata_uri="https://example.org/2.json",
-        fees=before["fees"] | {"phase_fee": "0.02 ether", "stream_fee_per_second": 0},
+        fees=before["fees"]
+        | {"phase_fee": "0.02 ether", "stream_fee_per_second": 0, "stream_fee_per_tick": 0},
         operator_sets=[before["operator_sets"][0] | {"strategies": [OTHER], "max_staleness_s": "2d"}],
     )
     assert not any(change.startswith("deploy") for change in changes(await launch.plan()))

@@ -17,7 +17,17 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, ChainId
 
 FOLDER = resources.files("hourglass.chain").joinpath("abi")
-FAMILIES = ("GasDeposits", "Guard", "Keyed", "Releases", "StreamFeeVault", "StreamMeter", "Timelock", "Trust")
+FAMILIES = (
+    "FeeClaims",
+    "GasDeposits",
+    "Guard",
+    "Keyed",
+    "Releases",
+    "StreamFeeVault",
+    "StreamMeter",
+    "Timelock",
+    "Trust",
+)
 CONTRACTS = sorted(
     file.name for file in FOLDER.iterdir() if file.name.startswith(FAMILIES) or "WithLimits" in file.name
 )

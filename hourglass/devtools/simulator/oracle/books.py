@@ -86,7 +86,7 @@ class Books:
 
     def _add_meter_call(self, mined: MinedBlock, transaction: PooledTransaction, data: bytes) -> None:
         function, (subject, *_) = load_contract("StreamMeter").decode_call(data)
-        if function == "setRate":
+        if function in ("setRate", "setRateWithTickFee"):
             return
         stream = None if function == "close" else StreamId(*subject)
         execution = subject if stream is None else stream.execution

@@ -238,7 +238,8 @@ def _operator_shares(state: ContractState, stream: StreamId, periods: list[Perio
 
 def _tick_price(state: ContractState, stream: StreamId) -> int:
     phase = state.workflows[state.executions[stream.execution].workflow_id].definition.phases[stream.phase]
-    return tick_interval_s(phase) * state.fees.bills[stream.execution].rate.per_second
+    rate = state.fees.bills[stream.execution].rate
+    return rate.per_tick + tick_interval_s(phase) * rate.per_second
 
 
 def _is_on_chain(state: ContractState, certified: CertifiedTick) -> bool:

@@ -58,6 +58,10 @@ class Offer:
     """The most gas that the sponsor pays for one call to this contract."""
     deposits: Address = GAS_DEPOSITS
     """The `GasDeposits` contract that holds the sponsor's deposit."""
+    paid_at: int = 0
+    """The start of the sponsor's current interval."""
+    has_second_call: bool = False
+    """True if the deposit pays this relayer despite `wait_s`, because another relayer opened the interval."""
 
     def fitting_gas(self, limit: int) -> int:
         """Lower a call's gas limit to what this offer pays for, if it pays at all."""
@@ -110,15 +114,25 @@ class Reimbursements:
     chain: Chain
     relayer: Address
 
-    async def offer(self, sponsor: Address, target: Address) -> Offer:
-        """Read the sponsor's terms for the next call to `target`."""
+    async def offer(self, sponsor: Address, target: Address, *, is_feed: bool = False) -> Offer:
+        """Read the sponsor's terms for the next call to `target`. Feed updates are limited to the relayer's share."""
         deposits = await GasDeposits.of_sponsor(self.chain, sponsor)
         settings = await deposits.target(sponsor, target)
         if not settings.max_gas:
             return Offer(f"No gas deposit on chain {self.chain.chain_id} covers {target}.")
         account, quote = await deposits.account(sponsor), await self.chain.fees()
-        offer = evaluate_terms(account, settings, self.relayer, quote, deposits.block.timestamp)
-        return replace(offer, deposits=deposits.address)
+        is_shared = is_feed and len(account.relayers) > 1 and self.relayer in account.relayers
+        share = await deposits.feed_share(sponsor, target, self.relayer) if is_shared else None
+        if share is not None:
+            if account.available and not share.available:
+                return Offer("This relayer has spent its half of the gas deposit's daily limit.")
+            account = replace(account, available=share.available)
+        return replace(
+            evaluate_terms(account, settings, self.relayer, quote, deposits.block.timestamp),
+            deposits=deposits.address,
+            paid_at=settings.paid_at,
+            has_second_call=share is not None and share.has_second_call,
+        )
 
     async def refusal(self, offer: Offer, call: CallContract) -> str:
         """Simulate a call to `GasDeposits`. Return the reason why it would not be paid, or ""."""

@@ -8,7 +8,8 @@ A value beyond a guarded feed's bounds is sent once, which halts the feed. The n
 bounds allow.
 
 A single stream can cause an update in every block for days. A node therefore sends an update only if the creator's gas
-deposit reimburses it, or if the node's `feeds_of` allowlist has the creator.
+deposit reimburses it, or if the node's `feeds_of` allowlist has the creator. It waits for the deposit's interval to
+end, and uses the interval's second call only for a halt or for a key that another relayer has passed over.
 """
 
 from collections import Counter
@@ -63,6 +64,16 @@ STATES = ("up to date", "due", "failing", "declined", "halted")
 log = structlog.get_logger(__name__)
 
 
+@dataclass(frozen=True, slots=True)
+class WaitingUpdate:
+    """The oldest due key at the time when this node first found it due."""
+
+    id: bytes
+    stored: TimedPrice
+    paid_at: int
+    """The start of the gas deposit's interval at that time."""
+
+
 @dataclass(slots=True, eq=False)
 class TrackedFeed:
     """A stream and the state of its feed on one chain. Times are on the event loop's clock."""
@@ -93,6 +104,7 @@ class TrackedFeed:
     """The terms of the creator's gas deposit when the feed was last read."""
     paid_from: float = float("-inf")
     """The earliest time of the next attempt, if this node has to wait for the gas deposit to pay."""
+    waiting: WaitingUpdate | None = None
     previous: ProvenStreamValue | None = None
     """The tick before `value`, if it has other keys. A Byzantine aggregator can drop a key from its ticks."""
     previous_until: float = float("-inf")
@@ -143,12 +155,25 @@ class TrackedFeed:
         """Return the due IDs. Those with an outlier come first, because readers may be getting a wrong price."""
         if (rule := self.value.rule) is None:
             return []
-        urgent = (
-            id
-            for id, new in prices.items()
-            if 0 < known.get(id, NO_PRICE).time < self.outliers.get(id, 0) <= new.time
-        )
+        urgent = (id for id, new in prices.items() if self._is_urgent(id, new, known))
         return list(dict.fromkeys((*urgent, *rule.due_keys(prices, known))))
+
+    def _is_urgent(self, id: bytes, new: TimedPrice, known: Mapping[bytes, TimedPrice]) -> bool:
+        return 0 < known.get(id, NO_PRICE).time < self.outliers.get(id, 0) <= new.time
+
+    def take_second_call(self, due: list[bytes], now: float) -> None:
+        """Stop waiting for the deposit's interval if a halt is due, or if another relayer passed over a due key."""
+        stored, waiting = self.stored or {}, self.waiting
+        if not due:
+            self.waiting = None
+            return
+        if waiting is None or waiting.id not in due or stored.get(waiting.id, NO_PRICE) != waiting.stored:
+            waiting = self.waiting = WaitingUpdate(due[0], stored.get(due[0], NO_PRICE), self.offer.paid_at)
+        is_passed_over = waiting.paid_at != self.offer.paid_at
+        if self.offer.has_second_call and (
+            is_passed_over or self._is_urgent(due[0], self.prices[due[0]], stored)
+        ):
+            self.offer, self.paid_from = replace(self.offer, wait_s=0), now
 
     def sendable_keys(self) -> list[bytes]:
         """Return the due IDs whose update would change the feed, the oldest first."""
@@ -285,6 +310,7 @@ class StreamFeedWork(Work[TrackedFeed]):
         tracked.expire_previous(self.now)
         declined = await self._refresh_feed(tracked)
         due = tracked.sendable_keys()
+        tracked.take_second_call(due, self.now)
         if (
             tracked.consumer is not None
             and due
@@ -331,7 +357,9 @@ class StreamFeedWork(Work[TrackedFeed]):
         if await self._has_successor(tracked):
             declined = "A later version of the workflow updates this feed."
         elif tracked.consumer is not None:
-            tracked.offer = await self.reimbursements.offer(tracked.value.creator, tracked.consumer.account)
+            tracked.offer = await self.reimbursements.offer(
+                tracked.value.creator, tracked.consumer.account, is_feed=True
+            )
             if tracked.value.creator not in self.creators:
                 tracked.paid_from = self.now + tracked.offer.wait_s
                 declined = _unpaid_text(tracked, tracked.offer.refusal)

@@ -51,6 +51,8 @@ class MeterCall:
         match load_contract("StreamMeter").decode_call(data):
             case "setRate", (token, rate):
                 self._set_rate(token, StreamRate(*rate))
+            case "setRateWithTickFee", (token, rate, tick_fee):
+                self._set_rate(token, replace(StreamRate(*rate), per_tick=tick_fee))
             case "settle", (stream, first_tick, signed, absences):
                 self._settle(StreamId(*stream), first_tick, SignedTick(*signed), absences)
             case "correct", (stream, period, missed):
@@ -103,7 +105,7 @@ class MeterCall:
         last_tick = min(signed.tick, self._due_ticks(started, before.interval_s))
         if count == before.count or last_tick <= before.last_tick:
             raise revert_error("NoNewTicks", before.ticks)
-        self._require_full_period_or_end(stream, started, (last_tick - before.last_tick) * before.interval_s)
+        self._require_full_period_or_end(stream, started, last_tick - before.last_tick, before.interval_s)
         # A lower count means that the operators have restarted it, which costs them this period.
         ticks = max(0, min(count - before.count, last_tick - before.last_tick))
         after = replace(
@@ -115,7 +117,7 @@ class MeterCall:
 
     def _begin(self, stream: StreamId, phase: PhaseDefinition, table: AnyTable) -> Progress:
         fees, interval_s = self.call.fees, decode_continuous_metadata(phase.metadata).interval_s
-        price = fees.bills[stream.execution].rate.per_second * interval_s
+        price = fees.bills[stream.execution].rate.tick_price(interval_s)
         per_tick = price - fees.protocol_share(price)
         return Progress(table.reference_timestamp, len(table.operators), interval_s, 0, 0, 0, per_tick)
 
@@ -148,9 +150,11 @@ class MeterCall:
         started_at = self.call.state.attempt_starts[started.execution_id, started.phase_index].at
         return -(-(min(until + 1, started.deadline) - started_at) // interval_s)
 
-    def _require_full_period_or_end(self, stream: StreamId, started: PhaseStarted, length_s: int) -> None:
-        minimum_s = self.call.fees.bills[stream.execution].rate.period_s
-        if length_s >= minimum_s:
+    def _require_full_period_or_end(
+        self, stream: StreamId, started: PhaseStarted, ticks: int, interval_s: int
+    ) -> None:
+        minimum = self.call.fees.bills[stream.execution].rate.period_ticks(interval_s)
+        if ticks >= minimum:
             return
         execution = self.call.execution(stream.execution)
         if (
@@ -158,13 +162,13 @@ class MeterCall:
             and execution.phase(stream.phase).status is PhaseStatus.ACTIVE
             and self.call.now + FINAL_MARGIN_S < started.deadline
         ):
-            raise revert_error("PeriodTooShort", minimum_s, length_s)
+            raise revert_error("PeriodTooShort", minimum * interval_s, ticks * interval_s)
         self._report_once(stream, STREAM_END)
 
     def _divide(self, execution: ExecutionId, progress: Progress, ticks: int) -> None:
         bill, to_operators = self.call.fees.bills[execution], ticks * progress.per_tick
         self.call.fees = self.call.fees.with_bill(execution, reserved=bill.reserved + to_operators)
-        to_protocol = ticks * progress.interval_s * bill.rate.per_second - to_operators
+        to_protocol = ticks * bill.rate.tick_price(progress.interval_s) - to_operators
         self._pay(execution, self.call.fees.protocol_recipient, to_protocol)
 
     def _correct(self, stream: StreamId, period: Period, missed: Sequence[int]) -> None:

@@ -55,7 +55,8 @@ ETHER, INTERVAL_S, WINDOW_S, ALLOWANCE = 10**18, 600, 3_600, 1_000
 SETTLER, CORRECTOR = THIRD_PARTY, Account(address_of(b"\x22" * 32), b"\x22" * 32)
 OUTSIDER, PROTOCOL = Account(address_of(b"\x23" * 32), b"\x23" * 32), Address(b"\x7e" * 20)
 SCHEDULE = FeeSchedule(None, 0, None, 0, PROTOCOL, 1_250, 10**11, 0, ETHER)
-RATE = StreamRate(1_003, ALLOWANCE, 2 * INTERVAL_S, WINDOW_S)
+RATE = StreamRate(1_000, ALLOWANCE, 429, WINDOW_S, per_tick=1_800)
+"""A period lasts two ticks."""
 """Every call costs more than the allowance, so reimbursements do not depend on measured gas."""
 METADATA = encode_continuous_metadata(INTERVAL_S, 0, "stake_weighted_median", keeps_latest=True)
 TICKER = WorkflowDefinition(
@@ -86,7 +87,7 @@ class Scene:
     async def install(self) -> "Scene":
         await self.world.register_workflow(TICKER)
         await self.world.send(self.call("StreamFeeVault", "setSchedule", SCHEDULE.as_struct()))
-        await self.world.send(self.call("StreamMeter", "setRate", ZERO_ADDRESS, astuple(RATE)))
+        await self.world.send(self.call("StreamMeter", *RATE.as_call(None)))
         await self.world.send(
             self.call("WorkflowStateMachine", "setFeeVault", self.addresses["StreamFeeVault"])
         )

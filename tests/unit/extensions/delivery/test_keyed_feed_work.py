@@ -68,7 +68,7 @@ class Scene:
     async def head(self) -> None:
         return None
 
-    async def offer(self, *_: object) -> Offer:
+    async def offer(self, *_: object, **__: object) -> Offer:
         if not self.deposit_interval_s or not self.stored:
             return self.terms
         paid_at = max(self.paid_at, *(time for _, time in self.stored.values()))
@@ -301,6 +301,53 @@ def test_remaining_keys_follow_after_the_deposits_interval(
     del scene.works[:turn]
     scene.play(lambda: scene.stream(CALM, interval_s=300))
     assert [(sender, len(keys)) for sender, keys in scene.updates] == [(turn, size) for size in sizes]
+
+
+class Contested(Scene):
+    """A deposit whose every interval is opened at once by a Byzantine relayer, with a key that nobody needs."""
+
+    has_second_call = True
+
+    async def offer(self, *_: object, **__: object) -> Offer:
+        if not self.deposit_interval_s:
+            return self.terms
+        opened_at = self.chain_time - self.chain_time % self.deposit_interval_s
+        is_free = self.has_second_call and all(time < opened_at for _, time in self.stored.values())
+        wait_s = opened_at + self.deposit_interval_s - self.chain_time
+        return replace(self.terms, wait_s=wait_s, paid_at=opened_at, has_second_call=is_free)
+
+    async def refusal(self, *arguments: Any) -> str:
+        return "Too early." if arguments[0].wait_s else ""
+
+
+@pytest.mark.parametrize(
+    ("price", "seconds", "has_second_call", "updates"),
+    [
+        (1_020, 20, True, []),
+        (1_020, 37, True, [(0, "a")]),
+        (1_020, 37, False, []),
+        (2 * HIGHEST_PRICE, 2, True, [(0, "a")]),
+    ],
+    ids=[
+        "a due key waits",
+        "until it is passed over",
+        "if the deposit has a second call",
+        "a halt does not wait",
+    ],
+)
+def test_a_relayer_that_opens_every_interval_starves_no_update(
+    price: int, seconds: int, has_second_call: bool, updates: list[tuple[int, str]]
+) -> None:
+    scene = Contested(rejected_at={})
+
+    async def story() -> None:
+        await scene.stream(CALM, 60)
+        scene.updates.clear()
+        scene.deposit_interval_s, scene.has_second_call = 30, has_second_call
+        await scene.stream(CALM | {"a": price}, seconds)
+
+    scene.play(story)
+    assert scene.updates == updates
 
 
 def push_many_feeds(scene: Scene, creators: list[Address], seconds: int) -> list[tuple[int, int]]:

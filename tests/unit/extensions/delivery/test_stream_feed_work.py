@@ -60,7 +60,7 @@ class Scene:
     def __post_init__(self) -> None:
         self.works = [self._work(turn) for turn in range(2)]
 
-    async def offer(self, *_: object) -> Offer:
+    async def offer(self, *_: object, **__: object) -> Offer:
         if self.interval_s is None:
             return Offer("No deposit.")
         paid = [time for (_, time), is_paid in zip(self.updates, self.reimbursed, strict=True) if is_paid]
