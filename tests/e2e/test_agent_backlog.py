@@ -9,17 +9,19 @@ import yaml
 from faulty_endpoint import faulty_endpoint
 from local_network_driver import WORKFLOWS, LocalNetworkDriver
 
+from agent.expired_requests import EXPIRED_S
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 SINGLE, UNANIMOUS = f"{WORKFLOWS / 'single.py'}:single", f"{WORKFLOWS / 'unanimous.py'}:unanimous"
-AWAY_S, COUNTED_S = 330, 20
+MISSED_PHASES, COUNTED_S = 100, 10
 AN_HOUR_AHEAD = (
     "import runpy, time; now = time.time; time.time = lambda: now() + 3600; "
     "runpy.run_module('hourglass.cli', run_name='__main__')"
@@ -37,21 +39,23 @@ async def test_returning_agent_skips_expired_requests_and_signs_an_old_open_phas
     ):
         driver, away = LocalNetworkDriver(network, chain, config), network.agents[1].process
         await away.stop()
-        still_open, missed = await driver.execute(UNANIMOUS, b"open"), 1
+        still_open = await driver.execute(UNANIMOUS, b"open")
         first = await chain.execution(await driver.execute(SINGLE, b"first"))
         assert first is not None
         sender, call = TransactionSender(chain, driver.admin), ExecuteWorkflow(first.workflow_id, b"missed")
-        clock = asyncio.get_running_loop().time
-        returns_at = clock() + AWAY_S
-        while clock() < returns_at:
-            await asyncio.gather(sender.send(call), asyncio.sleep(1))
-            missed += 1
+        for _ in range(MISSED_PHASES):
+            receipt = await sender.send(call)
+        (last,) = (
+            logged.event for logged in receipt.events if isinstance(logged.event, WorkflowExecutionStarted)
+        )
+        await driver.until_ended(last.execution_id)
+        await asyncio.sleep(EXPIRED_S + 5)
 
         file = away.log.with_name("config.yaml")
         settings = yaml.safe_load(file.read_text("utf-8"))
         settings["chain"]["rpc_url"] = endpoint.url
         # Otherwise the journal would refuse every phase that began before the return.
-        settings["journal_trusted_s"] = 2 * AWAY_S
+        settings["journal_trusted_s"] = 3_600
         file.write_text(yaml.safe_dump(settings), "utf-8")
         command = (sys.executable, "-c", AN_HOUR_AHEAD, "agent", "run", "--config", str(file))
         agent = await asyncio.create_subprocess_exec(*command)
@@ -61,6 +65,6 @@ async def test_returning_agent_skips_expired_requests_and_signs_an_old_open_phas
         finally:
             agent.terminate()
             await agent.wait()
-    record_property("measured", f"{missed} phases missed; RPC requests: {dict(endpoint.asked)}")
+    record_property("measured", f"{MISSED_PHASES} phases missed; RPC requests: {dict(endpoint.asked)}")
     # Without skipping, each missed phase costs at least one call.
-    assert endpoint.asked["eth_call"] < missed / 2
+    assert endpoint.asked["eth_call"] < MISSED_PHASES / 2

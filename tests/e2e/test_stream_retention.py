@@ -1,6 +1,7 @@
 """On real processes, one author's keyed stream stays within its share of the bus, beside another author's execution."""
 
 import asyncio
+import time
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.node_files import new_account
-from messages.retention import SHARE_BYTES
+from messages.retention import MIN_TTL_S, SHARE_BYTES
 from messages.subjects import PHASES, STREAMS
 
 MANY, ONCE = (f"{WORKFLOWS / 'many_prices.py'}:{name}" for name in ("many", "once"))
@@ -49,12 +50,27 @@ async def test_a_keyed_stream_stays_within_its_share_and_why_explains_its_stall(
 
             history = await read_history()
             assert len(history) > len(operators)
-            for _ in range(12):
-                await asyncio.sleep(10)
+
+            async def has_expired_messages() -> bool:
                 states = [(await bus.fetch_stream_info(spec.name) or {})["state"] for spec in STREAMS]
-                # On a slow machine, both aggregators propose each tick.
-                assert all(state["bytes"] < 3 * SHARE_BYTES for state in states)
-            assert all(state["num_deleted"] > 20 for state in states)
+                if any(state.get("num_deleted", 0) <= 20 for state in states):
+                    return False
+                expired_bytes = max(
+                    state["num_deleted"] * state["bytes"] / state["messages"] for state in states
+                )
+                return bool(expired_bytes > 1.5 * SHARE_BYTES)
+
+            author.patience_s *= 5
+            await author.until("more than a share of messages to expire", has_expired_messages)
+            for spec in STREAMS:
+                recent_since = time.time() - MIN_TTL_S
+                # Recent messages are kept even beyond the share, and their number grows with a slow machine's retries.
+                sizes = [
+                    (kept.at, len(kept.data))
+                    async for kept in bus.read(spec.name, (f"*.*.{stream.hex()}.>",))
+                ]
+                assert sizes
+                assert sum(size for at, size in sizes if at < recent_since) < SHARE_BYTES
             assert await bus.count_by_subject(PHASES.name, f"tick.*.{stream.hex()}.0")
             assert (await read_history())[: len(history)] == history
 
