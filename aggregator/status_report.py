@@ -3,7 +3,7 @@
 import asyncio
 import json
 import time
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Protocol
@@ -11,6 +11,7 @@ from typing import Any, Protocol
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.account_balance import AccountBalance
+from aggregator.attempt.quorum_health import is_quorum_failing
 from aggregator.attempt.snapshot import build_attempt_status, iter_tick_statuses
 from aggregator.attempt.timings import Step
 from aggregator.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
@@ -33,6 +34,7 @@ from hourglass.errors import HourglassError
 from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.monitoring.metrics import OTHER_LABEL
 from hourglass.reasons import Reason, reason_by_code
+from hourglass.records.stream_health import STOPPED_REASONS
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 
@@ -100,6 +102,25 @@ class NodeReport:
         """Return the status of each running stream, most urgent first."""
         node = self.node
         return stream_statuses(node.phases.drivers.values(), node.source.history, node.streams.tables)
+
+    def failing_quorums(self, executions: Collection[ExecutionId]) -> dict[ExecutionId, set[PhaseIndex]]:
+        """Return the open phases of these executions on which a quorum is failing, including stalled streams."""
+        node, now = self.node, asyncio.get_running_loop().time()
+        failing: dict[ExecutionId, set[PhaseIndex]] = {}
+        drivers = [
+            driver
+            for driver in node.phases.drivers.values()
+            if driver.session.terms.slot.execution_id in executions
+        ]
+        for driver in drivers:
+            if is_quorum_failing(driver.session, driver.answers, driver.steps.at.get(Step.OPENED, now), now):
+                slot = driver.session.terms.slot
+                failing.setdefault(slot.execution_id, set()).add(slot.phase_index)
+        for stream in stream_statuses(drivers, node.source.history, node.streams.tables):
+            if stream["health"]["state"] in STOPPED_REASONS:
+                execution_id = ExecutionId(bytes.fromhex(stream["execution"][2:]))
+                failing.setdefault(execution_id, set()).add(PhaseIndex(stream["phase"]))
+        return failing
 
     def warnings(self) -> list[HourglassError]:
         """Return the problems that need attention, although the node is ready."""

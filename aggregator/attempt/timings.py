@@ -1,7 +1,7 @@
 """Records when a phase attempt reached each step and when each operator responded.
 
-Agents resend the same response to every repeated request, so only its first arrival is kept. The timings are for
-monitoring and load estimates, and are not persisted.
+Agents resend the same response to every repeated request, so the timeline keeps only its first arrival. The timings are
+for monitoring and load estimates, and are not persisted.
 """
 
 from collections.abc import Mapping
@@ -127,6 +127,8 @@ class ResponseTimes:
 
     table: AnyTable
     at: dict[Address, dict[ResponseRecord, float]] = field(default_factory=dict)
+    latest: dict[Address, tuple[ResponseRecord, float]] = field(default_factory=dict)
+    """Each operator's most recent response and its arrival time, even if the response is a repetition."""
     _latest: tuple[bytes, ResponseRecord] | None = None
     """The last signed result and its record, cached because most operators sign the same result."""
 
@@ -146,6 +148,7 @@ class ResponseTimes:
                 return
         if message.operator not in self.table.members:
             return
+        self.latest[message.operator] = response, now
         known = self.at.setdefault(message.operator, {})
         known.setdefault(response, now)
         if len(known) > max(

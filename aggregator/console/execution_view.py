@@ -4,14 +4,15 @@ On-chain state is always available. Responses are held in memory only, so they a
 evicted.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from aggregator.console.attempt_view import AttemptView
+from aggregator.console.execution_state import decode_alarm, execution_display_state, release_label
 from aggregator.console.formats import (
-    EXECUTIONS,
     PHASES,
+    WATCHING,
     DisplayState,
     Icon,
     OperatorNames,
@@ -33,9 +34,10 @@ from hourglass.workflow.events import (
 )
 from hourglass.workflow.execution import OPEN, ExecutionState, PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, ExecutionId, PhaseIndex
+from hourglass.workflow.watching import watches_present
 
 EXECUTION_END_EVENTS = WorkflowCompleted | WorkflowFailed | WorkflowCancelled
-OPEN_STATES = [PHASES[status] for status in OPEN]
+OPEN_STATES = [PHASES[status] for status in OPEN] + [WATCHING]
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +78,11 @@ class ExecutionPage:
     length: str = ""
     """How long the execution took, or has been running so far, as formatted text."""
     graph: PhaseGraph | None = None
+    version: int | None = None
+    release: str = ""
+    """The short digest of the release that the execution runs, if any."""
+    failing: tuple[PhaseSection, ...] = ()
+    """The open phases, other than streams, whose quorum is out of reach."""
 
     @property
     def failed(self) -> tuple[PhaseSection, ...]:
@@ -94,11 +101,13 @@ def execution_page(
     times: Times,
     now: ChainTime,
     names: OperatorNames,
+    version: int | None,
+    failing: Collection[PhaseIndex],
 ) -> ExecutionPage:
     """Build the page of an execution.
 
     `definition` is None if the chain read timed out. `status` is the response of `GET /executions/{id}`, and
-    `remembered` holds the views of its attempts.
+    `remembered` holds the views of its attempts. `failing` holds the phases whose quorum is failing.
     """
     started, ended = execution_time_span(events, times)
     as_of = now if ended is None else ended
@@ -130,7 +139,7 @@ def execution_page(
             state=shown,
             terms=_phase_labels(planned) if planned else (),
             attempts=tuple(reversed(phase_attempts)),
-            result=None if state.completed is None else decode_for_display(state.completed.result),
+            result=None if state.completed is None else _decode_result(state.completed.result, planned),
             bars=chart.bars.get(index, ()),
             deadline=state.started.deadline if state.started and shown in OPEN_STATES else None,
             start_failure=reason_for_failed_start(errors[-1])
@@ -145,18 +154,32 @@ def execution_page(
             else (),
         )
 
+    sections = tuple(phase(PhaseIndex(index), state) for index, state in enumerate(states))
+    streams = {
+        index for index, planned in enumerate(definition.phases if definition else ()) if planned.is_stream
+    }
     return ExecutionPage(
         execution_id=execution.execution_id,
         name=name,
-        state=EXECUTIONS[execution.status],
-        phases=tuple(phase(PhaseIndex(index), state) for index, state in enumerate(states)),
+        state=execution_display_state(execution, states, bool(failing)),
+        phases=sections,
         execution=execution,
         payload=decode_for_display(execution.payload),
         started=started,
         ended=ended,
         length=chart.length,
         graph=build_phase_graph(definition, states) if definition else None,
+        version=version,
+        release=release_label(definition),
+        failing=tuple(
+            section for section in sections if section.index in failing and section.index not in streams
+        ),
     )
+
+
+def _decode_result(result: bytes, planned: PhaseDefinition | None) -> DecodedResult:
+    alarm = None if planned is None else decode_alarm(planned, result)
+    return decode_for_display(result) if alarm is None else alarm[1]
 
 
 def phase_states(
@@ -167,7 +190,22 @@ def phase_states(
     If `definition` is None, the number of phases is unknown, so the result ends with the last started phase.
     """
     size = len(definition.phases) if definition else max(execution.phases, default=-1) + 1
-    return tuple(phase_display_state(execution, PhaseIndex(index), as_of) for index in range(size))
+    return tuple(
+        _phase_state(execution, PhaseIndex(index), definition.phases[index] if definition else None, as_of)
+        for index in range(size)
+    )
+
+
+def _phase_state(
+    execution: ExecutionState, index: PhaseIndex, planned: PhaseDefinition | None, as_of: ChainTime
+) -> DisplayState:
+    state, completed = phase_display_state(execution, index, as_of), execution.phase(index).completed
+    if planned is None:
+        return state
+    if state is PHASES[PhaseStatus.ACTIVE] and not planned.dependencies and watches_present(planned):
+        return WATCHING
+    alarm = None if completed is None else decode_alarm(planned, completed.result)
+    return state if alarm is None else alarm[0]
 
 
 def _most_advanced_state(state: DisplayState, known: Snapshot | None) -> DisplayState:

@@ -84,6 +84,9 @@ PHASES = {
 }
 INTERRUPTED = DisplayState(Icon.STOPPED, "Interrupted")
 """The display state of a phase that was still open when its execution ended."""
+WATCHING = DisplayState(Icon.RUNNING, "Watching")
+ALARM, IDLE = DisplayState(Icon.DONE, "Alarm"), DisplayState(Icon.STOPPED, "Idle")
+"""The display states of a stream with `until` that ended at an alarm, and of one that ended without."""
 EXECUTIONS = {
     ExecutionStatus.NONE: DisplayState(Icon.WAITING, "Unknown"),
     ExecutionStatus.RUNNING: DisplayState(Icon.RUNNING, "Running"),

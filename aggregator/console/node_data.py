@@ -3,7 +3,7 @@
 Chain reads have a short timeout. A page omits data that arrives late, and shows it on the next load.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
@@ -54,6 +54,12 @@ class ConsoleNode(Protocol):
         """Return the status of each running stream, most urgent first."""
         ...
 
+    def failing_quorums(
+        self, executions: Collection[ExecutionId]
+    ) -> Mapping[ExecutionId, Collection[PhaseIndex]]:
+        """Return the open phases of these executions on which a quorum is failing, including stalled streams."""
+        ...
+
     def closed_attempts(self) -> Sequence[MonitoredAttempt]:
         """Return the closed phase attempts and tasks that are still in memory, oldest first."""
         ...
@@ -85,6 +91,10 @@ class ConsoleData:
     async def definitions(self, ids: Iterable[WorkflowId]) -> Mapping[WorkflowId, WorkflowDefinition]:
         """Return the workflow definitions that are cached or can be read within the timeout."""
         return await self.source.definitions.look_up(ids, READ_TIMEOUT_S)
+
+    def version(self, workflow_id: WorkflowId) -> int | None:
+        """Return a workflow's version number, or None until `definitions` has read the workflow."""
+        return self.source.known_version(workflow_id)
 
     async def block_timestamps(self, blocks: Iterable[BlockNumber]) -> Mapping[BlockNumber, ChainTime]:
         """Return the block timestamps that are cached or can be read within the timeout."""

@@ -12,6 +12,7 @@ from aiohttp import web
 from aggregator.attempt.session import PhaseSession
 from aggregator.console.attempt_view import attempt_view
 from aggregator.console.execution_list import Search, search_executions
+from aggregator.console.execution_state import execution_display_state, release_label
 from aggregator.console.execution_view import (
     execution_page,
     execution_time_span,
@@ -19,7 +20,7 @@ from aggregator.console.execution_view import (
     task_page,
     task_state,
 )
-from aggregator.console.formats import EXECUTIONS, OperatorNames
+from aggregator.console.formats import Icon, OperatorNames
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.operator_list import summarize_operators
 from aggregator.console.rendering import render_chunks
@@ -30,6 +31,7 @@ from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.records.result_text import decode_for_display
 from hourglass.records.status_answers import decode_hex
 from hourglass.records.stream_health import describe_problems
+from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ChainTime, ExecutionId, WorkflowId
 
 
@@ -73,19 +75,21 @@ class Pages:
             ),
             self.data.definitions(execution.workflow_id for execution in found.executions),
         )
+        failing = self.data.node.failing_quorums({execution.execution_id for execution in found.executions})
         rows = []
         for execution, execution_events in zip(found.executions, events, strict=True):
             began, ended = execution_time_span(execution_events, times)
+            definition = definitions.get(execution.workflow_id)
+            phases = phase_states(execution, definition, self.data.now if ended is None else ended)
             rows.append(
                 {
                     "id": "0x" + execution.execution_id.hex(),
                     "name": history.names.get(execution.workflow_id, "unnamed"),
-                    "state": EXECUTIONS[execution.status],
-                    "phases": phase_states(
-                        execution,
-                        definitions.get(execution.workflow_id),
-                        self.data.now if ended is None else ended,
-                    ),
+                    "version": self.data.version(execution.workflow_id),
+                    "release": release_label(definition),
+                    "state": execution_display_state(execution, phases, execution.execution_id in failing),
+                    "is_running": execution.status is ExecutionStatus.RUNNING,
+                    "phases": phases,
                     "payload": decode_for_display(execution.payload).text if execution.payload else "",
                     "block": execution_events[0][0],
                     "began": began,
@@ -137,7 +141,18 @@ class Pages:
         workflow = execution.workflow_id
         name, definition = history.names.get(workflow, "unnamed"), definitions.get(workflow)
         view = execution_page(
-            execution, events, name, definition, attempts, status, notes, times, self.data.now, self.names
+            execution,
+            events,
+            name,
+            definition,
+            attempts,
+            status,
+            notes,
+            times,
+            self.data.now,
+            self.names,
+            self.data.version(workflow),
+            self.data.node.failing_quorums({execution_id}).get(execution_id, ()),
         )
         own = [stream for stream in self.data.node.streams() if stream["execution"] == status["execution"]]
         return await self._render(
@@ -216,6 +231,9 @@ def _task_row(session: PhaseSession, now: ChainTime) -> dict[str, Any]:
         "id": "0x" + terms.slot.execution_id.hex(),
         "name": "TaskMailbox task",
         "state": state,
+        "version": None,
+        "release": "",
+        "is_running": state.icon is Icon.RUNNING,
         "phases": (state,),
         "payload": decode_for_display(terms.payload).text,
         "began": terms.started_at,

@@ -4,8 +4,9 @@ Chart positions are fractions from 0 to 1, so the chart scales to any screen.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from aggregator.console.execution_state import decode_alarm
 from aggregator.console.formats import PHASES, DisplayState
 from aggregator.console.overview import Events
 from hourglass.records.result_text import DecodedResult, decode_for_display
@@ -96,7 +97,9 @@ def results_over_time(
     found: dict[PhaseIndex, list[Outcome]] = {}
     for outcomes in executions:
         for index, outcome in outcomes.items():
-            found.setdefault(index, []).append(outcome)
+            alarm = outcome.result and decode_alarm(definition.phases[index], outcome.result.data)
+            shown = replace(outcome, state=alarm[0], result=alarm[1]) if alarm else outcome
+            found.setdefault(index, []).append(shown)
     return tuple(
         _phase_results(definition.phases[index].name, sorted(outcomes, key=lambda ended: ended.block))
         for index, outcomes in sorted(found.items())

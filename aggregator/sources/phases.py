@@ -319,6 +319,11 @@ class PhaseSource:
             self.history.names.setdefault(workflow_id, found.definition.name)
         return self._workflows[workflow_id]
 
+    def known_version(self, workflow_id: WorkflowId) -> int | None:
+        """Return a workflow's version number, or None if the workflow has not been read."""
+        workflow = self._workflows.get(workflow_id)
+        return None if workflow is None else workflow.version
+
     async def is_stream(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> bool:
         """Return True if the phase is a stream, which keeps only its latest value. Raises ChainError."""
         return (await self.workflow(workflow_id)).definition.phases[phase_index].is_stream

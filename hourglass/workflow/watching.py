@@ -43,10 +43,11 @@ def starts_by_watching(definition: WorkflowDefinition) -> bool:
     Approvals are bound to one execution, and an event counts only after its phase has started. A condition that code
     computes may contain either.
     """
-    return all(_watches_present(definition.phases[index]) for index in definition.first_phases)
+    return all(watches_present(definition.phases[index]) for index in definition.first_phases)
 
 
-def _watches_present(phase: PhaseDefinition) -> bool:
+def watches_present(phase: PhaseDefinition) -> bool:
+    """Return True for a stream with `until`, and for a condition on a watched value without events or approvals."""
     leaves = _leaves(phase)
     return alarm_plan_of(phase) is not None or (
         any(isinstance(leaf, _WATCHED) for leaf in leaves)

@@ -37,12 +37,13 @@ from hourglass.operations.registration import register
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.releases.publishing import load_workflows, publish_project
 from hourglass.operations.releases.rollback import roll_back
-from hourglass.operations.releases.switching import Switch, SwitchOptions
+from hourglass.operations.releases.switching import Switch, SwitchOptions, switch_to
 from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
 from hourglass.operations.starting import start
 from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, PhaseIndex
-from hourglass.workflow.release import release_of
+from hourglass.workflow.release import release_of, with_release
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
 
 SOURCE = """
@@ -720,3 +721,21 @@ async def test_only_its_owner_cancels_what_a_schedule_started(
             await run_now(payer, schedule)
             await author.run("schedule", command, str(schedule), "--cancel")
             assert await running_guards(payer) == [(payer.address, b"own", 1)]
+
+
+@pytest.mark.usefixtures("watching")
+async def test_a_forced_switch_without_a_ready_quorum_leaves_the_old_version_watching(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        payer = author.payer
+        await author.publishing(1, "guard")()
+        await start_guard(payer, b"")
+        author.publishing(2, "guard")
+        definitions = [
+            with_release(each.compile(), bytes(32)) for each in load_workflows(tmp_path / "release-2")
+        ]
+        switch = Switch("guard", bytes(32))
+        await switch_to(payer, MemoryBus(MemoryHub()), switch, definitions, FORCED)
+        assert [step.state for step in switch.restarts] == ["kept"]
+        assert await running_guards(payer) == [(payer.address, b"", 1)]

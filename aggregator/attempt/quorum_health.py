@@ -1,0 +1,60 @@
+"""Decides whether an open phase attempt can still reach its quorum, for the console. Performs no I/O.
+
+A condition can be polled for days, so only each operator's latest response counts. `stream_monitor` covers streams.
+"""
+
+from aggregator.attempt.responses import AgreementMode
+from aggregator.attempt.session import PhaseSession
+from aggregator.attempt.timings import ResponseKind, ResponseTimes
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address
+
+MAX_SILENCE_S = 60
+"""Seconds without a response after which an operator counts as absent. This is four polls of a condition."""
+WAITING_CODES = frozenset(
+    reason.code
+    for reason in (
+        Reason.CONDITION_UNMET,
+        Reason.ENDPOINT_LAGS,
+        Reason.NOT_AHEAD,
+        Reason.PHASE_NOT_OPEN,  # The operator waits for confirmations.
+        Reason.RELEASE_STARTING,
+        Reason.STILL_WORKING,
+    )
+)
+"""The refusals of an operator that can be expected to sign later."""
+
+
+def is_quorum_failing(session: PhaseSession, answers: ResponseTimes, opened_at: float, now: float) -> bool:
+    """Return True if the operators that have signed one result, or still may, hold less stake than the threshold.
+
+    The times are event loop times.
+    """
+    terms, collector = session.terms, session.latest_collector
+    if collector is None or collector.decision is not None or session.decision is not None:
+        return False
+    if terms.is_speculative or terms.started.waiting or terms.phase.is_stream:
+        return False
+    tally, interval_s = (
+        collector.tally,
+        session.tick_tracker.schedule.interval_s if session.tick_tracker else 0,
+    )
+
+    def may_sign(operator: Address) -> bool:
+        response, at = answers.latest.get(operator, (None, opened_at))
+        has_failed = (
+            response and response.said is ResponseKind.REFUSED and response.about not in WAITING_CODES
+        )
+        return not has_failed and now - at <= MAX_SILENCE_S + interval_s
+
+    # An operator that has observed or signed is not asked again, so its silence means nothing.
+    undecided = (
+        set(filter(may_sign, terms.table.members - tally.counted_signers)) | collector.observations.keys()
+    )
+    is_final = collector.agreement is AgreementMode.HANDLER and tally.digests
+    camps = (
+        [set(tally.signers_of(digest)) for digest in tally.digests]
+        if is_final
+        else [set(tally.counted_signers)]
+    )
+    return not any(collector.is_quorum(terms.table.weight_of(camp | undecided)) for camp in camps)

@@ -1,0 +1,48 @@
+"""Summarizes an execution for its badge and its facts: what it is doing, and which code it runs."""
+
+from collections.abc import Sequence
+
+from aggregator.console.formats import ALARM, EXECUTIONS, IDLE, WATCHING, DisplayState, Icon
+from hourglass.records.result_text import DecodedResult, decode_for_display
+from hourglass.workflow.alarms import decode_found
+from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.execution import ExecutionState, ExecutionStatus
+from hourglass.workflow.release import release_of
+from hourglass.workflow.series import alarm_plan_of
+
+QUORUM_FAILING = DisplayState(Icon.FAILED, "Quorum failing")
+ACTING = DisplayState(Icon.RUNNING, "Alarm")
+RELEASE_DIGITS = 12
+"""The length of the digest's prefix that the `hourglass release` commands print and accept."""
+
+
+def execution_display_state(
+    execution: ExecutionState, phases: Sequence[DisplayState], is_failing: bool
+) -> DisplayState:
+    """Return an execution's display state, given the display states of its phases."""
+    if execution.status is ExecutionStatus.RUNNING:
+        if is_failing:
+            return QUORUM_FAILING
+        if ALARM in phases:
+            return ACTING
+        if {state for state in phases if state.icon is Icon.RUNNING} == {WATCHING}:
+            return WATCHING
+    is_idle = IDLE in phases and all(state.icon is Icon.STOPPED for state in phases)
+    return IDLE if is_idle and execution.status is ExecutionStatus.COMPLETED else EXECUTIONS[execution.status]
+
+
+def decode_alarm(phase: PhaseDefinition, result: bytes) -> tuple[DisplayState, DecodedResult] | None:
+    """Return the display state and the value of a stream with `until`, or None for any other result."""
+    if alarm_plan_of(phase) is None:
+        return None
+    try:
+        value = decode_found(result).value
+    except ValueError:
+        return None
+    return (ALARM, decode_for_display(value)) if value else (IDLE, DecodedResult(result, "idle", "no alarm"))
+
+
+def release_label(definition: WorkflowDefinition | None) -> str:
+    """Return the short digest of the definition's release, or "" if it has none or is unknown."""
+    digest = None if definition is None else release_of(definition)
+    return "" if digest is None else f"0x{digest.hex()[:RELEASE_DIGITS]}"
