@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
@@ -17,6 +18,8 @@ START_WAIT_S = 10.0
 """Seconds after a release begins to start up during which calls wait for its process. After that, calls are refused
 until the process is ready, and aggregators resend them.
 """
+ROOM_WAIT_S = 2.0
+"""Seconds for which a call waits if `max_calls` are running. The ticks of hundreds of streams can be due at once."""
 USE_RESOLUTION_S = 600
 """Minimum seconds between updates of a release's last-used time. This avoids a disk write for every call."""
 REFUSALS = {
@@ -32,6 +35,7 @@ class ReleaseCalls:
 
     def __init__(self, state: CreatorState, preparer: Preparer) -> None:
         self._state, self._preparer = state, preparer
+        self._waiting = deque[asyncio.Event]()
 
     def running_code(self, digest: bytes) -> LoadedCode | None:
         """Return the release's process if it is running."""
@@ -41,12 +45,15 @@ class ReleaseCalls:
     @asynccontextmanager
     async def serving(self, digest: bytes, timeout_s: float) -> AsyncIterator[LoadedCode]:
         """Yield the release's process for one call, and start it if necessary. Raises HandlerError."""
-        self._require_servable(digest)
-        if sum(job.calls for job in self._state.jobs) >= self._state.config.max_calls:
-            raise HandlerError(
-                Reason.RELEASE_BUSY, f"{self._state.config.max_calls} calls are running (max_calls)."
-            )
-        job = self._job_for_call(digest)
+        if self._is_full:
+            self._require_servable(digest)
+            await self._wait_for_room(min(ROOM_WAIT_S, timeout_s / 2))
+        try:
+            self._require_servable(digest)
+            job = self._job_for_call(digest)
+        except HandlerError:
+            self._wake_next()
+            raise
         clock = asyncio.get_running_loop().time
         job.calls += 1
         try:
@@ -65,8 +72,33 @@ class ReleaseCalls:
         finally:
             job.calls -= 1
             job.last_call = clock()
+            self._wake_next()
         # A rejection during the call must also stop its result from being signed.
         self._require_servable(digest)
+
+    @property
+    def _is_full(self) -> bool:
+        return sum(job.calls for job in self._state.jobs) >= self._state.config.max_calls
+
+    async def _wait_for_room(self, timeout_s: float) -> None:
+        """Wait until fewer than `max_calls` calls are running. The creator's lanes limit the number that wait."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                while self._is_full:
+                    self._waiting.append(turn := asyncio.Event())
+                    try:
+                        await turn.wait()
+                    finally:
+                        if not turn.is_set():
+                            self._waiting.remove(turn)
+        if self._is_full:
+            raise HandlerError(
+                Reason.RELEASE_BUSY, f"{self._state.config.max_calls} calls are running (max_calls)."
+            )
+
+    def _wake_next(self) -> None:
+        if self._waiting:
+            self._waiting.popleft().set()
 
     def require_accepted(self, digest: bytes) -> None:
         """Raise HandlerError if the release is unannounced, rejected, or still waiting for its delay or approval."""

@@ -654,6 +654,14 @@ async def test_evicted_release_stays_ready_and_returns_on_demand(world: World) -
         await asyncio.wait(running)
 
 
+async def test_a_burst_of_calls_above_max_calls_waits_for_room(world: World) -> None:
+    world.publish(ONE)
+    async with world.agent(max_calls=2):
+        await world.reaches(ReleaseStatus.READY, ONE)
+        assert await world.call(ONE) == b"one"
+        assert await asyncio.gather(*(world.call(ONE) for _ in range(8))) == [b"one"] * 8
+
+
 async def test_release_above_the_disk_limit_leaves_no_installation(world: World) -> None:
     large = release("", code=source("b''") + "# padding\n" * 60_000)
     world.publish(large)
