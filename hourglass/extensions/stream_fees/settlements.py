@@ -34,8 +34,12 @@ MAX_POLL_INTERVAL_S = 10.0
 """Maximum seconds between two reads while a settlement is due. It leaves time to settle in a stream's last minute."""
 FREE_STREAM_S = 600.0
 """Seconds without a tick after which a stream that pays nothing is forgotten."""
-BILL_POLL_INTERVAL_S = 60.0
-"""Seconds between two searches for the bill of a stream that seems free. An endpoint that lags may not have it yet."""
+BILL_POLL_INTERVAL_S, MAX_BILL_POLL_INTERVAL_S = 60.0, 3_600.0
+"""Seconds between two searches for the bill of a stream that seems free. An endpoint that lags may not have it yet.
+That becomes ever less likely, so the interval grows to a quarter of the time for which the stream has seemed free.
+"""
+MAX_VISIT_INTERVAL_S = 4.0
+"""Maximum seconds between two visits of an account. A visit takes place three times per tick, at most once a second."""
 RECORD_INTERVAL_S = 1.0
 """Seconds between two recordings of signers while a read or a transaction is pending."""
 
@@ -66,6 +70,8 @@ class StreamAccount:
     metering: Metering | None = None
     is_free: bool = False
     """True if the latest search found no open bill."""
+    free_since: float | None = None
+    """The time of the first of the consecutive searches that found no open bill."""
     read_at: float = 0.0
     """The time of the next chain read. Failures delay it, but not the recording of signatures."""
     due_since: float | None = None
@@ -76,7 +82,7 @@ class StreamAccount:
 
 @dataclass(eq=False, kw_only=True)
 class SettlementWork(Work[StreamAccount]):
-    """Records who signs each tick, and reports it to the stream meter. Each account is processed once per second."""
+    """Records who signs each tick, and reports it to the stream meter."""
 
     name: str = "settlements"
     refunds: RefundWork
@@ -115,8 +121,12 @@ class SettlementWork(Work[StreamAccount]):
     async def process_item(self, item: StreamAccount) -> None:
         """Record the finished ticks, then correct and settle whatever is due."""
         await self._record_signers(item)
-        if self.now < item.read_at:
-            return
+        if self.now >= item.read_at:
+            await self._reconcile_while_recording(item)
+        wait_s = min(item.stream.schedule.interval_s / 3, MAX_VISIT_INTERVAL_S)
+        item.progress.next_try = self.now + max(wait_s, RECORD_INTERVAL_S)
+
+    async def _reconcile_while_recording(self, item: StreamAccount) -> None:
         # Only the latest attestations are kept, so recording must go on while a transaction is pending.
         async with asyncio.TaskGroup() as group:
             reconciling = group.create_task(self._reconcile_or_retry(item))
@@ -166,10 +176,13 @@ class SettlementWork(Work[StreamAccount]):
         metering = item.metering = item.metering or await self._find_metering(stream)
         item.is_free = metering is None
         if metering is None:
-            item.read_at = self.now + BILL_POLL_INTERVAL_S
+            item.free_since = item.free_since or self.now
+            wait_s = max(BILL_POLL_INTERVAL_S, (self.now - item.free_since) / 4)
+            item.read_at = self.now + min(wait_s, MAX_BILL_POLL_INTERVAL_S)
             if self.now - stream.active_at > FREE_STREAM_S:
                 del self.accounts[stream.terms.slot]
             return
+        item.free_since = None
         is_quiet = stream.is_quiet(self.now)
         if not is_quiet and not stream.has_full_period(
             metering.checked_tick, metering.rate, self._chain_time
