@@ -195,6 +195,14 @@ def stream(
     absent: Annotated[
         int, typer.Option(min=0, help="With --network-delay, the number of operators that stop.")
     ] = 1,
+    interval: Annotated[
+        int | None,
+        duration_option(
+            min=1,
+            whole=True,
+            help="Measure monitors, which are streams that read the chain at this interval, and nothing else.",
+        ),
+    ] = None,
     output: Output = Format.table,
 ) -> None:
     """Measure the latency and cost of streams that produce one value per second, on a local network.
@@ -205,6 +213,16 @@ def stream(
     """
     if readers is not None and keys is None:
         raise typer.BadParameter("Add --keys, such as --keys 1000.", param_hint="--readers")
+    if interval is not None:
+        counts = _parse_int_list(streams)
+        if keys is not None or network_delay is not None or not block_time or min(counts) < 1:
+            raise typer.BadParameter(
+                "Expected positive --streams and --block-time, without --keys or --network-delay.",
+                param_hint="--interval",
+            )
+        monitors = _import_benchmark("monitors").measure(counts, interval, seconds, block_time, operators)
+        _run_and_show(output, "Monitors", "Monitoring on a local network", monitors)
+        return
     if network_delay is not None:
         trips_s = sorted(trip_ms / 1_000 for trip_ms in _parse_int_list(network_delay))
         if keys is not None or len(trips_s) > 2 or not 0 <= trips_s[0] <= trips_s[-1] <= 2:

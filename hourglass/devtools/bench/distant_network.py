@@ -203,6 +203,7 @@ async def run_distant_network(
     age_s: int = 0,
     served: Workflow | None = None,
     table_checks: Mapping[ChainId, TableCheck] | None = None,
+    streams: int = 1,
 ) -> AsyncIterator[DistantNetwork]:
     """Start a network, and wait until its stream produces values. The stream's execution began `age_s` earlier."""
     served = served or ticker_workflow(distances.source_s)
@@ -217,7 +218,8 @@ async def run_distant_network(
     ledger.send(RegisterWorkflow(served.compile()), admin)
     ledger.mine()
     (workflow,) = ledger.latest_block.state.workflows
-    ledger.send(ExecuteWorkflow(workflow, b""), admin)
+    for number in range(streams):
+        ledger.send(ExecuteWorkflow(workflow, bytes(number)), admin)
     if age_s:
         ledger.mine()
         ledger.skip_empty_blocks(age_s // BLOCK_S, BLOCK_S)

@@ -76,7 +76,7 @@ PRICE = PhaseIndex(0)
 async def measure(streams: list[int], seconds: int, block_s: int, operators: int) -> list[dict[str, Any]]:
     """Return rows for each number of concurrent streams, each kind of feed update, and each number of phases."""
     async with _start_bench("ticker", WORKFLOW, operators, block_s) as bench:
-        await _sync_chain_clock(bench.network.anvil, block_s)
+        await sync_chain_clock(bench.network.anvil, block_s)
         rows = [await bench.measure_streams(number, seconds) for number in sorted(streams)]
         rows += await bench.measure_feed_updates()
     async with _start_bench("single", WORKFLOW, operators, 0) as bench:
@@ -88,7 +88,7 @@ async def measure_keyed(keys: list[int], seconds: int, block_s: int, operators: 
     rows = []
     for number in sorted(keys):
         async with _start_bench("keyed", KEYED_WORKFLOW.format(keys=number), operators, block_s) as bench:
-            await _sync_chain_clock(bench.network.anvil, block_s)
+            await sync_chain_clock(bench.network.anvil, block_s)
             bench.keys = number
             rows.append(
                 await bench.measure_streams(1, seconds)
@@ -103,7 +103,7 @@ async def measure_readers(
     """Return a row for one keyed stream without other readers, and a row with this many on the public port."""
     port, code = await free_port(), KEYED_WORKFLOW.format(keys=keys)
     async with _start_bench("keyed", code, operators, block_s, (port,)) as bench:
-        await _sync_chain_clock(bench.network.anvil, block_s)
+        await sync_chain_clock(bench.network.anvil, block_s)
         bench.keys = keys
         alone = await bench.measure_streams(1, seconds)
         path = f"/streams/{bench.payer.address}/bench-keyed/events?payload=0x{_stream_payload(0).hex()}"
@@ -149,7 +149,7 @@ async def _start_bench(
         )
 
 
-async def _sync_chain_clock(anvil: Anvil, block_s: int) -> None:
+async def sync_chain_clock(anvil: Anvil, block_s: int) -> None:
     """Align the chain's clock with the system clock.
 
     Mining one block per transaction moves block timestamps ahead of real time, so the clocks differ after setup.

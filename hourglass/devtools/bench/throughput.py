@@ -25,6 +25,7 @@ from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.http import Rpc, open_rpc
+from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.devtools.bench.overhead import cpu_ms
 from hourglass.errors import ChainError
 from hourglass.project.workflow_files import load_workflow
@@ -254,7 +255,7 @@ async def _register(rpc: Rpc, started: Mapping[str, Any], spec: str) -> bytes:
     return bytes.fromhex(workflow[2:])
 
 
-async def send(rpc: Rpc, started: Mapping[str, Any], call: Call) -> str:
+async def send(rpc: RpcConnection, started: Mapping[str, Any], call: Call) -> str:
     """Send a call from the development chain's unlocked account and return the transaction hash."""
     data = "0x" + encode_calldata(MACHINE, call).hex()
     sent: str = await rpc.request(
