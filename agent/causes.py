@@ -5,19 +5,22 @@ checks stop an operator from signing a result for an event that never happened.
 """
 
 from dataclasses import dataclass, field
+from functools import partial
+from typing import NamedTuple
 
 from agent.checks import Rejection
 from agent.starting_event_checks import StartingEventChecks
 from agent.verification.pipeline import ExecutionOrigin
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.authorization import Authorization
+from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.port import Chain, ExecutionView
 from hourglass.chain.starting_event import find_starting_event
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId
+from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId
 from hourglass.workflow.starting_event import (
     StartingEvent,
     decode_event_payload,
@@ -28,17 +31,26 @@ from hourglass.workflow.starting_event import (
 MAX_EXECUTIONS = 1_024
 """Maximum number of executions whose verified cause is cached. An evicted execution is verified again."""
 
+Head = tuple[BlockNumber, ChainTime]
+
+
+class _Starter(NamedTuple):
+    creator: Address
+    initiator: Address
+
 
 @dataclass(frozen=True, slots=True)
 class _VerifiedCause:
     """The cached result of successfully verifying an execution's cause."""
 
-    head: tuple[BlockNumber, ChainTime] | None
+    head: Head | None
     """The block at which the cause was verified. None if the verification holds at every later block, because the
     execution ID is derived from the cause.
     """
     payload: bytes | None = None
     """The payload with the full event data, if the on-chain payload contains only the hash of that data."""
+    starter: _Starter | None = None
+    """Set if only the creator's trust in the initiator can change. The execution ID is derived from both accounts."""
 
 
 @dataclass(slots=True)
@@ -54,6 +66,12 @@ class CauseChecks:
     _events: StartingEventChecks = field(init=False)
     _verified: BoundedCache[tuple[ExecutionId, bool], _VerifiedCause] = field(
         default_factory=lambda: BoundedCache(MAX_EXECUTIONS)
+    )
+    _starters: BoundedCache[_Starter, _VerifiedCause] = field(
+        default_factory=lambda: BoundedCache(MAX_EXECUTIONS)
+    )
+    _starter_reads: CoalescedReads[tuple[_Starter, Head], _VerifiedCause | None] = field(
+        default_factory=CoalescedReads
     )
 
     def __post_init__(self) -> None:
@@ -74,7 +92,8 @@ class CauseChecks:
         key = origin.execution_id, origin.is_stream
         cause: _VerifiedCause | Rejection | None = self._verified.get(key)
         if not isinstance(cause, _VerifiedCause) or cause.head not in (None, origin.head):
-            cause = await self._verify_cause(origin)
+            starter = cause.starter if isinstance(cause, _VerifiedCause) else None
+            cause = await (self._verify_starter(starter, origin) if starter else self._verify_cause(origin))
             if isinstance(cause, Rejection):
                 return cause
             self._verified.put_most_recent(key, cause)
@@ -102,15 +121,35 @@ class CauseChecks:
                 return self._unauthorized_rejection(str(upstream))
         # An event-triggered execution cannot be replaced once any phase has a result, so check all of its phases.
         has_stream = event is not None and any(phase.is_stream for phase in workflow.definition.phases)
+        if claimed_event is None or event is None:
+            if started_by_creator or not origin.is_stream:
+                return _VerifiedCause(None)
+            return await self._verify_starter(_Starter(creator, execution.initiator), origin)
         if (origin.is_stream or has_stream) and not await self.authorization.is_sponsored_execution(
             creator, execution
         ):
             return self._unauthorized_rejection(f"The stream was started by {execution.initiator}.")
-        if claimed_event is None or event is None:
-            return _VerifiedCause(None if started_by_creator or not origin.is_stream else origin.head)
         return _VerifiedCause(
             origin.head, encode_full_event_payload(event) if claimed_event.is_by_hash else None
         )
+
+    async def _verify_starter(self, starter: _Starter, origin: ExecutionOrigin) -> _VerifiedCause | Rejection:
+        """Verify the account that started a stream without an event. Its streams share one check per block."""
+        cause = self._starters.get(starter)
+        if cause is None or cause.head not in (None, origin.head):
+            check = partial(self._read_starter, starter, origin.head)
+            cause = await self._starter_reads.read((starter, origin.head), check)
+            if cause is None:
+                return self._unauthorized_rejection(f"The stream was started by {starter.initiator}.")
+            self._starters.put_most_recent(starter, cause)
+        return cause
+
+    async def _read_starter(self, starter: _Starter, head: Head) -> _VerifiedCause | None:
+        owner = await self.authorization.owner_of(starter.initiator)
+        if owner == starter.creator:
+            return _VerifiedCause(None)  # A schedule's address is derived from its owner.
+        is_trusted = await self.authorization.has_authorized_any(starter.creator, starter.initiator, owner)
+        return _VerifiedCause(head, starter=starter) if is_trusted else None
 
     async def _read_execution(self, execution_id: ExecutionId) -> tuple[ExecutionView, RegisteredWorkflow]:
         """Return the execution and its workflow."""

@@ -161,7 +161,9 @@ class ChainReads:
         """Return the pinned block's header. Raises ChainError(ENDPOINT_LAGS) if the endpoint does not have it yet."""
         if self._header is None:
             chain, at, confirmations = self.point.chain, self.point.at, self.point.confirmations
-            found = await chain.block(at.block)
+            found = self.point.known_header
+            if found is None or (found.number, found.timestamp) != (at.block, at.time):
+                found = await chain.block(at.block)
             if found is None:
                 raise ChainError(
                     Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {at.block} yet."

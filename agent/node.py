@@ -315,10 +315,19 @@ class AgentNode:
             # A stream can tick every second for a week. Evict old ticks; the journal holds the recent signatures.
             self._evict_duty(slot.at_tick(Tick(slot.tick - MAX_TICKS)))
         if len(self.duties) > MAX_DUTIES:
-            others = (
-                key for key, kept in self.duties.items() if not kept.has_certified_ticks and key != slot
-            )
-            self._evict_duty(next(others, next(iter(self.duties))))
+            self._evict_duty(self._next_to_evict(slot))
+
+    def _next_to_evict(self, added: ObservationSlot) -> ObservationSlot:
+        """Return the oldest duty without tick certificates, or else the oldest duty.
+
+        Skipped duties move to the end, so that hundreds of streams are not examined again for each new tick.
+        """
+        for _ in range(len(self.duties)):
+            slot, duty = next(iter(self.duties.items()))
+            if not duty.has_certified_ticks and slot != added:
+                return slot
+            self.duties.move_to_end(slot)
+        return next(iter(self.duties))
 
     def _evict_duty(self, slot: ObservationSlot) -> None:
         self.duties.pop(slot, None)

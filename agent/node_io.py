@@ -289,9 +289,8 @@ class NodeIO:
                         request.slot, snapshot, chain, met.held_since, identity.confirmations
                     )
                 if point is not None and snapshot.phase.is_stream:
-                    point = replace(
-                        point, on_read=partial(self.reader.streams.record_chain_read, request.slot)
-                    )
+                    on_read = partial(self.reader.streams.record_chain_read, request.slot)
+                    point = replace(point, on_read=on_read, known_header=self.reader.scanned_head)
                 count = partial(self._count_values_before, request.slot)
                 return await self.connections.handlers.run(
                     Invocation(request, snapshot, identity.operator, point, met.awaited, count)
@@ -362,7 +361,7 @@ class NodeIO:
         if data not in self._publishing:
             self._publishing.add(data)
             subject = str(subject_of(response))
-            ttl_s = self.reader.streams.ttl_s(response, len(data))
+            ttl_s = self.reader.streams.ttl_s(response, len(data), loop_time())
             try:
                 with self.spans.publish_span(response) as traceparent:
                     await self.connections.bus.publish(subject, data, traceparent, ttl_s)

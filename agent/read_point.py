@@ -12,7 +12,7 @@ from agent.checks import ChainSnapshot
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
-from hourglass.chain.port import Chain, ChainLog, PhaseView
+from hourglass.chain.port import Block, Chain, ChainLog, PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode
@@ -52,6 +52,8 @@ class ReadPoint:
     """
     on_read: Callable[[], None] = field(default=lambda: None, compare=False)
     """Called before each read."""
+    known_header: Block | None = field(default=None, compare=False)
+    """A header that the agent has already fetched. It saves a request if it is the header of this block."""
 
 
 def latest_read_point(chain: Chain, view: PhaseView) -> ReadPoint:

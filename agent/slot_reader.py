@@ -6,10 +6,19 @@ from dataclasses import dataclass, field, replace
 
 from agent.checks import ChainSnapshot, check_tick
 from agent.releases.port import ReleaseId
-from agent.stream_snapshots import MAX_AGE_S, RETRY_S, StreamSnapshots
+from agent.state_changes import StateChanges
+from agent.stream_snapshots import (
+    MAX_AGE_S,
+    MIN_STREAMS_TO_SCAN,
+    REFRESH_S,
+    RETRY_S,
+    Reading,
+    StreamSnapshots,
+)
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ContractKind, ObservationSlot
-from hourglass.chain.port import Chain, PhaseView
+from hourglass.chain.loop_time import loop_time
+from hourglass.chain.port import Block, Chain, PhaseView
 from hourglass.chain.tasks.as_phase import task_to_phase_definition, task_to_phase_view
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.common.bounded_cache import BoundedCache
@@ -46,6 +55,7 @@ class SlotReader:
     """
     confirmations: int = 0
     streams: StreamSnapshots = field(default_factory=StreamSnapshots)
+    _changes: StateChanges = field(init=False)
     _open_since: BoundedCache[ObservationSlot, float] = field(default_factory=lambda: BoundedCache(MAX_SLOTS))
     """The loop time at which the chain first showed each slot as open."""
     _triggered: BoundedCache[ObservationSlot, tuple[InputsHash, BlockNumber]] = field(
@@ -58,6 +68,14 @@ class SlotReader:
         default_factory=lambda: BoundedCache(MAX_EXECUTIONS)
     )
     """The start times of the latest executions with speculative phases."""
+
+    def __post_init__(self) -> None:
+        self._changes = StateChanges(self.chain, self.streams.apply)
+
+    @property
+    def scanned_head(self) -> Block | None:
+        """The head block of the latest scan for changes, if there has been one."""
+        return None if self._changes.latest is None else self._changes.latest.head
 
     def evict_slot(self, slot: ObservationSlot) -> None:
         """Drop the cached state for a slot."""
@@ -85,12 +103,11 @@ class SlotReader:
                 return speculative
         snapshot = self._known_stream_snapshot(slot, follows_tick) if slot.tick or follows_tick else None
         if snapshot is None:
-            began = asyncio.get_running_loop().time()
-            snapshot = await (
-                self._read_task(slot) if slot.kind is ContractKind.TASK else self._read_phase(slot)
-            )
+            reading = await self._confirm_for_tick(slot) if slot.tick else None
+            reading = reading or await self._read_state(slot)
+            snapshot = reading.snapshot
             if self._is_running_stream(slot, snapshot):
-                self.streams.put(slot, snapshot, began)
+                self.streams.put(slot, reading)
             else:
                 self.streams.drop(slot)
             clock = self.tick_clock.now(self.chain.clock(), snapshot.view.as_of)
@@ -111,16 +128,44 @@ class SlotReader:
             return
         known.is_refreshing, known.refresh_at = True, began + RETRY_S
         try:
-            snapshot = known.keep_cause(await self._read_phase(slot))
+            reading = await self._confirm_stream(slot, began - REFRESH_S)
+            if reading is None:
+                reading = await self._read_state(slot)
+                reading = reading._replace(snapshot=known.keep_cause(reading.snapshot))
+            snapshot = reading.snapshot
             self.tick_clock.now(self.chain.clock(), snapshot.view.as_of)
             if not self._is_running_stream(slot, snapshot):
                 self.streams.drop(slot)
                 return
             await check_cause(snapshot)
             if self.streams.get(slot) is known:
-                self.streams.put(slot, snapshot, began)
+                self.streams.put(slot, reading)
         finally:
             known.is_refreshing = False
+
+    async def _read_state(self, slot: ObservationSlot) -> Reading:
+        began, head = loop_time(), self.scanned_head
+        read = self._read_task if slot.kind is ContractKind.TASK else self._read_phase
+        return Reading(await read(slot), began, head)
+
+    async def _confirm_for_tick(self, slot: ObservationSlot) -> Reading | None:
+        """Return a known stream's state at a head that was requested after the tick became due, or None."""
+        if (known := self.streams.get(slot)) is None:
+            return None
+        # The tick clock stands still when the last head is old, and then understates the tick's age, which is safe.
+        age_s = self.tick_clock.now_from_last_head(self.chain.clock()) - known.snapshot.schedule.due_time(
+            slot.tick
+        )
+        is_on_time = 0 <= age_s < known.snapshot.schedule.interval_s
+        return await self._confirm_stream(slot, loop_time() - (min(age_s, REFRESH_S) if is_on_time else 0))
+
+    async def _confirm_stream(self, slot: ObservationSlot, not_before: float) -> Reading | None:
+        """Return a known stream's state if a scan that began at or after this time shows it as unchanged."""
+        if self.streams.count_active(loop_time()) < MIN_STREAMS_TO_SCAN:
+            return None
+        scan, known = await self._changes.scan(not_before), self.streams.get(slot)
+        snapshot = None if scan is None or known is None else known.advance_to(scan)
+        return None if scan is None or snapshot is None else Reading(snapshot, scan.began, is_from_scan=True)
 
     def _known_stream_snapshot(self, slot: ObservationSlot, follows_tick: bool) -> ChainSnapshot | None:
         """Return a stream's known state if it is recent enough for this message, and the tick is current."""

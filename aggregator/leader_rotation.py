@@ -40,6 +40,8 @@ QUORUM_LATENCY_WINDOW = 8
 The estimate is the shortest time to quorum among these phases. One slow phase may only mean a lost message. If even the
 fastest phase is slow, the operators are overloaded.
 """
+MAX_TICK_RETRIES_PER_S = 100
+"""The rate to which resends of ticks are slowed when the ticks of many streams are due at once."""
 MAX_REQUEST_RETRIES_PER_S = 10
 """Maximum number of unanswered requests that the node repeats per second, across all sessions."""
 DAY_S = 86_400.0
@@ -70,6 +72,8 @@ class OperatorLoad:
     """IDs of the sessions that have sent a request and received no response yet."""
     quorum_latencies_s: deque[float] = field(default_factory=lambda: deque(maxlen=QUORUM_LATENCY_WINDOW))
     """Time from request to quorum in the most recent phases."""
+    open_ticks: set[int] = field(default_factory=set)
+    """IDs of the streams' sessions whose current tick has no certificate yet."""
 
     @property
     def min_retry_interval_s(self) -> float:

@@ -60,7 +60,7 @@ from hourglass.bus.port import Bus
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.certification import AnyCertificate, BadSignatures
 from hourglass.certificate.evidence import Equivocation
-from hourglass.certificate.slots import ContractKind
+from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.chain.calls import (
     Call,
     Receipt,
@@ -129,6 +129,8 @@ class SessionDependencies:
     tick_clock: TickClock = field(default_factory=TickClock)
     streams: Streams | None = None
     """Receives certified stream values, or None to discard them."""
+    running_streams: set[ObservationSlot] = field(default_factory=set)
+    """The streams that have a session. They share the bus's space for ticks."""
 
 
 @dataclass(slots=True)
@@ -287,6 +289,9 @@ class SessionDriver:
         effects = self.session.receive_all(events, now)
         if self._monitor is not None:
             self._monitor.record(events, effects, now)
+            open_ticks = self.session.pace.load.open_ticks
+            is_open = any(collection.decision is None for collection in self.session.collections.values())
+            (open_ticks.add if is_open else open_ticks.discard)(id(self))
         if not was_decided and self.session.decision is not None:
             self.edges.proofs.record_non_responders(self.session.terms, self.session.non_responders())
         for effect in effects:
@@ -370,7 +375,10 @@ class SessionDriver:
         terms, ticks = self.session.terms, self.session.tick_tracker
         if ticks is None or not ticks.schedule.keeps_latest:
             return None
-        return self._retention.ttl_s(message, size, ticks.schedule.interval_s, len(terms.aggregators))
+        streams = len(self.edges.running_streams)
+        return self._retention.ttl_s(
+            message, size, ticks.schedule.interval_s, len(terms.aggregators), streams
+        )
 
     async def _propose(self, effect: SignProposal | SignSeries) -> None:
         """Sign a proposal and queue it for publication. If signing fails, this node does not propose in this round."""

@@ -14,6 +14,8 @@ from messages.wire import Message
 
 SHARE_BYTES = MAX_STREAM_BYTES // 128
 """The space for one stream's messages of one type, from all senders together."""
+STREAMS_WITH_FULL_SHARE = 32
+"""Further streams divide the same space, so that all ticks together take at most three quarters of the bus."""
 OVERHEAD_BYTES = 256
 """The space that the server needs for a message's subject, headers and record."""
 MIN_RESPONSE_BYTES = MAX_STREAM_BYTES // MAX_RESPONSES
@@ -37,7 +39,7 @@ class TickRetention:
 
     _sampled_periods: dict[type[Message], int] = field(default_factory=dict)
 
-    def ttl_s(self, message: Message, size: int, interval_s: int, peers: int) -> int | None:
+    def ttl_s(self, message: Message, size: int, interval_s: int, peers: int, streams: int = 1) -> int | None:
         """Return the TTL of a message, or None if the bus should keep it as long as any other.
 
         Args:
@@ -45,6 +47,7 @@ class TickRetention:
             size: Its encoded size in bytes.
             interval_s: The stream's interval.
             peers: The number of operators for a response, and of aggregators otherwise.
+            streams: The number of streams that this node serves.
         """
         tick = message.certified.tick if isinstance(message, TickCertificate) else tick_of(message.slot)
         if not tick:
@@ -58,5 +61,6 @@ class TickRetention:
             tick_bytes = max(tick_bytes, MIN_RESPONSE_BYTES) * peers
         elif isinstance(message, PhaseRequest | TickCertificate):
             tick_bytes *= max(peers, 1)  # Every aggregator sends these, but only the tick's leader proposes.
-        ttl_s = max(SHARE_BYTES * interval_s // tick_bytes, min_ttl_s(interval_s))
+        share_bytes = SHARE_BYTES * STREAMS_WITH_FULL_SHARE // max(streams, STREAMS_WITH_FULL_SHARE)
+        ttl_s = max(share_bytes * interval_s // tick_bytes, min_ttl_s(interval_s))
         return ttl_s if ttl_s < MAX_AGE_S else None

@@ -17,7 +17,7 @@ from enum import Enum
 
 from aggregator.attempt.events import ProofCostRead
 from aggregator.attempt.terms import AttemptContext
-from aggregator.leader_rotation import TimingConfig
+from aggregator.leader_rotation import MAX_TICK_RETRIES_PER_S, TimingConfig
 from hourglass.workflow.aggregator_order import fallback_timeout_s
 from hourglass.workflow.identifiers import Address
 
@@ -190,6 +190,10 @@ class SlotTimers:
         else:
             usual_s = first_s * (self._result_backoff if self.for_results else 1)
         busy_s = max(2 * self._response_latency_s, self.pace.load.min_retry_interval_s)
+        if self.terms.phase.is_stream:
+            # The resend must still come within the tick's window.
+            queue_s = len(self.pace.load.open_ticks) / MAX_TICK_RETRIES_PER_S
+            busy_s = min(max(busy_s, queue_s), self.length_s / 2)
         return max(
             usual_s,
             min(busy_s, max(MAX_BACKOFF_MULTIPLIER * first_s, self.length_s / MIN_REQUESTS_PER_PHASE)),

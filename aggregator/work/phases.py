@@ -341,6 +341,8 @@ class PhaseWork(Work[OpenAttempt]):
             if self.chain_time is not None:
                 attempt.driver.advance_chain_time(self.chain_time)
             self.drivers[slot] = attempt.driver
+            if terms.phase.is_stream and not terms.is_declined:
+                self.edges.running_streams.add(slot)
             await attempt.driver.run()
         finally:
             is_decided = attempt.driver is not None and attempt.driver.session.decision is not None
@@ -375,8 +377,10 @@ class PhaseWork(Work[OpenAttempt]):
 
     def _on_session_ended(self, slot: ObservationSlot, driver: SessionDriver, is_kept: bool) -> None:
         self.turns.pace.load.unanswered.discard(id(driver))
+        self.turns.pace.load.open_ticks.discard(id(driver))
         if self.drivers.get(slot) is driver:
             del self.drivers[slot]
+            self.edges.running_streams.discard(slot)
             if is_kept:
                 self.edges.metrics.record_closed_attempt(driver)
                 self._retain_closed_session(slot, driver)

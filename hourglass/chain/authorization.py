@@ -70,6 +70,10 @@ class Authorization:
     accounts: Accounts | None = None
     """None if no `Deliveries` or `Schedules` contract is configured. In that case only the creator is authorized."""
 
+    async def owner_of(self, account: Address) -> Address:
+        """Return a schedule's owner, or the account itself if it is not a known schedule."""
+        return account if self.accounts is None else await self.accounts.owner_of(account)
+
     async def has_authorized_any(self, creator: Address, *accounts: Address) -> bool:
         """Return True if the creator has authorized any of these accounts to start executions."""
         for account in dict.fromkeys(accounts):

@@ -1,6 +1,7 @@
 """An operator serves a stream only if the workflow's creator sponsors the account that started it."""
 
-from dataclasses import dataclass
+import asyncio
+from dataclasses import dataclass, replace
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -22,6 +23,8 @@ class Chain:
 
     is_sponsored: bool
     accounts: object = "deployed"
+    owner: Address = STARTER
+    checks: int = 0
 
     async def execution(self, _: ExecutionId) -> Any:
         return SimpleNamespace(workflow_id=bytes(32), initiator=STARTER, payload=b"")
@@ -29,7 +32,12 @@ class Chain:
     async def workflow(self, _: bytes) -> Any:
         return SimpleNamespace(creator=CREATOR)
 
-    async def is_sponsored_execution(self, creator: Address, _: object) -> bool:
+    async def owner_of(self, _: Address) -> Address:
+        self.checks += 1
+        await asyncio.sleep(0)
+        return self.owner
+
+    async def has_authorized_any(self, creator: Address, *_: Address) -> bool:
         assert creator == CREATOR
         return self.is_sponsored
 
@@ -55,3 +63,14 @@ async def test_withdrawn_sponsorship_stops_a_stream_at_the_next_block() -> None:
     assert await checks.check(origin_at(1)) is None
     chain.is_sponsored = False
     assert isinstance(await checks.check(origin_at(2)), Rejection)
+
+
+@pytest.mark.parametrize(("owner", "expected"), [(CREATOR, 1), (STARTER, 3)])
+async def test_streams_share_a_trusted_starters_check_and_never_repeat_an_own_schedules(
+    owner: Address, expected: int
+) -> None:
+    checks = checks_on(chain := Chain(is_sponsored=owner != CREATOR, owner=owner))
+    for block in (1, 2, 3):
+        origins = (replace(origin_at(block), execution_id=ExecutionId(bytes([n]) * 32)) for n in range(5))
+        assert await asyncio.gather(*map(checks.check, origins)) == [None] * 5
+    assert chain.checks == expected

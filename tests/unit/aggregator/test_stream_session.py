@@ -22,9 +22,10 @@ from aggregator.attempt.events import (
     SignSeries,
     TimerFired,
 )
+from aggregator.attempt.pacing import SlotTimers
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
-from aggregator.leader_rotation import TimingConfig
+from aggregator.leader_rotation import OperatorLoad, TimingConfig
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
 from hourglass.reasons import Reason
@@ -304,3 +305,15 @@ def test_every_tick_waits_a_bounded_time_for_an_operator_that_a_key_needs(
 def test_no_key_waits_for_an_absent_operator() -> None:
     reports = {0: (0.0, ALL_KEYS), 1: (0.0, ALL_BUT_ONE), 2: (0.0, ALL_KEYS), 4: (0.0, ALL_KEYS)}
     assert proposed_ticks(reports)[2:] == [(0.0, 49)] * 2
+
+
+@pytest.mark.parametrize(
+    ("open_ticks", "unanswered", "expected_s"), [(50, 0, 2), (500, 0, 5), (5_000, 0, 6), (0, 500, 6)]
+)
+def test_a_burst_of_ticks_delays_resends_but_only_within_the_window(
+    open_ticks: int, unanswered: int, expected_s: float
+) -> None:
+    load = OperatorLoad(set(range(unanswered)), open_ticks=set(range(open_ticks)))
+    timers = SlotTimers(session().terms, TimingConfig(load=load), 12, for_results=False, next_request_at=0.0)
+    assert timers.should_request(0.0)
+    assert timers.next_request_at == expected_s

@@ -37,6 +37,14 @@ def test_small_responses_stay_within_the_share_of_the_number_of_responses() -> N
     assert 700 < 5 * (usual_ttl_s(observation(2), 300, 1, 5) or 0) <= MAX_RESPONSES // 128
 
 
+@pytest.mark.parametrize("streams", [32, 50, 500])
+def test_the_responses_of_many_streams_take_at_most_half_of_the_bus(streams: int) -> None:
+    retention, interval_s, operators = TickRetention(), 12, 5
+    *_, ttl_s = (retention.ttl_s(observation(tick), 300, interval_s, operators, streams) for tick in (1, 2))
+    stored = 2 * operators * streams * (ttl_s or 0) / interval_s
+    assert 0.45 * MAX_RESPONSES < stored <= 0.5 * MAX_RESPONSES
+
+
 def test_the_certificates_of_all_aggregators_count() -> None:
     certificate = samples.tick_certificate(2, 7)
     assert SHARE_BYTES * 0.5 < 4 * 600 * (usual_ttl_s(certificate, 600, 1, 4) or 0) <= SHARE_BYTES
