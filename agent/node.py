@@ -53,7 +53,7 @@ from hourglass.workflow.identifiers import Address, OperatorSetId, Tick
 from hourglass.workflow.series import MAX_TICKS
 from messages.node_permissions import agent_access
 from messages.subjects import PHASES, STREAMS, agent_consumer_name, check_subject, requests_filter
-from messages.types import PhaseRequest, ReportRequest, SeriesProposal, TickCertificate
+from messages.types import PhaseRequest, ReportRequest, TickCertificate
 from messages.wire import decode
 
 MAX_DUTIES = 4_096
@@ -292,9 +292,7 @@ class AgentNode:
         if self.io.lanes.is_intake_full:
             await self.io.lanes.wait_for_intake()
         duty = self.get_or_create_duty(message.slot.observation_slot)
-        # A series must queue behind its ticks' certificates, or it could omit those that are still waiting.
-        follows_tick = isinstance(message, TickCertificate | SeriesProposal)
-        self._start_duty_task(duty, partial(duty.handle, message), size, follows_tick)
+        self._start_duty_task(duty, partial(duty.handle, message), size, isinstance(message, TickCertificate))
 
     def get_or_create_duty(self, slot: ObservationSlot) -> Duty:
         """Return the slot's duty, creating it if needed.

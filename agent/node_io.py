@@ -1,6 +1,5 @@
 """Implements a duty's I/O with the chain, handlers, signer and bus, and records metrics and traces for each step."""
 
-import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -122,8 +121,6 @@ class NodeIO:
     )
     _queue: SigningQueue = field(default_factory=SigningQueue)
     _checks: BatchVerifier = field(default_factory=BatchVerifier)
-    _tick_checks: dict[asyncio.Event, ObservationSlot] = field(default_factory=dict)
-    """The running checks of tick signatures, each with its series. The event is set when the check ends."""
 
     def __post_init__(self) -> None:
         self.reader = SlotReader(
@@ -309,18 +306,7 @@ class NodeIO:
     @timed_step("ticks")
     async def verify_tick_signatures(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
         """Return True if the aggregate signatures of all ticks are valid."""
-        ended = asyncio.Event()
-        self._tick_checks[ended] = scope.slot
-        try:
-            return await self._checks.verify_tick_signatures(ticks, scope, default_backend())
-        finally:
-            del self._tick_checks[ended]
-            ended.set()
-
-    async def wait_for_tick_checks(self, series: ObservationSlot) -> None:
-        """Wait only for the checks that have begun, because forged certificates could otherwise prolong the wait."""
-        for ended in [ended for ended, slot in self._tick_checks.items() if slot == series]:
-            await ended.wait()
+        return await self._checks.verify_tick_signatures(ticks, scope, default_backend())
 
     def record_speculation_base(
         self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]

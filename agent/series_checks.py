@@ -1,10 +1,12 @@
 """The rules that an agent applies before it accepts a tick certificate or signs a series of ticks.
 
-An aggregator can delay a series, but cannot forge or omit ticks. Every proposed tick must carry a quorum's signature,
-and the agent rejects a series that omits a tick whose certificate it has seen.
+Every proposed tick must carry a quorum's signature, and the agent rejects a series that omits a tick whose certificate
+it holds. The operator's own signatures, not the order of messages, decide which certificates the agent first waits for.
+See "Closing a series" in docs/protocol.md.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from functools import partial
 from itertools import accumulate, pairwise
 
 from agent.checks import (
@@ -21,7 +23,8 @@ from agent.checks import (
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.ticks import CertifiedTick, TickScope, has_quorum
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Tick
+from hourglass.workflow.aggregator_order import MAX_ROUND_TIMEOUT_S, round_leader
+from hourglass.workflow.identifiers import Round, Tick
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import CertifiedValue, final_tick
 from hourglass.workflow.tick_clock import TOLERANCE_S
@@ -145,6 +148,27 @@ def _check_series_end(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Reje
         Reason.WRONG_SERIES,
         f"The series ends with tick {ends}, not {proposal.ticks}.",
     )
+
+
+def find_unaccounted_ticks(
+    proposal: SeriesProposal, known: Mapping[Tick, CertifiedTick], snapshot: ChainSnapshot
+) -> Iterator[Tick]:
+    """Yield the ticks that another aggregator than the proposer leads and that have no known certificate, latest first.
+
+    In a stream, only the ticks after the latest known value count.
+    """
+    slot, aggregators = proposal.slot, snapshot.view.aggregators
+    if len(aggregators) < 2:
+        return iter(())
+    leader = partial(round_leader, aggregators, slot.execution_id, slot.phase_index)
+    superseded = max(known, default=0) if snapshot.schedule.keeps_latest else 0
+    ticks = map(Tick, range(proposal.ticks, superseded, -1))
+    return (tick for tick in ticks if tick not in known and leader(Round(0), tick) != leader(slot.round))
+
+
+def series_hold_s(snapshot: ChainSnapshot) -> float:
+    """Return how long a series waits for missing certificates. Most of the time is left for a corrected proposal."""
+    return max(0.0, min(MAX_ROUND_TIMEOUT_S, (snapshot.view.deadline - snapshot.tick_time) / 4))
 
 
 def check_no_ticks_omitted(

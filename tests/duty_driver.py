@@ -123,9 +123,6 @@ class Operator:
         self.origins.append(origin)
         return self.cause
 
-    async def wait_for_tick_checks(self, series) -> None:
-        pass
-
     def check_release(self, release, definition_hash):
         return self.outcomes.get("check_release")
 

@@ -30,7 +30,6 @@ from agent.checks import (
 from agent.releases.port import ReleaseId
 from agent.series_checks import (
     build_tick_scope,
-    check_no_ticks_omitted,
     check_series_proposal,
     check_tick_certificate,
 )
@@ -130,10 +129,6 @@ class PipelineIO(Protocol):
 
     async def verify_tick_signatures(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
         """Return True if the aggregate signatures of these ticks are valid."""
-        ...
-
-    async def wait_for_tick_checks(self, series: ObservationSlot) -> None:
-        """Wait for the calls of `verify_tick_signatures` that are running for this series now."""
         ...
 
 
@@ -260,11 +255,6 @@ async def _check_tick_signatures(
     unseen = tuple(tick for tick in ticks if seen.get(tick.tick) != tick)
     if unseen and not await io.verify_tick_signatures(unseen, scope):
         return NOT_CERTIFIED
-    if isinstance(message, SeriesProposal):
-        # A series of known ticks needs no pairing check, so it would overtake a certificate that waits for its own.
-        await io.wait_for_tick_checks(scope.slot)
-        # Check this last: a certificate may arrive during the pairing check, and only now is the series' end proven.
-        return check_no_ticks_omitted(message, known(scope), phase)
     return None
 
 

@@ -67,6 +67,8 @@ class Proposer:
             case AgreementMode.SERIES:
                 if series is None:
                     return ()
+                # Propose at once, in an earlier round if necessary. Agents wait only briefly for this node's ticks.
+                self._leader_rounds.begin_at(Round(0))
         # Agents of earlier releases sign the first proposal that arrives, so a backup must not race the leader.
         if self._leader_rounds.is_tick_backup and not responses.timers.is_proposer_late(now):
             return ()

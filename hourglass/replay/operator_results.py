@@ -229,9 +229,6 @@ class ReplayIO:
         entropy = self.tools.entropy(COEFFICIENT_BYTES * len(ticks))
         return verify_tick_signatures(ticks, scope, self.tools.backend, entropy)
 
-    async def wait_for_tick_checks(self, series: ObservationSlot) -> None:
-        """Return at once, because a replay handles one message at a time."""
-
     async def observe(self, unsigned: UnsignedObservation) -> Observation | Rejection:
         """Raise `AssertionError`, because a replay takes observations from the recording and never creates them."""
         raise AssertionError("a replay must not run handlers that observe external data")

@@ -1,11 +1,12 @@
 """A Byzantine aggregator decides only the ticks that it leads, and an honest backup still replaces a dead leader."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from runpy import run_path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 from simulation.unequal_network import (
@@ -19,19 +20,24 @@ from simulation.unequal_network import (
 )
 
 from agent import node as agent_node
+from agent.duty import Duty
 from hourglass import Context, Workflow, stake_weighted_median
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.ticks import CertifiedTick, TickScope
-from hourglass.devtools.bench.distant_network import BLOCK_S
+from hourglass.chain.calls import Account
+from hourglass.devtools.bench.distant_network import BLOCK_S, DistantNetwork
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
-from hourglass.workflow.series import TickValue, decode_continuous_metadata, decode_series
-from messages.subjects import subject_of
-from messages.wire import encode
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.series import TickValue, decode_continuous_metadata, decode_series, tick_schedule_of
+from hourglass.workflow.streams import StreamValue, decode_stream_result
+from messages.subjects import RESPONSES, subject_of
+from messages.types import Attestation, Proposal, SeriesProposal, TickCertificate, proposal_signing_digest
+from messages.wire import decode, encode
 
 STREAM = {"operator_set": 1, "threshold": "66.67%", "timeout": "1d", "interval": "1s", "keep": "latest"}
 SERIES = {"operator_set": 1, "threshold": "66.67%", "timeout": 330, "interval": 6, "updates": 50}
@@ -214,3 +220,123 @@ def test_a_series_closes_although_the_honest_aggregator_cannot_get_the_signature
             assert [number[-1] for _, number in decode_series(view.result)] == [0, 5, 5]
 
     run_simulated(main, 0)
+
+
+SHORT = {"operator_set": 1, "threshold": "66.67%", "timeout": 120, "interval": 6, "updates": 5}
+
+
+async def close_early(network: DistantNetwork, me: Account, first_tick: int = 1) -> None:
+    """Propose a series of the published ticks from `first_tick` on, for four seconds after the last tick is due."""
+    bus = MemoryBus(network.hub)
+    while not certified_ticks(network):
+        await asyncio.sleep(1)
+    sample = next(iter(certified_ticks(network).values()))
+    view = await network.aggregator.chain.phase(sample.slot.execution_id, sample.slot.phase_index)
+    (workflow,) = network.ledger.latest_block.state.workflows.values()
+    schedule = tick_schedule_of(workflow.definition.phases[0].metadata, view.started_at, view.deadline)
+    slot = sample.slot.in_round(first_round_of(network, me, 0))
+    await asyncio.sleep(schedule.due_time(schedule.tick_count) - network.now)
+    for _ in range(20):
+        published = certified_ticks(network)
+        ticks = tuple(published[tick].certified for tick in sorted(published) if tick >= first_tick)
+        ticks = ticks[-1:] if schedule.keeps_latest else ticks
+        proposal = SeriesProposal(slot, SET, sample.inputs_hash, schedule.tick_count, ticks, me.address, b"")
+        proposal = replace(proposal, signature=me.sign(proposal_signing_digest(proposal)))
+        await bus.publish(str(subject_of(proposal)), encode(proposal))
+        await asyncio.sleep(0.2)
+
+
+class Closing(NamedTuple):
+    honest_ticks: dict[int, CertifiedTick]
+    """The ticks that the honest aggregator led and certified."""
+    signed: set[bytes]
+    """Every result of the whole phase that an operator signed."""
+    result: bytes
+
+
+def close(settings: dict[str, Any], attack: Callable[..., Coroutine[Any, Any, None]]) -> Closing:
+    """Run a CONTINUOUS phase under attack, and check that it completes."""
+
+    async def main() -> Closing:
+        second = new_account()
+        async with unequal_network(tickers(settings, source_s=0.3), second=second) as network:
+            attacking = asyncio.create_task(attack(network, second))
+            await asyncio.sleep(settings["timeout"] + BLOCK_S)
+            attacking.cancel()
+            with suppress(asyncio.CancelledError):
+                await attacking
+            (execution,) = network.ledger.latest_block.state.executions.values()
+            assert execution.status is ExecutionStatus.COMPLETED
+            published = certified_ticks(network)
+            responses = (decode(stored.data) for stored in network.hub.streams[RESPONSES.name].messages)
+            return Closing(
+                {
+                    tick: published[tick].certified
+                    for tick in published
+                    if first_round_of(network, second, tick)
+                },
+                {each.result for each in responses if isinstance(each, Attestation) and not each.slot.tick},
+                execution.phase(0).completed.result,
+            )
+
+    return run_simulated(main, 0)
+
+
+def test_agents_that_lost_every_certificate_sign_no_series_without_the_honest_leaders_ticks(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """As after a restart or a flood, only the agents' journals show the ticks."""
+    handle = Duty.handle
+
+    async def handle_unreliably(duty: Duty, message: Any) -> None:
+        if isinstance(message, SeriesProposal) and len(message.certified) > 1:
+            await asyncio.sleep(2)  # the honest series arrives last
+        if not isinstance(message, TickCertificate):
+            await handle(duty, message)
+
+    monkeypatch.setattr(Duty, "handle", handle_unreliably)
+    closing = close(SHORT, partial(close_early, first_tick=SHORT["updates"]))
+    assert closing.honest_ticks
+    assert closing.honest_ticks.keys() <= decode_series(closing.result).values.keys()
+    assert closing.signed == {closing.result}
+
+
+@pytest.mark.parametrize("timeout_s", [60, 61])
+def test_clock_tolerance_lets_no_aggregator_end_a_stream_before_the_honest_leaders_last_tick(
+    timeout_s: int,
+) -> None:
+    """The honest aggregator leads the last tick under one of the two timeouts."""
+    closing = close(STREAM | {"timeout": timeout_s}, close_early)
+    latest = StreamValue.decode(closing.honest_ticks[max(closing.honest_ticks)].value)
+    assert min(decode_stream_result(result).time for result in closing.signed) >= latest.time
+
+
+@pytest.mark.parametrize("earlier_agents", [0, 2])
+def test_a_series_closes_although_operators_signed_ticks_that_have_no_certificate(
+    monkeypatch: pytest.MonkeyPatch, earlier_agents: int
+) -> None:
+    """The attacker sends two agents another proposal than the rest. Agents up to release 0.6.0 do not wait."""
+    handle, consult, ranks = Duty.handle, Duty._may_have_signed, dict[Address, int]()
+
+    def rank(duty: Duty) -> int:
+        return ranks.setdefault(duty.identity.operator, len(ranks))
+
+    async def handle_own_share(duty: Duty, message: Any) -> None:
+        is_withheld = isinstance(message, Proposal) and (len(message.observations) == 4) != (rank(duty) < 2)
+        if not is_withheld or message.aggregator != attackers[0]:
+            await handle(duty, message)
+
+    async def may_have_signed(duty: Duty, *arguments: Any) -> bool:
+        return rank(duty) >= earlier_agents and await consult(duty, *arguments)
+
+    async def split(network: DistantNetwork, me: Account) -> None:
+        attackers.append(me.address)
+        await propose_first(network, me, {4: {}, 5: {}}.get)
+
+    attackers: list[Address] = []
+    monkeypatch.setattr(Duty, "handle", handle_own_share)
+    monkeypatch.setattr(Duty, "_may_have_signed", may_have_signed)
+    closing = close(SHORT, split)
+    series = decode_series(closing.result)
+    assert series.missed
+    assert closing.honest_ticks.keys() <= series.values.keys()

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import AsyncMock
 
 import pytest
 import samples
@@ -29,12 +28,9 @@ from agent.node_io import Connections, NodeIO
 from agent.releases.config import CreatorConfig
 from agent.releases.port import ReleaseId
 from agent.slot_reader import SlotReader
-from agent.verification.signing import NodeSigning
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.reasons import Reason
-from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.aggregator_order import round_leader
 from hourglass.workflow.identifiers import Address, ExecutionId, Tick
 from hourglass.workflow.phases import PhaseType
 from messages.types import PhaseRequest
@@ -167,55 +163,6 @@ def test_full_lane_holds_up_only_the_other_phases_of_its_creator(monkeypatch: py
 
     agent.run(scenario)
     assert agent.steps["read", 1] == agent.steps["code", 1] + 5, "the state is read again after a wait"
-
-
-def test_series_proposal_does_not_overtake_a_waiting_tick_certificate(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """Otherwise an aggregator could fill the lane, and then omit the certified tick from the series."""
-    agent, verified = Agent(monkeypatch, "code"), list[AggregatorMessage]()
-    creator, certificate = samples.EXECUTION[0], samples.tick_certificate(4, 104)
-    proposal = samples.series_proposal(samples.AGGREGATORS[0], [], 12)
-
-    def check_rules(message: AggregatorMessage, *_: object) -> Rejection:
-        verified.append(message)
-        return UNMET
-
-    async def scenario() -> None:
-        await agent.receives(*(request(creator, n, tick=1) for n in range(MESSAGES_PER_CALL * MAX_CALLS)))
-        monkeypatch.setattr("agent.verification.pipeline._check_rules", check_rules)
-        await agent.receives(certificate, proposal)
-
-    agent.run(scenario)
-    assert verified == [certificate, proposal]
-
-
-@pytest.mark.parametrize("is_valid", [True, False])
-def test_series_proposal_does_not_overtake_a_tick_certificate_that_is_being_verified(
-    monkeypatch: pytest.MonkeyPatch, is_valid: bool
-) -> None:
-    """A series of known ticks needs no pairing, so forged certificates would delay only the tick that it omits."""
-    agent, rejections = Agent(monkeypatch, "code"), list[Reason]()
-    view = samples.view(PhaseType.CONTINUOUS, as_of=samples.STARTED_AT + 12 * samples.INTERVAL_S)
-    addresses = [account.address for account in samples.AGGREGATORS]
-    leader = round_leader(addresses, samples.EXECUTION, samples.SLOT.phase_index, samples.SLOT.round)
-    proposal = samples.series_proposal(samples.AGGREGATORS[addresses.index(leader)], [], 12)
-    attest = AsyncMock(return_value=UNMET)
-
-    async def verify_slowly(*_: object) -> bool:
-        await asyncio.sleep(5)
-        return is_valid
-
-    async def scenario() -> None:
-        await agent.receives(samples.tick_certificate(12, 112))
-        await agent.receives(proposal)
-
-    monkeypatch.setattr(SlotReader, "read", AsyncMock(return_value=replace(TICK, view=view)))
-    monkeypatch.setattr(BatchVerifier, "verify_tick_signatures", verify_slowly)
-    monkeypatch.setattr(NodeSigning, "attest", attest)
-    monkeypatch.setattr(NodeIO, "log_rejection", lambda _, __, rejection: rejections.append(rejection.reason))
-    agent.run(scenario)
-    assert (Reason.TICK_LEFT_OUT in rejections, attest.called) == (is_valid, not is_valid)
 
 
 def test_longest_queue_loses_its_latest_messages(monkeypatch: pytest.MonkeyPatch) -> None:

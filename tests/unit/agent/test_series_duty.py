@@ -11,6 +11,7 @@ from agent.checks import ChainSnapshot, Rejection
 from agent.next_tick import next_tick
 from agent.proposal_conflicts import SignedProposal
 from agent.releases.port import ReleaseId
+from agent.signer.port import SigningHistory
 from hourglass.certificate.digests import SignedObservation, observation_digest, proposal_digest
 from hourglass.certificate.ecdsa import sign_digest
 from hourglass.certificate.ticks import CertifiedTick
@@ -260,6 +261,66 @@ def test_series_proposal_that_omits_a_certified_tick_is_refused() -> None:
     shown(operator, samples.certified_tick(4, 104))
     proposed(operator, whole(missing=(4,)))
     assert operator.reason is Reason.TICK_LEFT_OUT
+
+
+OWN, OTHERS = (
+    next(tick for tick in (4, 5, 6) if (whose(0, tick) == whose(0)) == own) for own in (True, False)
+)
+"""Ticks that the proposer of a series' round 0 leads and does not lead."""
+SIGNED = SigningHistory(None, (samples.attestation(0, b""),))
+
+
+@pytest.mark.parametrize("journal", [SIGNED, Rejection(Reason.JOURNAL_UNAVAILABLE)])
+@pytest.mark.parametrize("carrier", ["certificate", "series"])
+def test_a_series_waits_for_the_certificate_of_a_tick_in_the_journal(journal: object, carrier: str) -> None:
+    """The duty is new, as after a restart."""
+    operator = duty(read_signed_history=journal, wait_for_leader=WAITS)
+    held = proposed(operator, whole(missing=(OTHERS,)))
+    for round in (0, len(samples.AGGREGATORS)):
+        proposed(operator, whole(missing=(OTHERS,)), round=round)
+    assert len(operator.did("wait_for_leader")) == 1
+    if carrier == "certificate":
+        shown(operator, whole()[OTHERS - 1])
+    else:
+        proposed(operator, whole(), round=1)
+    held.ends(None)
+    assert [unsigned.slot.round for _, unsigned in operator.did("attest")] == [1] * (carrier == "series")
+    assert operator.published[-1].omitted == (whole()[OTHERS - 1],)
+
+
+def test_a_proposer_cannot_end_the_wait_with_a_series_that_is_refused() -> None:
+    operator = duty(read_signed_history=SIGNED, wait_for_leader=WAITS)
+    shown(operator, whole()[OWN - 1])
+    held = proposed(operator, whole(missing=(OWN, OTHERS)))
+    shown(operator, whole()[OTHERS - 1])
+    held.ends(None)
+    proposed(operator, whole(missing=(OTHERS,)))
+    assert operator.refusals == [Reason.TICK_LEFT_OUT.code] * 2
+
+
+def test_a_signed_tick_without_a_certificate_delays_a_series_only_once() -> None:
+    operator = duty(read_signed_history=SIGNED)
+    for round in (0, len(samples.AGGREGATORS)):
+        proposed(operator, whole(missing=(OTHERS,)), round=round)
+    ((_, held_s),) = operator.did("wait_for_leader")
+    assert 0 < held_s <= (evidence().view.deadline - evidence().view.as_of) / 4
+    assert len(operator.did("attest")) == 2
+
+
+def test_a_wait_that_is_cut_short_starts_again() -> None:
+    operator = duty(read_signed_history=SIGNED, wait_for_leader=Rejection(Reason.BUSY))
+    for _ in range(2):
+        proposed(operator, whole(missing=(OTHERS,)))
+    assert operator.refusals == [Reason.BUSY.code] * 2
+
+
+@pytest.mark.parametrize(("missing", "journal"), [(OWN, SIGNED), (OTHERS, SigningHistory(None, ()))])
+def test_a_series_waits_neither_for_its_proposers_tick_nor_for_an_unsigned_one(
+    missing: int, journal: SigningHistory
+) -> None:
+    operator = duty(read_signed_history=journal, wait_for_leader=WAITS)
+    proposed(operator, whole(missing=(missing,)))
+    assert signed(operator).missed == (missing,)
 
 
 def test_a_refusal_forwards_the_omitted_ticks_and_later_certificates_do_not_defeat_the_next_round() -> None:
