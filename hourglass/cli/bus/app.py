@@ -72,9 +72,10 @@ async def init(
         list[str] | None,
         typer.Option(
             "--stream-admin",
-            help="Address of an aggregator that may create, reconfigure and replace the NATS streams, or `all` or "
-            "`none`. Name only aggregators that you run. Default for a new bus: `none`, which lets every aggregator "
-            "create a missing stream. Saved for later runs.",
+            help="Address of an aggregator that may create, reconfigure and replace the NATS streams. Name only "
+            "aggregators that you run. Default for a new bus: `first`, which lets only the first aggregator create a "
+            "missing stream. `none` lets every aggregator create one, and `all` also reconfigure it. Saved for later "
+            "runs.",
         ),
     ] = None,
     observers: Annotated[

@@ -9,7 +9,7 @@ from hourglass.bus.node_keys import check_public_key
 from hourglass.bus.secured_bus import BusMember
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.bus.saved_options import ALL_AGGREGATORS, NO_AGGREGATOR
+from hourglass.cli.bus.saved_options import ALL_AGGREGATORS, FIRST_AGGREGATOR, NO_AGGREGATOR
 from hourglass.cli.common.arguments import parse_address_argument, parse_operator_set
 from hourglass.cli.common.screen import print_note
 from hourglass.errors import ConfigError
@@ -44,7 +44,7 @@ class NamedMembers:
     authors: tuple[str, ...] = ()
     bucket_bytes: int = DEFAULT_BUCKET_BYTES
     observer_creators: Mapping[str, str] = field(default_factory=dict)
-    stream_admins: tuple[str, ...] = (NO_AGGREGATOR,)
+    stream_admins: tuple[str, ...] = (FIRST_AGGREGATOR,)
 
 
 async def find_members(
@@ -99,25 +99,32 @@ async def find_members(
 def _assign_stream_rights(
     aggregators: tuple[Address, ...], named_admins: tuple[str, ...]
 ) -> dict[Address, StreamRights]:
-    """Return each aggregator's rights. Without an administrator, every aggregator may create a missing stream."""
-    if named_admins == (ALL_AGGREGATORS,):
+    """Return each aggregator's rights. Whoever creates a stream chooses its settings, so few aggregators may."""
+    if named_admins in ((ALL_AGGREGATORS,), (NO_AGGREGATOR,)):
+        is_admin = named_admins == (ALL_AGGREGATORS,)
         if len(aggregators) > 1:
+            risk = "reconfigure the streams" if is_admin else "create a lost stream with harmful settings"
             print_note(
-                "! Every aggregator can reconfigure the streams, and so stop the bus. Pass --stream-admin with the "
-                f"aggregators that you run, or `{NO_AGGREGATOR}`, and restart the servers."
+                f"! Any aggregator can {risk}, and so stop the bus. Pass --stream-admin with the aggregators that "
+                f"you run, or `{FIRST_AGGREGATOR}`, and restart the servers."
             )
-        return dict.fromkeys(aggregators, StreamRights.ADMINISTER)
-    admins = set() if named_admins == (NO_AGGREGATOR,) else set(map(parse_address_argument, named_admins))
+        return dict.fromkeys(aggregators, StreamRights.ADMINISTER if is_admin else StreamRights.CREATE)
+    admins = set() if named_admins == (FIRST_AGGREGATOR,) else set(map(parse_address_argument, named_admins))
     # Only a note, because an error would keep the administrator from removing that aggregator's key.
     for absent in sorted(map(str, admins.difference(aggregators))):
         print_note(f"! --stream-admin {absent} is not one of the bus's aggregators, and has no effect.")
-    others = StreamRights.NONE if admins.intersection(aggregators) else StreamRights.CREATE
-    if others is StreamRights.CREATE and len(aggregators) > 1:
-        print_note(
-            "! Any aggregator can create a lost stream with settings that stop the bus. Pass --stream-admin with the "
-            "aggregators that you run."
-        )
-    return {address: StreamRights.ADMINISTER if address in admins else others for address in aggregators}
+    rights = {
+        address: StreamRights.ADMINISTER if address in admins else StreamRights.NONE
+        for address in aggregators
+    }
+    if admins.isdisjoint(aggregators):
+        rights[aggregators[0]] = StreamRights.CREATE
+        if len(rights) > 1:
+            print_note(
+                f"! Only the first aggregator, {aggregators[0]}, may create the streams, so it must run whenever the "
+                "bus has lost one. If you do not run it, or run several, name yours with --stream-admin."
+            )
+    return rights
 
 
 async def _read_operators(

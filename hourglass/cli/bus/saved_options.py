@@ -18,7 +18,7 @@ from hourglass.settings.usage_errors import invalid_config_error, unknown_name_e
 
 FILE = "init.yaml"
 LOOPBACK, LISTEN_AUTO = "127.0.0.1", "by host"
-ALL_AGGREGATORS, NO_AGGREGATOR = "all", "none"
+ALL_AGGREGATORS, NO_AGGREGATOR, FIRST_AGGREGATOR = "all", "none", "first"
 DEFAULT_HOSTS = ("localhost", LOOPBACK)
 NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]*")
 
@@ -47,7 +47,8 @@ class BusOptions(StrictModel):
     stream_admins: tuple[str, ...] = (ALL_AGGREGATORS,)
     """The aggregators that may reconfigure and replace the streams: addresses, `ALL_AGGREGATORS` or `NO_AGGREGATOR`.
 
-    A new bus has none. The field's default applies to buses from earlier releases, because the change needs a restart
+    A new bus has `FIRST_AGGREGATOR`, which lets only that aggregator create a missing stream.
+    The field's default applies to buses from earlier releases, because the change needs a restart
     of the servers, and a routine run of `hourglass bus init` is followed only by a reload.
     """
     authors: tuple[str, ...] = ()
@@ -104,7 +105,7 @@ def load_options(folder: Path, given: Mapping[str, Any]) -> BusOptions:
             merged = {"listen": LISTEN_AUTO} | merged
         is_new_bus = not saved and not (folder / NODES).exists()
         if merged.get("stream_admins", [] if is_new_bus else None) == []:
-            merged["stream_admins"] = [NO_AGGREGATOR]
+            merged["stream_admins"] = [FIRST_AGGREGATOR]
         # A cleared option reverts to its default, because a bus needs at least one host.
         return BusOptions.model_validate({name: value for name, value in merged.items() if value != []})
     except (OSError, yaml.YAMLError, ValidationError, TypeError) as error:

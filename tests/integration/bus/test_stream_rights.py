@@ -29,6 +29,8 @@ from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_client import Error
 from hourglass.bus.permissions import durable_create_subject, pull_subject
 from hourglass.bus.stream_repair import _replace_stream
+from hourglass.cli.bus.members import _assign_stream_rights
+from hourglass.cli.bus.saved_options import load_options
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
@@ -129,6 +131,19 @@ async def test_an_aggregator_cannot_delete_a_stream_through_a_push_consumer(bus:
         await node.api_request(durable_create_subject(RESPONSES.name, name), consumer)
     await asyncio.sleep(0.5)
     assert await describe(node, PHASES.name) == before
+
+
+async def test_on_a_default_bus_only_the_first_aggregator_creates_a_lost_stream(tmp_path: Path) -> None:
+    default = load_options(tmp_path, {}).stream_admins
+    rights = _assign_stream_rights((AGGREGATOR, Address(b"\x98" * 20)), default)
+    first, second = (aggregator(*each) for each in rights.items())
+    async with secured_bus(tmp_path, agent(ALICE), first, second) as bus:
+        harmful, other = replace(RESPONSES, max_message_bytes=1, in_memory=False), await bus.connect(second)
+        with pytest.raises(BusError, match="does not exist yet"):
+            await other.ensure_streams((harmful,))
+        await (await bus.connect(first)).ensure_streams(STREAMS)
+        await (await bus.connect(second)).ensure_streams(STREAMS)
+        await (await bus.connect(agent(ALICE))).publish(answer(ALICE), b"signed")
 
 
 async def test_repair_leaves_the_stream_to_an_administrator(bus: SecuredBus) -> None:

@@ -89,13 +89,13 @@ def stream_rights(folder: Path, *options: str) -> tuple[list[set[str]], str]:
 
 def test_only_the_named_aggregators_administer_the_streams(tmp_path: Path) -> None:
     rights, warning = stream_rights(tmp_path)
-    assert rights == [{"CREATE"}, {"CREATE"}]
-    assert "Any aggregator can create a lost stream" in warning
+    assert rights == [{"CREATE"}, set()]
+    assert AGGREGATOR in warning.lower()
     assert stream_rights(tmp_path, "--stream-admin", AGGREGATOR) == ([ADMINISTERS, set()], "")
     assert stream_rights(tmp_path) == ([ADMINISTERS, set()], "")
     assert stream_rights(tmp_path, "--stream-admin", "") == (rights, warning)
     rights, notes = stream_rights(tmp_path, "--stream-admin", OPERATOR)
-    assert rights == [{"CREATE"}, {"CREATE"}]
+    assert rights == [{"CREATE"}, set()]
     assert OPERATOR in notes.lower()
 
 
