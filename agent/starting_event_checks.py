@@ -21,9 +21,10 @@ from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.starting_event import (
     EXTENDED_TOPIC_COUNT,
-    MAX_EVENT_AGE_S,
     StartingEvent,
     is_phase_result_log,
+    max_start_delay_s,
+    upstream_trust_of,
 )
 
 MAX_CACHED_VERDICTS = 1_024
@@ -78,7 +79,7 @@ class StartingEventChecks:
         ):
             detail = f"Schedule {execution.initiator} awaits the result with other topics than the payload's."
             return self._cache_verdict(key, Rejection(Reason.EVENT_UNSEEN, detail))
-        rejection = await _check_event_age(self.chain, execution, event_block, head)
+        rejection = await _check_event_age(self.chain, execution, event, event_block, head)
         if rejection is None:
             return self._cache_verdict(key, None)
         # Not cached: a reorg may still move the start, or the schedule's resumption.
@@ -116,16 +117,17 @@ async def _started_before_event(
 
 
 async def _check_event_age(
-    chain: Chain, execution: ExecutionView, event_block: Block, head: Block
+    chain: Chain, execution: ExecutionView, event: StartingEvent, event_block: Block, head: Block
 ) -> Rejection | None:
     """Reject an event that exceeded the maximum age when the execution started, or that predates its schedule."""
-    age_s = execution.started_at - event_block.timestamp
-    if age_s > MAX_EVENT_AGE_S:
+    age_s, limit_s = execution.started_at - event_block.timestamp, max_start_delay_s(event.topics)
+    if age_s > limit_s:
         workflow = await chain.workflow(execution.workflow_id)
-        if workflow is None or workflow.creator != execution.initiator:
+        is_creators = workflow is not None and workflow.creator == execution.initiator
+        # A trust policy protects against the creator's key too.
+        if not is_creators or upstream_trust_of(event.topics) is not None:
             detail = (
-                f"The execution started {age_s} s after block {event_block.number}; the limit is {MAX_EVENT_AGE_S} "
-                "s."
+                f"The execution started {age_s} s after block {event_block.number}; the limit is {limit_s} s."
             )
             return Rejection(Reason.EVENT_TOO_OLD, detail)
     since = await _schedule_start_if_after_event(chain, execution, event_block.number, head)

@@ -424,9 +424,9 @@ class Reason(Enum):
     )
     EVENT_TOO_OLD = (
         "event_too_old", Fault.USER,
-        "The execution started more than a day after its event.",
+        "The execution started more than a day after its event, or 15 minutes after a result that a policy guards.",
         "Consumer contracts would mistake the result for an old event for the latest result.",
-        "To process the event anyway, the workflow's creator must execute the workflow with the same payload.",
+        "The creator can execute the workflow with the same payload. For a guarded result, rerun its workflow.",
     )
     CONDITION_UNMET = (
         "condition_unmet", Fault.NOBODY,

@@ -136,6 +136,16 @@ Operators reject an execution that starts later, unless the workflow's creator s
 time for aggregators to catch up after an outage. They read up to 2,000 past blocks, which is under seven hours on
 Ethereum.
 """
+MAX_GUARDED_RESULT_AGE_S = 900
+"""The same limit for a result that is awaited under an upstream policy. It also applies to the workflow's creator.
+
+A consumer's `maxResultAge` counts from the downstream phase, so a schedule's owner can add this delay unnoticed.
+"""
+
+
+def max_start_delay_s(topics: tuple[bytes | None, ...]) -> int:
+    """Return the maximum delay between an event with these topics and the start of its execution."""
+    return MAX_EVENT_AGE_S if upstream_trust_of(topics) is None else MAX_GUARDED_RESULT_AGE_S
 
 
 @dataclass(frozen=True, slots=True)

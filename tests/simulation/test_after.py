@@ -1,6 +1,8 @@
 """Operators work for another workflow's result if there is one, and read it."""
 
 import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Any
 
@@ -14,7 +16,7 @@ from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
-from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartRejection
 from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
@@ -104,14 +106,10 @@ class SchedulesOfEmittedResults(MemorySchedules):
         return list(self.chain.ledger.latest_block.logs)
 
 
-async def test_a_version_that_the_upstream_policy_does_not_trust_gets_no_signature() -> None:
-    """The creator's key registers another version of the upstream workflow, and starts the schedule itself."""
-    policy, guard, stolen = Address(b"\x01" * 20), Address(b"\x02" * 20), Workflow("oracle")
-
-    @stolen.immediate(operator_set=1, threshold="51%", timeout=60)
-    async def update(ctx: Context) -> int:
-        return 666
-
+@asynccontextmanager
+async def guarded_desk() -> AsyncIterator[tuple[MemoryNetwork, Any]]:
+    """Yield a network whose schedule trusts only `oracle`, and a function with which its owner starts it."""
+    policy, guard = Address(b"\x01" * 20), Address(b"\x02" * 20)
     contracts = {
         policy: {
             "guard()(address)": guard,
@@ -137,7 +135,7 @@ async def test_a_version_that_the_upstream_policy_does_not_trust_gets_no_signatu
             events = (logged.event for logged in (await sender.send(call)).events)
             return next(each.execution_id for each in events if isinstance(each, WorkflowExecutionStarted))
 
-        async def follow(version: Workflow, price: int) -> tuple[ExecutionId, bool]:
+        async def follow(version: Workflow, price: int, held_s: int = 0) -> tuple[ExecutionId, bool]:
             """Return the downstream execution for a result, and whether aggregators would have started it."""
             await sender.send(RegisterWorkflow(version.compile()))
             upstream = await start(
@@ -148,12 +146,37 @@ async def test_a_version_that_the_upstream_policy_does_not_trust_gets_no_signatu
                 chain.state_machine, topics, encode_result_log_data(price.to_bytes(32, "big"))
             )
             occurrence = (await schedules.scan_events([schedule.awaits], None)).occurrences[-1]
+            call = await schedules.prepare_start(occurrence, creator)
+            network.ledger.advance(held_s or 1)
             rejection = await check_upstream(Authorization(chain), creator, occurrence)
-            return await start(await schedules.prepare_start(occurrence, creator)), rejection is None
+            is_due = not isinstance(await schedules.prepare_start(occurrence, creator), StartRejection)
+            return await start(call), rejection is None and is_due
 
+        yield network, follow
+
+
+async def test_a_version_that_the_upstream_policy_does_not_trust_gets_no_signature() -> None:
+    """The creator's key registers another version of the upstream workflow, and starts the schedule itself."""
+    stolen = Workflow("oracle")
+
+    @stolen.immediate(operator_set=1, threshold="51%", timeout=60)
+    async def update(ctx: Context) -> int:
+        return 666
+
+    async with guarded_desk() as (network, follow):
         honest, is_started = await follow(oracle, 5_000)
         assert is_started
         assert await network.result(honest, double, PATIENCE * 10) == 10_000
         forged, is_started = await follow(stolen, 666)
         assert not is_started
         await refused(network, forged, "start_unauthorized")
+
+
+async def test_a_guarded_result_that_the_schedules_owner_held_back_gets_no_signature() -> None:
+    async with guarded_desk() as (network, follow):
+        recent, is_started = await follow(oracle, 5_000, held_s=5 * 60)
+        assert is_started
+        assert await network.result(recent, double, PATIENCE * 10) == 10_000
+        held, is_started = await follow(oracle, 4_000, held_s=16 * 60)
+        assert not is_started
+        await refused(network, held, "event_too_old")

@@ -17,8 +17,10 @@ from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, WorkflowId
 from hourglass.workflow.starting_event import (
     MAX_EVENT_AGE_S,
+    MAX_GUARDED_RESULT_AGE_S,
     PHASE_COMPLETED_TOPIC,
     StartingEvent,
+    UpstreamTrust,
     origin_topics,
 )
 
@@ -179,6 +181,18 @@ async def test_only_the_creator_starts_more_than_a_day_after_the_event(since: in
     assert await reason(judge(Chain(since, last)), 100) is None
     assert await reason(judge(Chain(since, last + 1)), 100) is Reason.EVENT_TOO_OLD
     assert await reason(judge(Chain(since, last + 1, creator=SCHEDULE)), 100) is None
+
+
+async def test_not_even_the_creator_starts_long_after_a_guarded_result() -> None:
+    topics = *WITH_ORIGIN, *UpstreamTrust(Address(b"\7" * 20), None).topics
+    result, last = (
+        StartingEvent(SCHEDULE, bytes(32), 0, topics, b""),
+        100 + MAX_GUARDED_RESULT_AGE_S // BLOCK_S,
+    )
+    for started, expected in ((last, None), (last + 1, Reason.EVENT_TOO_OLD)):
+        checks = StartingEventChecks(cast(Any, Chain(None, started, creator=SCHEDULE)))
+        rejection = await checks.check(EXECUTION, result, BlockNumber(100), BlockNumber(started))
+        assert (rejection and rejection.reason) is expected
 
 
 async def test_a_missing_block_does_not_make_an_event_from_before_the_schedule_count() -> None:

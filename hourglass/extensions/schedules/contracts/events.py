@@ -30,9 +30,9 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, Exe
 from hourglass.workflow.starting_event import (
     EXTENDED_TOPIC_COUNT,
     LOGGED_TOPIC_COUNT,
-    MAX_EVENT_AGE_S,
     StartingEvent,
     is_phase_result_log,
+    max_start_delay_s,
     upstream_trust_of,
 )
 
@@ -43,7 +43,7 @@ MAX_EVENTS_PER_SCAN = 200
 INITIAL_BLOCK_RANGE = 64
 """Initial number of blocks per log request. The range then adapts to the number of events found."""
 MINING_MARGIN_S = 1_800
-"""Time allowed for a start transaction to wait in the mempool."""
+"""Time allowed for a start transaction to wait in the mempool, up to a third of the event's maximum age."""
 ALREADY_STARTED = "AlreadyStarted("
 
 
@@ -136,9 +136,10 @@ class LogBasedSchedules(ABC):
                 Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {occurrence.at} yet."
             )
         age_s = head.timestamp - block.timestamp
-        if age_s <= MAX_EVENT_AGE_S - MINING_MARGIN_S:
+        limit_s = max_start_delay_s(occurrence.event.topics if occurrence.event else ())
+        if age_s <= limit_s - min(MINING_MARGIN_S, limit_s // 3):
             return None
-        detail = f"The event in block {block.number} is {age_s} s old; the limit is {MAX_EVENT_AGE_S} s."
+        detail = f"The event in block {block.number} is {age_s} s old; the limit is {limit_s} s."
         return StartRejection(Reason.EVENT_TOO_OLD, detail, is_over=True)
 
     async def scan_events(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> EventScan:
