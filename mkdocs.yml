@@ -80,6 +80,7 @@ nav:
           - developers/run-a-service.md
           - developers/act-on-results.md
           - developers/trust-policies.md
+          - developers/keepers.md
           - developers/streams.md
           - developers/keyed-streams.md
           - developers/stream-api.md

@@ -139,6 +139,9 @@ def _check_series_end(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Reje
     ends = final_tick(
         snapshot.schedule, _certified_values(proposal, snapshot), snapshot.tick_time + TOLERANCE_S
     )
+    if ends is None and snapshot.schedule.until:
+        detail = "The proposal has neither an unexpired alarm nor one of the final ticks without an alarm."
+        return Rejection(Reason.SERIES_NOT_OVER, detail)
     if ends is None:
         return Rejection(
             Reason.SERIES_NOT_OVER, f"The series has not ended at time {int(snapshot.tick_time)}."

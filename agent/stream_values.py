@@ -74,7 +74,7 @@ def encode_stream_observation(
     if stop:
         raise HandlerError(
             Reason.HANDLER_FAILED,
-            'The handler raised EarlyStop, but a phase with keep="latest" runs until its timeout.',
+            'The handler raised EarlyStop, but a phase with keep="latest" runs until its timeout or an alarm.',
         )
     if len(value) > max_bytes:
         detail = f"The value has {len(value)} bytes; the limit is {max_bytes}."

@@ -141,7 +141,7 @@ STREAM_PROBLEMS = define_metric(
     "stream_problems",
     GAUGE,
     "A workflow's streams without a current value (`stream_stalled`, `stream_not_started`) or with proofs that a "
-    "chain rejects (`stream_table_rejected`), and its stale keys "
+    "chain rejects (`stream_table_rejected`) or a persisting alarm (`alarm_not_cleared`), and its stale keys "
     f"(`key_stale`). Only workflows with a problem appear. After {MAX_WORKFLOW_LABELS}, the label is `other`.",
     "workflow",
     "problem",

@@ -173,3 +173,5 @@ class AggregatorStatus(TypedDict):
     """The running streams. Stalled streams come first."""
     refused: dict[str, int]
     """The number of responses rejected before reaching a session, by reason code."""
+    features: list[str]
+    """The workflow features that earlier releases lack and would silently ignore, such as `until`."""

@@ -24,7 +24,7 @@ from hourglass.chain.tables.acceptance import TableId
 from hourglass.errors import HourglassError
 from hourglass.monitoring.metrics import bounded_label
 from hourglass.reasons import Reason
-from hourglass.records.stream_health import STOPPED_REASONS, describe_problems
+from hourglass.records.stream_health import STOPPED_REASONS, describe_problems, is_alarm_uncleared
 from hourglass.workflow.history import History
 
 MAX_WARNINGS = 20
@@ -87,6 +87,7 @@ def stream_metrics(streams: Sequence[StreamStatus]) -> Iterator[Family]:
         health = stream["health"]
         counts = {
             Reason.STREAM_TABLE_REJECTED: int(bool(stream["rejected_on"])),
+            Reason.ALARM_NOT_CLEARED: int(is_alarm_uncleared(health)),
             Reason.KEY_STALE: health["stale_key_count"],
         }
         if stopped := STOPPED_REASONS.get(health["state"]):

@@ -60,6 +60,8 @@ from hourglass.workflow.triggers import (
     result_below,
     result_differs,
     result_equals,
+    value_above,
+    value_below,
 )
 from hourglass.workflow.value_codecs import decode_struct, encode_struct
 from hourglass.workflow.votes import VoteTally, tally_votes, vote_counts, weighted_vote, weighted_vote_with
@@ -142,6 +144,8 @@ __all__ = [
     "total",
     "trimmed_mean",
     "union",
+    "value_above",
+    "value_below",
     "vote_counts",
     "weighted_vote",
     "weighted_vote_with",

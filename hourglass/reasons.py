@@ -326,6 +326,12 @@ class Reason(Enum):
         "Too few operators serve the workflow, its handler fails, or it stalled before the aggregator started.",
         "Run `hourglass why EXECUTION` to see the operators' reasons. Ignore a stream that your AVS does not serve.",
     )
+    ALARM_NOT_CLEARED = (
+        "alarm_not_cleared", Fault.AUTHOR,
+        "A stream's alarm persists although the workflow has acted on it twice.",
+        "The consumer reverts, the delivery is late, or the action does not remove the alarm's cause.",
+        "Run `hourglass status` on the previous execution to see its delivery. The backoff ends once the alarm clears.",
+    )
     KEY_STALE = (
         "key_stale", Fault.AUTHOR,
         "A keyed stream's recent values lack a key.",

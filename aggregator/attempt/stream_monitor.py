@@ -36,6 +36,8 @@ FORGET_KEY_S = 3_600
 """Seconds after which a key that operators no longer report counts as retired."""
 VAGUE_REASONS = (Reason.NO_ANSWER, Reason.LATE, Reason.STILL_WORKING, Reason.TICK_MISSED)
 """Reasons that do not replace a recent, more specific reason."""
+CLOSING_S = 36
+"""Seconds in which a stream with `until` should have ended on-chain after its last value: three blocks of Ethereum."""
 MAX_LISTED = 10
 """Maximum number of stale keys in a report, and of operators named for each key."""
 
@@ -111,18 +113,23 @@ class StreamMonitor:
                     self._record_problem(operator, reason, now)
 
     def health(self, now: float) -> StreamHealth | None:
-        """Return the stream's health, or None once its last tick is over."""
-        session = self.session
+        """Return the stream's health, or None once nothing depends on further values."""
+        session, ticks = self.session, self.session.tick_tracker
+        assert ticks is not None
         is_over = WHOLE_PHASE in session.collections or self._tick >= self.schedule.tick_count
+        if self.schedule.until:
+            # An alarm must reach the chain. If it expires first, the stream ticks again.
+            is_over = session.decision is not None and not ticks.has_alarm
         if is_over or session.is_past_deadline:
             return None
         state: StreamState = "running" if self._tick else "starting"
-        if now - self._value_at > self._limit_s:
+        is_closing = ticks.has_alarm or self._tick >= self.schedule.tick_count
+        if now - self._value_at > (CLOSING_S if is_closing else self._limit_s):
             state = "stalled" if self._tick else "not_started"
         stale = [(id, key) for id, key in self._missing.items() if self._gap_s(key) >= self._grace_s]
         listed = nsmallest(MAX_LISTED, stale, key=lambda item: (item[1].first_tick, item[1].name))
         lists = self._key_lists(self._value_at) if listed else {}
-        return {
+        health: StreamHealth = {
             "state": state,
             "silent_s": int(now - self._value_at),
             "tick": self._tick,
@@ -133,6 +140,11 @@ class StreamMonitor:
             "stale_key_count": len(stale),
             "stale_keys": [self._describe_key(id, key, lists) for id, key in listed],
         }
+        if (held := ticks.held_alarm) is not None:
+            health["alarm"] = {"backoff_s": held.wait_s, "ends_in_s": held.left_s}
+        elif ticks.has_alarm:
+            health["alarm"] = {"backoff_s": 0, "ends_in_s": 0}
+        return health
 
     @property
     def _grace_s(self) -> int:

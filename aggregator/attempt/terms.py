@@ -3,6 +3,7 @@
 from collections.abc import Hashable
 from dataclasses import dataclass
 
+from aggregator.attempt.alarm_backoff import AlarmBackoff
 from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.phase_certificates import PhaseCertificate
@@ -56,6 +57,8 @@ class AttemptContext:
     """The unmined certificates that will start this phase on-chain. None unless the attempt is speculative."""
     speculative_round: Round = FIRST_SPECULATIVE_ROUND
     """The round in which operators sign the result if the attempt is speculative and has no proposals."""
+    alarm_backoff: AlarmBackoff | None = None
+    """Set for a stream with `until` whose previous execution ended at an alarm."""
 
     @property
     def is_speculative(self) -> bool:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
+from aggregator.attempt.alarm_backoff import find_alarm_backoff
 from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.sources.chain_cache import ChainCache
@@ -234,6 +235,9 @@ class PhaseSource:
             table=table,
             aggregators=aggregators,
             gas_estimate_key=self._gas_estimate_key(started, workflow),
+            alarm_backoff=None
+            if execution is None
+            else find_alarm_backoff(self.history, execution, started.phase_index, phase),
         )
 
     def _gas_estimate_key(self, started: PhaseStarted, workflow: RegisteredWorkflow) -> Hashable:

@@ -102,6 +102,15 @@ groups:
           summary: "A chain rejects the proofs of a stream of workflow {{ $labels.workflow }}."
           description: "`hourglass health URL` shows the execution and the chain. The log says why no replacement starts."
 
+      - alert: HourglassAlarmNotCleared
+        expr: >-
+          hourglass_aggregator_stream_problems{problem=~"alarm_not_cleared"} > 0
+        for: 5s
+        labels: {severity: warning}
+        annotations:
+          summary: "An alarm of workflow {{ $labels.workflow }} persists, so its action is backing off."
+          description: "`hourglass health URL` shows the execution. Check the previous execution's delivery with `hourglass status`."
+
       - alert: HourglassStreamKeyStale
         expr: >-
           hourglass_aggregator_stream_problems{problem=~"key_stale"} > 0

@@ -446,6 +446,8 @@ tests:
         values: "0x1 3x4"
       - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x05", problem="stream_table_rejected"}
         values: "0x1 1x4"
+      - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x06", problem="alarm_not_cleared"}
+        values: "0x1 1x4"
       - series: hourglass_aggregator_operator_absent_streams{instance="aggregator-1", operator="0x04"}
         values: "0x1 2x4"
       - series: hourglass_agent_streams_missing_ticks{instance="agent-1", workflow="0x01"}
@@ -481,6 +483,13 @@ tests:
             exp_annotations:
               summary: "A chain rejects the proofs of a stream of workflow 0x05."
               description: "`hourglass health URL` shows the execution and the chain. The log says why no replacement starts."
+      - eval_time: 90s
+        alertname: HourglassAlarmNotCleared
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: aggregator-1, workflow: "0x06", problem: alarm_not_cleared}
+            exp_annotations:
+              summary: "An alarm of workflow 0x06 persists, so its action is backing off."
+              description: "`hourglass health URL` shows the execution. Check the previous execution's delivery with `hourglass status`."
       - eval_time: 90s
         alertname: HourglassStreamKeyStale
         exp_alerts:

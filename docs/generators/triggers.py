@@ -17,6 +17,8 @@ from hourglass.workflow.trigger_encoding import CHILDREN_ABI, ENVELOPE_ABI, LEAV
 
 EXAMPLES = (
     "always()",
+    "value_above(0)",
+    "value_below(10)",
     "price_above(5_000)",
     "price_below(5_000)",
     "at_time(datetime(2027, 1, 1, tzinfo=UTC))",
@@ -30,6 +32,7 @@ EXAMPLES = (
     "result_at_most(0, 5_000)",
     "result_equals(0, 5_000)",
     "result_differs(0, 5_000)",
+    "found(0)",
     "chain_event(token, 'Transfer(address,address,uint256)', None, alice)",
     "call_returns_true(token, 'paused()')",
     "delivered(0)",

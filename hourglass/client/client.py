@@ -37,6 +37,7 @@ from hourglass.operations.streaming import Streamed, chosen_keys, decode_streame
 from hourglass.reasons import Reason
 from hourglass.records.sources import Sources
 from hourglass.releases.bundle import parse_digest
+from hourglass.workflow.alarms import Found
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
@@ -456,7 +457,7 @@ class Client(ReleaseMethods, ServiceMethods):
     def stream(
         self,
         workflow: Workflow,
-        phase: Phase[Latest[T]],
+        phase: Phase[Latest[T]] | Phase[Found[T]],
         *,
         payload: bytes | Struct = b"",
         creator: str | None = None,
@@ -468,7 +469,7 @@ class Client(ReleaseMethods, ServiceMethods):
     async def stream(
         self,
         workflow: Workflow,
-        phase: Phase[Latest[Any]],
+        phase: Phase[Latest[Any]] | Phase[Found[Any]],
         *,
         payload: bytes | Struct = b"",
         creator: str | None = None,

@@ -15,6 +15,7 @@ from hourglass.extensions.delivery.contracts.remote_consumers import (
     set_remote_consumers,
 )
 from hourglass.extensions.delivery.contracts.reports import EvmReports
+from hourglass.operations.aggregator_features import check_aggregators
 from hourglass.operations.fees import check_fee_limit, prepare_fee_payment
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.admission import admit
@@ -76,9 +77,9 @@ async def register(
 
     Raises:
         AdmissionPendingError: A trust policy's delay ends after `policy_timeout_s`.
-        ConfigError: The fee exceeds `max_fee` (FEE_NOT_MET), the contract is too old (CONTRACT_OUTDATED), consumers
-            need a contract that the network lacks (INVALID_CONFIG), `drop_release` is needed (RELEASE_DIFFERS), or a
-            policy rejects the definition (VERSION_NOT_TRUSTED).
+        ConfigError: The fee exceeds `max_fee` (FEE_NOT_MET), the contract is too old (CONTRACT_OUTDATED), the network
+            lacks a contract or has too old an aggregator (INVALID_CONFIG), `drop_release` is needed (RELEASE_DIFFERS),
+            or a policy rejects the definition (VERSION_NOT_TRUSTED).
         ChainError: An RPC request or a transaction failed.
     """
     chain, sender = payer.chain, payer.sender
@@ -92,6 +93,7 @@ async def register(
     if not release_of(definition):
         confirmations = payer.network.chain.confirmations
         payer.progress.findings(await check_timeouts(chain, definition, confirmations), definition)
+    payer.progress.findings(await check_aggregators(payer.network, definition), definition)
     # All checks precede the proposal, which starts the retirement of the current definition.
     latest = await _replaceable_version(payer, definition, drop_release)
     if policy_timeout_s is not None:

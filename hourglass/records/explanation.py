@@ -17,6 +17,7 @@ from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.events import PhaseFailed, PhaseSkipped, WorkflowEvent, WorkflowFailed
 from hourglass.workflow.execution import OPEN, ExecutionState, ExecutionStatus, PhaseStatus, status_at
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
+from hourglass.workflow.trigger_conditions import alarm_phase_of
 from hourglass.workflow.trigger_description import describe_condition
 from hourglass.workflow.trigger_encoding import decode
 
@@ -181,7 +182,10 @@ def _explain_unstarted_phase(
 
 
 def _explain_ruled_out_phase(subject: str, phase: PhaseDefinition) -> Explanation:
-    condition = describe_condition(decode(phase.trigger_condition, phase.dependencies))
+    decoded = decode(phase.trigger_condition, phase.dependencies)
+    if (stream := alarm_phase_of(decoded)) is not None:
+        return Explanation(f"{subject}: phase {stream} ended without an alarm.", Reason.CONDITION_RULED_OUT)
+    condition = describe_condition(decoded)
     sentence = (
         f"{subject}: the results of its dependencies rule out that {condition[:1].lower()}{condition[1:]}."
     )

@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import AnyStr
 
+from hourglass.workflow.alarms import decode_found
 from hourglass.workflow.series import decode_certified_value, decode_series
 from hourglass.workflow.streams import decode_stream_result
 from hourglass.workflow.value_codecs import BYTES_LIST, INT, INTS, TEXT, TEXTS
@@ -83,6 +84,10 @@ def decode_for_display(data: bytes, *, of_tick: bool = False) -> DecodedResult:
             "no value" if latest.value is None else f"the latest {_decode_single_value(latest.value).text}"
         )
         return DecodedResult(data, LATEST, f"{latest.count} of {latest.ticks} ticks: {value}")
+    with suppress(ValueError):
+        # An idle result is one word, which only its phase's definition distinguishes from a number.
+        if alarm := decode_found(data):
+            return DecodedResult(data, LATEST, f"alarm: {_decode_single_value(alarm.value).text}")
     try:
         series = decode_series(data)
     except ValueError:

@@ -4,11 +4,12 @@
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, NotRequired
 
 from typing_extensions import TypedDict
 
 from hourglass.reasons import Reason
+from hourglass.workflow.alarms import FIRST_BACKOFF_S
 
 StreamState = Literal["starting", "running", "stalled", "not_started"]
 STOPPED_REASONS = {"stalled": Reason.STREAM_STALLED, "not_started": Reason.STREAM_NOT_STARTED}
@@ -39,6 +40,15 @@ class StaleKey(TypedDict):
     not_reported_count: int
 
 
+class AlarmStatus(TypedDict):
+    """The alarm of a stream with `until` that has not ended yet."""
+
+    backoff_s: int
+    """The wait since the previous execution's alarm, which has not cleared. 0 if the stream is ending now."""
+    ends_in_s: int
+    """The rest of that wait, counted from the latest value."""
+
+
 class StreamHealth(TypedDict):
     """The health of a stream in one execution."""
 
@@ -57,6 +67,8 @@ class StreamHealth(TypedDict):
     stale_key_count: int
     stale_keys: list[StaleKey]
     """Up to 10 stale keys, longest gap first."""
+    alarm: NotRequired[AlarmStatus]
+    """Present if the latest value is an alarm."""
 
 
 class StreamFinding(NamedTuple):
@@ -86,6 +98,11 @@ def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[St
     findings = []
     if health["state"] in STOPPED_REASONS:
         findings.append(StreamFinding(STOPPED_REASONS[health["state"]], _describe_stall(health)))
+    if is_alarm_uncleared(health):
+        summary = (
+            f"The action has not cleared the alarm, and is repeated after {health['alarm']['backoff_s']:,} s."
+        )
+        findings.append(StreamFinding(Reason.ALARM_NOT_CLEARED, summary))
     if count := health["stale_key_count"]:
         details = tuple(_describe_key(key, health["threshold_bps"], names) for key in health["stale_keys"])
         summary = "1 key is stale." if count == 1 else f"{count:,} keys are stale."
@@ -100,14 +117,29 @@ def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[St
     return findings
 
 
+def is_alarm_uncleared(health: StreamHealth) -> bool:
+    """Return True if an alarm has outlasted two actions. The first wait is normal while a delivery is pending."""
+    return "alarm" in health and health["alarm"]["backoff_s"] > FIRST_BACKOFF_S
+
+
 def describe_state(health: StreamHealth) -> str:
     """Return a phrase that completes the sentence "the stream is ..."."""
+    if health["state"] == "running" and "alarm" in health:
+        if left_s := health["alarm"]["ends_in_s"]:
+            return (
+                f"backing off: the previous execution's alarm has not cleared, and acts again in {left_s:,} s"
+            )
+        return f"ending at the alarm of tick {health['tick']:,}"
     if health["state"] == "running":
         return f"running: the value of tick {health['tick']:,} arrived {health['silent_s']} s ago"
     return "waiting for its first value" if health["state"] == "starting" else "stalled"
 
 
 def _describe_stall(health: StreamHealth) -> str:
+    if "alarm" in health and not health["alarm"]["ends_in_s"]:
+        return (
+            f"An alarm was certified {health['silent_s']:,} s ago, but the stream's result is not on-chain."
+        )
     since = "" if health["tick"] else ", since the aggregator opened the stream"
     observing, needed = health["observing_bps"], health["threshold_bps"]
     if not observing:

@@ -57,9 +57,10 @@ from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.phase_waits import parse_status, wait_for_status
 from hourglass.workflow import abi_signatures
+from hourglass.workflow.alarms import Found
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.definition import PhaseDefinition, is_stream_metadata
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import (
@@ -76,6 +77,7 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.keyed.observations import KEYED
 from hourglass.workflow.keyed.tree import MerkleRoot
 from hourglass.workflow.schedules import Overlap, Schedule
+from hourglass.workflow.series import tick_schedule_of
 from hourglass.workflow.starting_event import (
     AwaitedResult,
     StartingEvent,
@@ -176,6 +178,24 @@ class MemoryNetwork:
                 if isinstance(logged_event.event, WorkflowExecutionStarted):
                     previous_execution = logged_event.event.execution_id
                     yield previous_execution
+
+    async def run_out(self, execution: ExecutionId, phase: Phase[Any]) -> None:
+        """Fast-forward the chain's clock to the last tick of a running stream.
+
+        A stream with `until` then ends without an alarm, unless its handler reports one in that tick.
+
+        Args:
+            execution: The execution ID.
+            phase: The stream's phase.
+
+        Raises:
+            ValueError: The phase is not a running stream.
+        """
+        view = await self.chain.phase(execution, phase.index)
+        if view is None or view.status is not PhaseStatus.ACTIVE or not is_stream_metadata(phase.metadata):
+            raise ValueError(f"phase {phase.name!r} is not a running stream")
+        schedule = tick_schedule_of(phase.metadata, view.started_at, view.deadline)
+        self._advance_clock_to(schedule.due_time(schedule.tick_count))
 
     def _advance_clock_to(self, moment: int) -> None:
         """Advance the chain's clock to the given Unix time.
@@ -564,11 +584,19 @@ class MemoryNetwork:
 
     @overload
     async def streamed(
-        self, execution: ExecutionId, phase: Phase[Latest[T]], tick: int = 1, timeout_s: float = TIMEOUT_S
+        self,
+        execution: ExecutionId,
+        phase: Phase[Latest[T]] | Phase[Found[T]],
+        tick: int = 1,
+        timeout_s: float = TIMEOUT_S,
     ) -> T: ...
 
     async def streamed(
-        self, execution: ExecutionId, phase: Phase[Latest[Any]], tick: int = 1, timeout_s: float = TIMEOUT_S
+        self,
+        execution: ExecutionId,
+        phase: Phase[Latest[Any]] | Phase[Found[Any]],
+        tick: int = 1,
+        timeout_s: float = TIMEOUT_S,
     ) -> Any:
         """Wait until a tick of a stream is certified, then return the tick's value.
 

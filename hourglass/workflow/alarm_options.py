@@ -13,7 +13,8 @@ from hourglass.workflow.keyed.observations import KEYED
 from hourglass.workflow.phase_arguments import Duration, parse_seconds
 from hourglass.workflow.reducers import Reducer, identical, majority, stake_weighted_median
 from hourglass.workflow.stake_tolerance import format_percent
-from hourglass.workflow.trigger_conditions import AllOf, AnyOf, Condition, alarm_phase_of
+from hourglass.workflow.trigger_conditions import AllOf, AnyOf, Not, alarm_phase_of
+from hourglass.workflow.triggers import NonEmptyResult, NonZeroResult
 from hourglass.workflow.validation import MAX_TIMEOUT_S
 from hourglass.workflow.value_codecs import ValueType
 
@@ -82,10 +83,17 @@ def _describe_weakness(phase: Phase[Any], reducer: Reducer[Any]) -> str | None:
     return f"with this threshold and the reducer {reducer.name!r}, {stake} can forge or suppress it"
 
 
-def awaited_alarms(condition: Condition) -> Iterator[PhaseIndex]:
-    """Yield the streams whose alarms the condition waits for with `found`."""
-    if (index := alarm_phase_of(condition)) is not None:
-        yield index
-    elif isinstance(condition, AllOf | AnyOf):
-        for child in condition.conditions:
-            yield from awaited_alarms(child)
+def phases_passed_to_found(when: object) -> Iterator[PhaseIndex]:
+    """Yield the phases that a `when` option names with `found`."""
+    match when:
+        case NonZeroResult() | NonEmptyResult():
+            yield when.phase_index
+        case Not() if (index := alarm_phase_of(when)) is not None:
+            yield index
+        case Not(child):
+            yield from phases_passed_to_found(child)
+        case AllOf(conditions) | AnyOf(conditions):
+            for child in conditions:
+                yield from phases_passed_to_found(child)
+        case _:
+            pass

@@ -26,6 +26,8 @@ MAX_BLIND_TICKS = 2
 """The number of final ticks that an idle result may lack. With more, nobody was watching, and the phase fails."""
 FIRST_BACKOFF_S, DEFAULT_MAX_BACKOFF_S = 60, 3_600
 """The first and, by default, the longest wait before an alarm that has not cleared ends another execution."""
+UNTIL_FEATURE = "until"
+"""The entry in an aggregator's `features` that shows that it ends streams at alarms."""
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Found[int](…)

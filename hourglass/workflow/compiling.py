@@ -19,9 +19,14 @@ from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.keyed.keys import MAX_KEYS
 from hourglass.workflow.keyed.observations import MAX_KEYED_VALUES_PER_S
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import decode_continuous_metadata, keyed_plan_of, tick_schedule_of
+from hourglass.workflow.series import (
+    alarm_plan_of,
+    decode_continuous_metadata,
+    keyed_plan_of,
+    tick_schedule_of,
+)
 from hourglass.workflow.streams import MAX_VALUES_PER_S
-from hourglass.workflow.trigger_conditions import Condition
+from hourglass.workflow.trigger_conditions import Condition, Not, alarm_phase_of, leaves_of
 from hourglass.workflow.trigger_encoding import decode, decode_filtered_condition, encode_filtered_condition
 from hourglass.workflow.trigger_rules import awaited_deliveries, needs_offchain_data
 from hourglass.workflow.triggers import to_condition
@@ -132,6 +137,13 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
             f"phase {phase.name!r}: its condition has no value to compare: add a `watch`, or a phase "
             "in `after` whose result is the value."
         )
+    for leaf in leaves_of(condition):
+        stream = alarm_phase_of(Not(leaf))
+        if stream is not None and alarm_plan_of(definition.phases[stream]) is None:
+            raise DefinitionError(
+                f"phase {phase.name!r}: it waits for an alarm of {definition.phases[stream].name!r}, which has no "
+                "`until=True`: pass the stream's phase object to `found`."
+            )
     # A `delivered` condition requires a consumer contract, and must be checked by operators.
     for awaited in awaited_deliveries(condition):
         index = awaited.phase_index

@@ -96,13 +96,13 @@ class Always:
 
 @dataclass(frozen=True, slots=True)
 class PriceThreshold:
-    """The watched price is strictly above the threshold if `is_greater` is true, and strictly below it otherwise."""
+    """The watched value is strictly above the threshold if `is_greater` is true, and strictly below it otherwise."""
 
     threshold: int
     is_greater: bool
 
     def __post_init__(self) -> None:
-        _require_int_in_range(self.threshold, "a price threshold", 0, MAX_VALUE, "TriggerValueOutOfRange")
+        _require_int_in_range(self.threshold, "a threshold", 0, MAX_VALUE, "TriggerValueOutOfRange")
 
 
 @dataclass(frozen=True, slots=True)
@@ -408,7 +408,7 @@ def require_condition(condition: object) -> None:
     """Raise TriggerError unless the value is a `Condition`."""
     if not isinstance(condition, Condition):
         raise TriggerError(
-            f"{condition!r} is not a condition: create one with price_above, at_time, all_of and the "
+            f"{condition!r} is not a condition: create one with found, value_above, at_time, all_of and the "
             "like. A function of the context that returns one can't be combined: write `when=lambda "
             "ctx: all_of(…)`."
         )

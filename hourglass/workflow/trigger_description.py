@@ -47,7 +47,7 @@ def _condition_phrase(condition: Condition) -> str:
         case Always():
             return "it holds at once"
         case PriceThreshold(threshold, is_greater):
-            return f"the price is {'above' if is_greater else 'below'} {threshold}"
+            return f"the value is {'above' if is_greater else 'below'} {threshold}"
         case TimeThreshold(timestamp):
             return f"the chain's time has reached {timestamp}{_format_date_suffix(timestamp)}"
         case BlockThreshold(number):

@@ -174,7 +174,7 @@ def _encode(condition: Condition, budget: _ComplexityLimiter, depth: int) -> byt
                     "a condition with `where` can't be stored in a definition: use `where` only in a phase's "
                     "`when`."
                 )
-            kind = TYPE_BY_CLASS[type(leaf)]
+            kind = TYPE_BY_CLASS[ResultCompare if isinstance(leaf, ResultCompare) else type(leaf)]
             params = abi.encode(
                 LEAVES[kind].params, [getattr(leaf, leaf_field.name) for leaf_field in fields(leaf)]
             )

@@ -5,11 +5,14 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from simulation.unequal_network import AVS, ROUND_TRIPS_S, SET
+
 from agent import node as agent_node
 from agent.handlers import Handlers
 from agent.node_io import Connections
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
+from aggregator.stream_report import stream_metrics
 from hourglass import Context, Found, Workflow, found
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.digests import definition_hash
@@ -21,6 +24,10 @@ from hourglass.devtools.simulator.consumers import set_consumer_call
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.monitoring.alerts.alert_group import AlertGroup
+from hourglass.monitoring.alerts.expressions import MetricHistory
+from hourglass.monitoring.alerts.rules import RULES
+from hourglass.monitoring.alerts.watch import EVALUATION_INTERVAL_S
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer
@@ -46,7 +53,6 @@ from hourglass.workflow.streams import StreamValue
 from messages.subjects import PHASES, RESPONSES, subject_of
 from messages.types import TickCertificate, proposal_signing_digest
 from messages.wire import decode, encode
-from tests.simulation.unequal_network import AVS, ROUND_TRIPS_S, SET
 
 POOL, CONSUMER = Address(b"\xc0" * 20), Address(b"\xc1" * 20)
 QUORUM: dict[str, Any] = {"operator_set": 1, "threshold": "66.67%"}
@@ -85,7 +91,7 @@ def keeper(
     return workflow
 
 
-@dataclass
+@dataclass(repr=False)  # a failed assertion would print the whole chain
 class Run:
     network: DistantNetwork
     workflow: Workflow
@@ -94,6 +100,7 @@ class Run:
     confirmations: int
     bus: Any = None
     """The honest aggregator's connection."""
+    alerts: dict[str, float] = field(default_factory=dict)
     node: aggregator_node.AggregatorNode = field(init=False)
 
     @property
@@ -125,6 +132,22 @@ class Run:
         streams = self.network.hub.streams
         stored = (*streams[PHASES.name].messages, *streams[RESPONSES.name].messages)
         return [message for entry in stored if isinstance(message := decode(entry.data), kind)]
+
+    @property
+    def tick_times(self) -> list[int]:
+        """The loop times of the certified ticks of all executions."""
+        return sorted(round(time - self.network.epoch) for time in self.network.latencies_ms)
+
+    async def record_alerts(self, until_s: float) -> None:
+        """Evaluate the aggregator's stream alerts until this loop time, and record when each first fired."""
+        metrics, groups = MetricHistory(), [AlertGroup(rule, {}) for rule in RULES]
+        while now() < until_s:
+            await asyncio.sleep(EVALUATION_INTERVAL_S)
+            metrics.update(list(stream_metrics(self.node.report.streams())), self.network.now)
+            for group in groups:
+                group.evaluate(metrics, self.node.report.alert_cause)
+                if any(alert.is_firing for alert in group.alerts.values()):
+                    self.alerts.setdefault(group.rule.name, now())
 
     def start_aggregator(self) -> None:
         network = self.network
@@ -236,5 +259,7 @@ def _deploy(ledger: LongLedger, workflow: Workflow, admin: Account) -> None:
         ledger.send(
             build_create_call(SCHEDULES, admin.address, workflow.name, schedule, limits, time, 2**63), admin
         )
-    if not workflow.schedules:
+    if workflow.schedules:
+        ledger.mine(BLOCK_S)  # aggregators list the schedules only every 30 s
+    else:
         ledger.send(ExecuteWorkflow(workflow_id, b""), admin)

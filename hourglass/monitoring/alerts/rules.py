@@ -173,6 +173,14 @@ RULES = (
         "`hourglass health URL` shows the execution and the chain. The log says why no replacement starts.",
     ),
     Rule(
+        "HourglassAlarmNotCleared",
+        _has_stream_problem("alarm_not_cleared"),
+        STREAM_ALERT_S,
+        AlertSeverity.WARNING,
+        "An alarm of workflow {{ $labels.workflow }} persists, so its action is backing off.",
+        "`hourglass health URL` shows the execution. Check the previous execution's delivery with `hourglass status`.",
+    ),
+    Rule(
         "HourglassStreamKeyStale",
         _has_stream_problem("key_stale"),
         STREAM_ALERT_S,

@@ -21,6 +21,7 @@ from hourglass.chain.releases import (
 from hourglass.errors import BusError, ConfigError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
+from hourglass.operations.aggregator_features import check_aggregators
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.changes import review_contracts
 from hourglass.operations.project.settings import load_project
@@ -207,6 +208,7 @@ async def _review(
         triggers = () if latest is None else latest.authorized_triggers
     deliveries = await deliveries_client_or_none(definition, chain, config)
     await reports_client_or_none(definition, chain, config)
+    await check_aggregators(payer.network, definition)
     deliveries_address = None if deliveries is None else deliveries.address
     review = await PlannedRegistration(
         chain, definition, triggers, payer.address, deliveries_address, config.confirmations

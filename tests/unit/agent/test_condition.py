@@ -134,7 +134,7 @@ async def test_what_was_compared_is_told() -> None:
     """At the very edge its author wonders."""
     said = await objection(price_above(100), seen=[word(100)])
     assert said is not None
-    assert said.detail == "The phase waits until the price is above 100. The observed value is 100."
+    assert said.detail == "The phase waits until the value is above 100. The observed value is 100."
 
 
 async def test_without_a_watch_the_first_dependency_s_result_is_the_value() -> None:

@@ -228,7 +228,7 @@ def test_a_condition_is_no_number_and_a_signer_no_list() -> None:
         return 1
 
     workflow: Any = Workflow("w")
-    with pytest.raises(DefinitionError, match="is not a condition: create one with price_above"):
+    with pytest.raises(DefinitionError, match="is not a condition: create one with found"):
         workflow.conditional(**COMMON, when=5_000)(act)
     signers: Any = [OTHER_AVS]
     with pytest.raises(DefinitionError, match="a signer must be bytes or 0x text"):

@@ -142,7 +142,7 @@ def test_a_phase_s_type_set_threshold_timeout_ticks_attempts_and_condition_are_s
         "act": (
             "CONDITIONAL, set 1",
             "66.67 % of stake, 1 min",
-            "when the price is above 5000, checked by a source",
+            "when the value is above 5000, checked by a source",
             "otherwise skipped",
             "on failure: continue",
         ),
@@ -188,7 +188,7 @@ def test_the_flowchart_of_a_workflow() -> None:
         '    p1["<b>agree</b><br/>COORDINATION, set 1<br/>66.67 #37; of stake, 1 min<br/>up to 3 attempts"]\n'
         '    p2(["<b>agree otherwise</b><br/>IMMEDIATE, set 1 of 0xFafa#8230;FaFA<br/>66.67 #37; of stake, 1 min"])\n'
         '    p3["<b>act</b><br/>CONDITIONAL, set 1<br/>66.67 #37; of stake, 1 min<br/>'
-        "when the price is above 5000, checked by a source<br/>otherwise skipped<br/>"
+        "when the value is above 5000, checked by a source<br/>otherwise skipped<br/>"
         'on failure#58; continue"]\n'
         '    p4["<b>sum up</b><br/>AGGREGATION, set 1<br/>66.67 #37; of stake, 1 min<br/>at least 700 stake"]\n'
         "    p0 --> p1\n    p1 -. on failure .-> p2\n    p1 --> p3\n    p0 --> p4\n    p3 --> p4\n"

@@ -386,8 +386,8 @@ def test_every_condition_can_be_said_in_one_sentence(chance: Random) -> None:
 @pytest.mark.parametrize(
     ("condition", "sentence"),
     [
-        (price_above(5_000), "The price is above 5000"),
-        (price_below(5_000), "The price is below 5000"),
+        (price_above(5_000), "The value is above 5000"),
+        (price_below(5_000), "The value is below 5000"),
         (at_time(1_790_000_000), "The chain's time has reached 1790000000 (2026-09-21 14:13:20 UTC)"),
         (at_time(2**256 - 1), f"The chain's time has reached {2**256 - 1}"),
         (oracle_within(100, 3), "The value is within 3 of 100"),

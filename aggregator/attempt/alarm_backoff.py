@@ -1,0 +1,104 @@
+"""Decides how long an alarm that has not cleared waits before it ends another execution. Performs no I/O.
+
+The first wait gives the earlier action time to take effect, and the later ones limit the cost of an action that has
+none. The wait follows from the chain's history, so all aggregators compute the same. Agents do not enforce it: like
+any delay, it is an aggregator's policy.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import islice, pairwise
+
+from hourglass.workflow.alarms import FIRST_BACKOFF_S, decode_found
+from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.history import History
+from hourglass.workflow.identifiers import WORD_BYTES, PhaseIndex
+from hourglass.workflow.series import ContinuousPlan, alarm_plan_of
+from hourglass.workflow.streams import StreamValue
+
+MAX_EARLIER_EXECUTIONS = 64
+"""The number of executions that are read. An alarm that outlasts them starts again at the first wait."""
+REPEAT_SLACK_S = 120
+"""An alarm counts as a repetition if it came within an interval and this many seconds after its wait."""
+
+
+@dataclass(frozen=True, slots=True)
+class AlarmBackoff:
+    """The previous execution's alarm, and the time that its repetition must wait."""
+
+    time: int
+    value: bytes
+    wait_s: int
+
+    def wait_for(self, alarm: StreamValue) -> int:
+        """Return the seconds after the previous alarm from which this alarm may end the stream."""
+        is_repeated = _subject(alarm.value) == _subject(self.value)
+        return self.wait_s if is_repeated else min(self.wait_s, FIRST_BACKOFF_S)
+
+
+@dataclass(frozen=True, slots=True)
+class _PastAlarm:
+    time: int
+    value: bytes
+    work: object
+    """Equal for two executions that found the same alarm and acted in the same way."""
+
+
+def find_alarm_backoff(
+    history: History, execution: ExecutionState, index: PhaseIndex, phase: PhaseDefinition
+) -> AlarmBackoff | None:
+    """Return the backoff of a stream with `until`, or None unless its previous execution ended at an alarm."""
+    plan = alarm_plan_of(phase)
+    if plan is None or not plan.max_backoff_s:
+        return None
+    alarms = list(_recent_alarms(history, execution, index))[::-1]
+    if not alarms:
+        return None
+    return AlarmBackoff(alarms[-1].time, alarms[-1].value, _wait_after(alarms, plan))
+
+
+def _wait_after(alarms: list[_PastAlarm], plan: ContinuousPlan) -> int:
+    """Double the wait for each alarm that came back as soon as its own wait allowed, and caused the same work."""
+    wait_s = first_s = min(FIRST_BACKOFF_S, plan.max_backoff_s)
+    for earlier, later in pairwise(alarms):
+        late_s = later.time - earlier.time - wait_s
+        is_repeated = later.work == earlier.work and 0 <= late_s <= plan.interval_s + REPEAT_SLACK_S
+        wait_s = min(2 * wait_s, plan.max_backoff_s) if is_repeated else first_s
+    return wait_s
+
+
+def _recent_alarms(history: History, current: ExecutionState, index: PhaseIndex) -> Iterator[_PastAlarm]:
+    """Yield the alarms since the last idle execution, latest first. They end with the first of another version."""
+    name = history.names.get(current.workflow_id)
+    earlier = (
+        other
+        for other in reversed(history.executions.values())
+        if (other.initiator, other.payload) == (current.initiator, current.payload)
+        and other.execution_id != current.execution_id
+        and (
+            other.workflow_id == current.workflow_id
+            or (name and history.names.get(other.workflow_id) == name)
+        )
+    )
+    for other in islice(earlier, MAX_EARLIER_EXECUTIONS):
+        results = {
+            number: state.completed.result for number, state in other.phases.items() if state.completed
+        }
+        if index not in results:
+            continue  # cancelled or failed while it was watching
+        try:
+            found = decode_found(results[index])
+        except ValueError:
+            return  # an earlier version had another phase in this place
+        if not found:
+            return
+        subjects = {number: _subject(result) for number, result in (results | {index: found.value}).items()}
+        yield _PastAlarm(found.time, found.value, (other.workflow_id, subjects))
+        if other.workflow_id != current.workflow_id:
+            return
+
+
+def _subject(value: bytes) -> bytes:
+    """Return what a value says about the work to do. A list names the work, whereas a number can drift forever."""
+    return b"" if len(value) == WORD_BYTES else value

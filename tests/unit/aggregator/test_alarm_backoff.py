@@ -1,0 +1,82 @@
+"""The wait of an alarm that has not cleared follows from the chain's history."""
+
+from collections.abc import Sequence
+
+import pytest
+from simulation.keeper_network import keeper
+
+from aggregator.attempt.alarm_backoff import AlarmBackoff, find_alarm_backoff
+from hourglass.workflow.alarms import Found, encode_found
+from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution import ExecutionState, PhaseState
+from hourglass.workflow.history import History
+from hourglass.workflow.streams import StreamValue
+from hourglass.workflow.value_codecs import BOOL, INT, INTS
+
+SCHEDULE, OTHER, V1, V2 = b"s" * 20, b"o" * 20, b"1" * 32, b"2" * 32
+TRUE = BOOL.encode(True)
+
+
+def ended(
+    time: int,
+    value: bytes | None = TRUE,
+    action: bytes = TRUE,
+    initiator: bytes = SCHEDULE,
+    version: bytes = V2,
+) -> ExecutionState:
+    """Build an execution whose stream ended with this value, or without a result if it is None."""
+    results = () if value is None else (encode_found(Found(value, 1_000 + time)), action)
+    phases = {index: PhaseState(completed=completion(result)) for index, result in enumerate(results)}
+    return ExecutionState(time.to_bytes(32, "big"), version, initiator, b"", phases=phases)
+
+
+def completion(result: bytes) -> PhaseCompleted:
+    return PhaseCompleted(**dict.fromkeys(PhaseCompleted.__slots__) | {"result": result})
+
+
+def wait_s(earlier: Sequence[ExecutionState], max_backoff: str = "1h") -> int | None:
+    current = ended(10**6, None)
+    executions = {execution.execution_id: execution for execution in (*earlier, current)}
+    history = History(executions, names={V1: "keeper", V2: "keeper"})
+    backoff = find_alarm_backoff(history, current, 0, keeper(max_backoff=max_backoff).compile().phases[0])
+    return backoff and backoff.wait_s
+
+
+def test_the_wait_doubles_up_to_its_limit_and_stays_there() -> None:
+    executions, time, waits = [], 0, []
+    for _ in range(24):
+        executions.append(ended(time))
+        waits.append(wait_s(executions))
+        time += waits[-1] + 12
+    assert waits == [60, 120, 240, 480, 960, 1_920, *[3_600] * 18]
+
+
+@pytest.mark.parametrize(
+    ("earlier", "expected"),
+    [
+        pytest.param([], None, id="first execution"),
+        pytest.param([ended(0), ended(60, b"")], None, id="idle since"),
+        pytest.param([ended(0, initiator=OTHER)], None, id="another initiator"),
+        pytest.param([ended(0), ended(30, None)], 60, id="cancelled since"),
+        pytest.param([ended(0, version=V1), ended(60, version=V1)], 60, id="new release"),
+        pytest.param([ended(0), ended(36)], 60, id="cleared and came back early"),
+        pytest.param([ended(hour * 3_600) for hour in range(20)], 60, id="hourly upkeep"),
+        pytest.param(
+            [ended(0, action=INTS.encode([1])), ended(60, action=INTS.encode([2]))], 60, id="progress"
+        ),
+        pytest.param([ended(0, INT.encode(5)), ended(60, INT.encode(6))], 120, id="drifting number"),
+    ],
+)
+def test_only_a_repetition_of_the_same_work_lengthens_the_wait(
+    earlier: Sequence[ExecutionState], expected: int | None
+) -> None:
+    assert wait_s(earlier) == expected
+
+
+def test_a_limit_of_zero_turns_the_backoff_off() -> None:
+    assert wait_s([ended(0)], "0s") is None
+
+
+def test_a_list_with_other_items_waits_only_for_the_first_backoff() -> None:
+    backoff = AlarmBackoff(0, INTS.encode([7]), 3_600)
+    assert [backoff.wait_for(StreamValue(0, 1, INTS.encode(items))) for items in ([7], [7, 9])] == [3_600, 60]
