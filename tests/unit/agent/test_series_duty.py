@@ -307,6 +307,16 @@ def test_a_signed_tick_without_a_certificate_delays_a_series_only_once() -> None
     assert len(operator.did("attest")) == 2
 
 
+def test_ticks_after_a_signed_series_are_still_stored_and_awaited() -> None:
+    """A stream continues if its alarm expires."""
+    operator = duty(read_signed_history=SIGNED)
+    proposed(operator, [samples.certified_tick(1, 101, stop=True)], ticks=1)
+    shown(operator, whole()[OWN - 1])
+    proposed(operator, whole(missing=(OWN, OTHERS)), round=len(samples.AGGREGATORS))
+    assert len(operator.did("wait_for_leader")) == 1
+    assert operator.published[-1].omitted == (whole()[OWN - 1],)
+
+
 def test_a_wait_that_is_cut_short_starts_again() -> None:
     operator = duty(read_signed_history=SIGNED, wait_for_leader=Rejection(Reason.BUSY))
     for _ in range(2):
