@@ -78,7 +78,8 @@ class ServiceMethods(ABC):
         Args:
             workflow: The workflow. Its definition must match the latest registered version.
             deposit: The ether to deposit in each new schedule for fees and gas, such as "0.5".
-            per_day: The maximum ether that each schedule spends per day (UTC). Defaults to a tenth of the deposit.
+            per_day: The maximum ether that each schedule spends per day (UTC). Defaults to a tenth of the deposit,
+                or eight starts of a stream with `until` if that is more.
             max_gas_price_gwei: The maximum gas price of a start. Defaults to the network file's `max_fee_gwei`.
             renewal_deposit: For a workflow that has only streams, the ether for the account that replaces a stream
                 whose operator table is rejected. It is paid with a new timed schedule, or if that account is new.

@@ -38,7 +38,7 @@ def find_due_occurrence(schedule: Schedule, next_at: int | None, now: int) -> Ne
     if next_at > now:
         return NextOccurrence(None, next_at)
     if schedule.catch_up_s == 0:
-        return NextOccurrence(_last_occurrence(schedule, now))
+        return NextOccurrence(last_occurrence(schedule, now))
     if next_at + schedule.catch_up_s >= now:
         return NextOccurrence(next_at)
     late = next_occurrence_after(schedule, now - schedule.catch_up_s - 1)
@@ -58,7 +58,7 @@ def next_occurrence_after(schedule: Schedule, after: int) -> int | None:
     return None if occurrence is None or (schedule.ends_at and occurrence >= schedule.ends_at) else occurrence
 
 
-def _last_occurrence(schedule: Schedule, now: int) -> int:
+def last_occurrence(schedule: Schedule, now: int) -> int:
     """Return the last occurrence at or before `now`. The caller must ensure that one exists."""
     until = min(now, schedule.ends_at - 1) if schedule.ends_at else now
     if schedule.interval_s:

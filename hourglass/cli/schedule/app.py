@@ -62,7 +62,8 @@ CancelOption = Annotated[
 PerDayOption = Annotated[
     str | None,
     typer.Option(
-        help="The maximum ether to spend per day (UTC). Default for a new schedule: a tenth of the deposit."
+        help="The maximum ether to spend per day (UTC). Default for a new schedule: a tenth of the deposit, "
+        "or eight starts of a stream with `until` if that is more."
     ),
 ]
 MaxGasPriceOption = Annotated[
@@ -191,7 +192,7 @@ async def renewals(
     if account is None and deposit is None:
         raise invalid_config_error(f"{payer.address} has no renewal account: create it with --deposit ETHER.")
     if account is None or (deposit, per_day, max_gas_price) != (None, None, None):
-        asked, deposit_wei = parse_limits(payer.network, deposit or "0", per_day, max_gas_price)
+        asked, deposit_wei, _ = parse_limits(payer.network, deposit or "0", per_day, max_gas_price)
         account = await fund_renewals(
             payer,
             deposit_wei,

@@ -22,7 +22,7 @@ from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.policies.causes import AFTER_ADVICE
 from hourglass.operations.policies.starters import allow_in_policies, find_workflow_policies
 from hourglass.operations.schedules.account import ScheduleAccount
-from hourglass.operations.schedules.funding import warn_about_funding
+from hourglass.operations.schedules.funding import estimate_start, warn_about_funding
 from hourglass.operations.schedules.renewals import cover_scheduled_streams, require_renewals
 from hourglass.operations.schedules.upstream import choose_upstream_trust, find_overlapping_schedules
 from hourglass.project.contract_addresses import check_addresses_match_chain
@@ -32,6 +32,7 @@ from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.schedules import Schedule
+from hourglass.workflow.series import alarm_plan_of
 from hourglass.workflow.start_rules import MinimumAmountEvent
 from hourglass.workflow.starting_event import (
     AwaitedResult,
@@ -42,6 +43,11 @@ from hourglass.workflow.trigger_conditions import ChainEvent
 POLL_S = 0.5
 DEFAULT_DEPOSIT_DAYS = 10
 """The default daily spending limit is the deposit divided by this number."""
+DEFAULT_ALARMS_PER_DAY = 8
+"""The starts that the default daily limit admits at least, for a workflow with a stream that ends at an alarm.
+
+Every start counts the stream's whole deposit against the limit, although an alarm refunds most of it.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +117,8 @@ class ScheduleCreator:
     limits: SpendingLimits
     deposit_wei: int
     """The deposit of each schedule."""
+    has_default_limit: bool = False
+    """True if the user chose no daily limit, so that it may be fitted to the workflow."""
 
     async def _latest_workflow(self) -> RegisteredWorkflow:
         """Return the workflow's latest version. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
@@ -130,6 +138,9 @@ class ScheduleCreator:
         not exist yet. Raises ConfigError or ChainError.
         """
         workflow = await self._latest_workflow()
+        if self.has_default_limit:
+            fitted = replace(self, limits=await self._fit_limits(workflow, starts), has_default_limit=False)
+            return await fitted.create(starts, again=again, renewal_deposit_wei=renewal_deposit_wei)
         await self._require_minimum_value_support(starts.events)
         planned = await self._plan_schedules(starts, () if again else await self.active_schedules())
         new = [plan for plan in planned if plan.existing is None]
@@ -144,6 +155,15 @@ class ScheduleCreator:
         if starts.times or renewal_wei:
             await cover_scheduled_streams(self.account, workflow, renewal_wei, self.limits.max_gas_price_wei)
         return ScheduleCreation(tuple(created), renewal_wei)
+
+    async def _fit_limits(self, workflow: RegisteredWorkflow, starts: WorkflowStartRules) -> SpendingLimits:
+        """Raise the daily limit, up to the deposit, so that a few alarms do not stop a monitor for the day."""
+        if not starts.times or not any(map(alarm_plan_of, workflow.definition.phases)):
+            return self.limits
+        chain, initiator = self.account.chain, self.account.address
+        start_wei, _ = await estimate_start(chain, workflow, initiator, starts.times[0], self.limits)
+        wanted_wei = min(DEFAULT_ALARMS_PER_DAY * start_wei, self.deposit_wei)
+        return replace(self.limits, per_day_wei=max(self.limits.per_day_wei, wanted_wei))
 
     async def _plan_renewal_deposit(
         self, workflow: RegisteredWorkflow, requested_wei: int, has_new_schedule: bool
@@ -366,11 +386,14 @@ class ScheduleCreator:
 
 def parse_limits(
     network: NetworkConfig, deposit: str, per_day: str | None, max_gas_price_gwei: float | None
-) -> tuple[SpendingLimits, int]:
-    """Parse the options into spending limits and a deposit in wei. Raises ConfigError(INVALID_CONFIG)."""
+) -> tuple[SpendingLimits, int, bool]:
+    """Return the spending limits, the deposit in wei, and whether the daily limit is the default.
+
+    Raises ConfigError(INVALID_CONFIG).
+    """
     deposit_wei = ETHER.parse_amount(deposit, "--deposit")
     price = network.chain.max_fee_gwei if max_gas_price_gwei is None else max_gas_price_gwei
     per_day_wei = (
         deposit_wei // DEFAULT_DEPOSIT_DAYS if per_day is None else ETHER.parse_amount(per_day, "--per-day")
     )
-    return SpendingLimits(per_day_wei, to_wei(price, GWEI_DECIMALS)), deposit_wei
+    return SpendingLimits(per_day_wei, to_wei(price, GWEI_DECIMALS)), deposit_wei, per_day is None

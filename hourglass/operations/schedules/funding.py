@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from contextlib import suppress
 
+from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.amounts import format_gwei
 from hourglass.errors import RevertedError
@@ -11,9 +12,9 @@ from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.operations.payer import Payer
 from hourglass.operations.schedules.account import ScheduleAccount
-from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import Schedule, occurrences_per_day
+from hourglass.workflow.schedules import DAY_S, Overlap, Schedule, occurrences_per_day
 
 
 async def warn_about_funding(
@@ -25,7 +26,30 @@ async def warn_about_funding(
     deposit_wei: int,
 ) -> None:
     """Report a warning for each limit or deposit that is too low. `schedule` is None for an event-driven schedule."""
-    chain = payer.chain
+    start_wei, gas_price_wei = await estimate_start(payer.chain, workflow, initiator, schedule, limits)
+    starts_per_day = expected_starts_per_day(workflow.definition, schedule)
+    for warning in funding_warnings(starts_per_day, start_wei, gas_price_wei, limits, deposit_wei):
+        payer.progress.note(f"! {warning}")
+
+
+def expected_starts_per_day(definition: WorkflowDefinition, schedule: Schedule | None) -> float:
+    """Return the usual number of starts. Unless executions overlap, a stream holds off the next until its timeout."""
+    if schedule is None:
+        return 1.0
+    busy_s = max((phase.timeout_s for phase in definition.phases if phase.is_stream), default=0)
+    if schedule.overlap is Overlap.START or not busy_s:
+        return occurrences_per_day(schedule)
+    return min(occurrences_per_day(schedule), DAY_S / busy_s)
+
+
+async def estimate_start(
+    chain: EvmChain,
+    workflow: RegisteredWorkflow,
+    initiator: Address,
+    schedule: Schedule | None,
+    limits: SpendingLimits,
+) -> tuple[int, int]:
+    """Return the wei that one start counts against the daily limit, and the current gas price."""
     fees, vault, fee_wei = await chain.fees(), await FeeVault.find(chain), 0
     gas_price_wei = fees.base_fee_wei + fees.priority_fee_wei
     if vault is not None:
@@ -35,10 +59,7 @@ async def warn_about_funding(
                 workflow.workflow_id, initiator, payload, len(workflow.definition.phases)
             )
             fee_wei = price.amount if price.token is None else 0
-    start_wei = START_GAS * min(gas_price_wei, limits.max_gas_price_wei) + fee_wei
-    starts_per_day = 1.0 if schedule is None else occurrences_per_day(schedule)
-    for warning in funding_warnings(starts_per_day, start_wei, gas_price_wei, limits, deposit_wei):
-        payer.progress.note(f"! {warning}")
+    return START_GAS * min(gas_price_wei, limits.max_gas_price_wei) + fee_wei, gas_price_wei
 
 
 async def warn_about_new_limits(

@@ -3,7 +3,7 @@
 import asyncio
 import json
 from collections.abc import AsyncIterator
-from dataclasses import astuple, dataclass, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -34,8 +34,9 @@ from hourglass.testing.chain_under_test import (
     build_phase_definition,
     open_anvil_chain,
 )
-from hourglass.workflow.definition import PhaseType, WorkflowDefinition
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import Address, Attempt, Round, Tick
+from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import encode_continuous_metadata
 from hourglass.workflow.streams import StreamValue
 
@@ -82,12 +83,20 @@ class Market:
         )
 
     async def settle_stream(self, vault: FeeVault) -> None:
-        chain, stream = evm(self.world), StreamId(await self.start(TICKER), FIRST, 1)
+        chain, stream = evm(self.world), StreamId(await self.start(TICKER), FIRST, Attempt(1))
         await self.world.advance(TICKS * INTERVAL_S)
         view = await self.world.view(stream.execution, FIRST)
         table = await chain.operator_table(view.operator_set, view.reference_timestamp)
         value = StreamValue(view.started_at, TICKS, bytes(32)).encode()
-        slot = Slot(chain.chain_id, chain.state_machine, *astuple(stream), TICKS, 0)
+        slot = Slot(
+            chain.chain_id,
+            chain.state_machine,
+            stream.execution,
+            FIRST,
+            stream.attempt,
+            Tick(TICKS),
+            Round(0),
+        )
         message = phase_message_hash(slot, view.operator_set, view.inputs_hash, value)
         digest = certificate_digest(view.reference_timestamp, message)
         signatures = {

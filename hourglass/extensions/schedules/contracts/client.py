@@ -60,7 +60,7 @@ from hourglass.workflow.identifiers import (
     ExecutionId,
     TxHash,
 )
-from hourglass.workflow.schedules import Overlap, Schedule
+from hourglass.workflow.schedules import UNLIMITED_RUNS, Overlap, Schedule
 from hourglass.workflow.starting_event import ResultEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 
@@ -350,8 +350,12 @@ class EvmSchedules(LogBasedSchedules):
 
     async def allows_overlaps(self, schedule: Address) -> bool:
         """Return True if a time-based schedule starts an occurrence even while its last execution is running."""
-        ((*_, overlap, _cron),) = await self._read_schedule(schedule, "terms")
-        return Overlap(overlap) is Overlap.START
+        return (await self.timing(schedule)).overlap is Overlap.START
+
+    async def timing(self, schedule: Address) -> Schedule:
+        """Return a time-based schedule's immutable terms, with an unlimited number of runs."""
+        (terms,) = await self._read_schedule(schedule, "terms")
+        return decode_terms(terms, UNLIMITED_RUNS)[2]
 
     async def last_execution(self, schedule: Address) -> ExecutionId | None:
         """Return a time-based schedule's latest execution. A schedule that allows overlaps records none."""

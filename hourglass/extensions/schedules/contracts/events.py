@@ -19,14 +19,18 @@ from hourglass.extensions.schedules.contracts.port import (
     EventSchedule,
     Occurrence,
     OccurrenceOutcome,
+    Skip,
     StartedExecution,
     StartOccurrence,
     StartRejection,
 )
 from hourglass.extensions.schedules.contracts.restarts import EventRestarts
+from hourglass.extensions.schedules.contracts.skips import skips_for_free, was_running_at
 from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId, TxHash
+from hourglass.workflow.occurrences import next_occurrence_after
+from hourglass.workflow.schedules import Schedule
 from hourglass.workflow.starting_event import (
     EXTENDED_TOPIC_COUNT,
     LOGGED_TOPIC_COUNT,
@@ -83,6 +87,14 @@ class LogBasedSchedules(ABC):
         Returns None if the schedule comes from the first release of the contract, which does not support a minimum.
         """
 
+    @abstractmethod
+    async def timing(self, schedule: Address) -> Schedule:
+        """Return a time-based schedule's immutable terms. The number of runs may be out of date."""
+
+    @abstractmethod
+    async def last_execution(self, schedule: Address) -> ExecutionId | None:
+        """Return a time-based schedule's latest execution. A schedule that allows overlaps records none."""
+
     async def aggregators(self) -> tuple[Address, ...]:
         """Return the aggregators on the state machine's allowlist."""
         return await self.chain.aggregators()
@@ -108,9 +120,26 @@ class LogBasedSchedules(ABC):
     ) -> StartOccurrence | StartRejection:
         """Simulate the start or restart of an occurrence. Return the call to send or the reason why it would fail."""
         found = await self._start_or_restart(occurrence, sender)
-        if occurrence.event is None or (isinstance(found, StartRejection) and found.is_over):
+        if isinstance(found, StartRejection) and found.is_over:
             return found
-        return await self._check_event_age(occurrence) or found
+        if occurrence.event is not None:
+            return await self._check_event_age(occurrence) or found
+        if (skip := await self._find_skip(occurrence)) is None:
+            return found
+        detail = f"StillRunning(0x{skip.execution_id.hex()})"
+        return StartRejection(Reason.NOT_DUE, detail, is_over=True, skip=skip)
+
+    async def _find_skip(self, occurrence: Occurrence) -> Skip | None:
+        timing = await self.timing(occurrence.schedule)
+        # The last occurrence needs its transaction, because no later start would end the schedule.
+        next_at = next_occurrence_after(timing, occurrence.at) if skips_for_free(timing) else None
+        if next_at is None or (before := await self.last_execution(occurrence.schedule)) is None:
+            return None
+        return (
+            Skip(occurrence.at, before, next_at)
+            if await was_running_at(self.chain, before, occurrence.at)
+            else None
+        )
 
     async def _start_or_restart(
         self, occurrence: Occurrence, sender: Address

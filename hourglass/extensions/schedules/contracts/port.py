@@ -64,6 +64,21 @@ class StartOccurrence(CallContract):
 
 
 @dataclass(frozen=True, slots=True)
+class Skip:
+    """An occurrence that is skipped without a transaction, because the previous execution was still running."""
+
+    at: int
+    execution_id: ExecutionId
+    next_at: int
+    """The next occurrence. The contract still reports the skipped occurrence as its next."""
+
+    @property
+    def outcome(self) -> "OccurrenceOutcome":
+        """The outcome that the contract would have logged."""
+        return OccurrenceOutcome(self.at, "skipped", self.execution_id)
+
+
+@dataclass(frozen=True, slots=True)
 class StartRejection:
     """The reason why an occurrence cannot be started at the moment."""
 
@@ -73,6 +88,7 @@ class StartRejection:
     """True if the occurrence has already been started or is no longer due."""
     may_restart: bool = False
     """True if the occurrence may need a restart later, because its execution can still fail without a result."""
+    skip: Skip | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,7 @@
 """Reads a schedule's state from the chain and diagnoses why a due occurrence has not started."""
 
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 
 from hourglass.chain.authorization import Authorization
 from hourglass.chain.initiators import EvmInitiators
@@ -12,6 +13,7 @@ from hourglass.extensions.schedules.contracts.port import (
     ScheduleOverview,
     StartRejection,
 )
+from hourglass.extensions.schedules.contracts.skips import was_running_at
 from hourglass.extensions.schedules.contracts.status import (
     MissedOccurrence,
     PossibleStart,
@@ -21,6 +23,8 @@ from hourglass.extensions.schedules.contracts.status import (
 )
 from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.workflow.identifiers import Address, BlockNumber
+from hourglass.workflow.occurrences import last_occurrence
+from hourglass.workflow.schedules import Overlap
 
 RECENT_RUNS = 10
 """Number of recent occurrences whose outcome is read."""
@@ -67,10 +71,14 @@ async def diagnose_schedule(
         ready = await schedules.prepare_start(occurrence, sender)
         if not isinstance(ready, StartRejection):
             return ScheduleReport(overview, runs, describe_schedule(overview, now, due))
+        if ready.skip is not None:
+            overview, skipped = replace(overview, next_at=ready.skip.next_at), ready.skip.outcome
+            status = describe_schedule(overview, now, before=MissedOccurrence(skipped))
+            return ScheduleReport(overview, (*runs, skipped), status)
         if not ready.is_over:
             return ScheduleReport(overview, runs, describe_schedule(overview, now, due, ready.detail))
     missed = None if overview.is_for_events else latest_missed_run(runs)
-    if missed is None:
+    if missed is None or await _is_due_to_overlap(schedules, address, runs, missed):
         return ScheduleReport(overview, runs, describe_schedule(overview, now))
     refusal = (
         None
@@ -80,6 +88,17 @@ async def diagnose_schedule(
     return ScheduleReport(
         overview, runs, describe_schedule(overview, now, before=MissedOccurrence(missed, refusal))
     )
+
+
+async def _is_due_to_overlap(
+    schedules: EvmSchedules, address: Address, runs: Sequence[OccurrenceOutcome], missed: OccurrenceOutcome
+) -> bool:
+    """Return True if the contract dropped these occurrences only because the execution before them was running."""
+    before = next((run.execution_id for run in reversed(runs[:-2]) if run.execution_id), None)
+    if before is None or missed.until is None or (timing := await schedules.timing(address)).catch_up_s:
+        return False
+    at = last_occurrence(timing, missed.until - 1)
+    return timing.overlap is not Overlap.START and await was_running_at(schedules.chain, before, at)
 
 
 async def _latest_due_occurrence(

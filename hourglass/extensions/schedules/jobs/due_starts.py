@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from aggregator.leader_rotation import SCHEDULE_RETRY_POLICY, RetryState, WorkState
-from hourglass.extensions.schedules.contracts.port import EventScan, EventSchedule, Occurrence
+from hourglass.extensions.schedules.contracts.port import EventScan, EventSchedule, Occurrence, Skip
 from hourglass.workflow.identifiers import Address, BlockNumber
 
 CHECKS_UNTIL_FINAL = 3
@@ -24,6 +24,8 @@ class DueStart:
     progress: RetryState
     may_restart: bool = False
     """True if the occurrence may need a restart later, because its execution can still fail without a result."""
+    skip: Skip | None = None
+    """Set if the last check found that the occurrence is skipped. It then counts as started."""
 
     @property
     def is_started(self) -> bool:

@@ -33,6 +33,7 @@ from hourglass.extensions.schedules.contracts.port import (
     OccurrenceOutcome,
     ScheduleOverview,
     Schedules,
+    Skip,
     StartOccurrence,
     StartRejection,
 )
@@ -345,6 +346,7 @@ class StartWork(Work[DueStart]):
         occurrence, schedule = start.occurrence, start.occurrence.schedule
         try:
             ready = await self._prepare_start(occurrence)
+            start.skip = ready.skip if isinstance(ready, StartRejection) else None
             if isinstance(ready, StartRejection):
                 self._handle_start_rejection(start, ready)
                 return
@@ -390,6 +392,8 @@ class StartWork(Work[DueStart]):
     def _handle_start_rejection(self, start: DueStart, refusal: StartRejection) -> None:
         occurrence, before = start.occurrence, start.progress.error
         if refusal.is_over:
+            if refusal.skip is not None:
+                self._missed.refused[occurrence.schedule] = occurrence.at, refusal.detail
             if refusal.reason in (Reason.EVENT_TOO_OLD, Reason.START_UNAUTHORIZED) and not start.is_started:
                 is_lost = refusal.reason is Reason.EVENT_TOO_OLD
                 self.log_event(
@@ -429,12 +433,18 @@ class StartWork(Work[DueStart]):
                 for due in self.starts.by_schedule.get(overview.schedule, {}).values()
                 if not due.is_started
             )
-            first = next(waiting, None)
+            first, skip = next(waiting, None), self._current_skip(overview.schedule)
+            stands = overview if skip is None else replace(overview, next_at=skip.next_at)
             error = "" if first is None else first.progress.error or self._unpaid_error(overview.schedule)
             found.append(
-                ScheduleSnapshot(overview, error, None if first is None else self._to_possible_start(first))
+                ScheduleSnapshot(stands, error, None if first is None else self._to_possible_start(first))
             )
         return tuple(found)
+
+    def _current_skip(self, schedule: Address) -> Skip | None:
+        return next(
+            (due.skip for due in self.starts.by_schedule.get(schedule, {}).values() if due.skip), None
+        )
 
     def find_schedule(self, schedule: Address) -> ScheduleOverview | None:
         """Return the schedule's state as of the last poll, or None if the schedule is not served."""
@@ -462,6 +472,8 @@ class StartWork(Work[DueStart]):
 
     async def latest_missed_occurrence(self, schedule: Address) -> MissedOccurrence | None:
         """Return the schedule's latest occurrence if it was skipped or missed, for display in the console."""
+        if (skip := self._current_skip(schedule)) is not None:
+            return MissedOccurrence(skip.outcome)
         return await self._missed.latest(schedule, self.head, self.turns.pace.block_s)
 
 

@@ -24,8 +24,8 @@ from hourglass.testing.fakes.chain.schedule_state import (
     TimedScheduleState,
 )
 from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules import Overlap
+from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.workflow.schedules import Overlap, Schedule
 
 
 @dataclass(slots=True)
@@ -69,6 +69,22 @@ class MemorySchedules(LogBasedSchedules):
         """
         kind = (await self.chain.visible_head_with_state()).state.schedules[schedule].kind
         return kind.at_least if isinstance(kind, EventScheduleState) else None
+
+    async def timing(self, schedule: Address) -> Schedule:
+        """Return a timed schedule's immutable terms."""
+        kind = (await self._stored(schedule)).kind
+        assert isinstance(kind, TimedScheduleState)
+        return kind.schedule
+
+    async def last_execution(self, schedule: Address) -> ExecutionId | None:
+        """Return a timed schedule's latest execution. A schedule that allows overlaps records none."""
+        return (await self._stored(schedule)).last_execution
+
+    async def _stored(self, schedule: Address) -> StoredSchedule:
+        stored = (await self.chain.visible_head_with_state()).state.schedules.get(schedule)
+        if stored is None:
+            raise ChainError(Reason.CONTRACT_MISSING, f"The endpoint has no schedule {schedule}.")
+        return stored
 
     async def simulate(
         self, sender: Address, schedule: Address, data: bytes

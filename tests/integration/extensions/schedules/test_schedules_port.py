@@ -31,11 +31,13 @@ from hourglass.extensions.schedules.contracts.port import (
     EventSchedule,
     Occurrence,
     ScheduleOverview,
+    Skip,
     SpendingLimits,
     StartedExecution,
     StartOccurrence,
     StartRejection,
 )
+from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
@@ -194,11 +196,64 @@ async def test_an_occurrence_is_started_once_by_anybody_and_the_deposit_pays(sce
     assert stands.balance_wei == await scene.world.chain.balance(made.schedule)
 
 
+async def test_skipped_occurrences_cost_nothing_and_do_not_start_late(scene: Scene) -> None:
+    made = await scene.made(build_schedule("20s"))
+    assert made.next_at is not None
+    first, second, third, fourth = (Occurrence(made.schedule, made.next_at + 20 * n) for n in range(4))
+    await scene.until(first.at)
+    before = await scene.start(first)
+    assert before is not None
+    balance_wei = (await scene.stands()).balance_wei
+    for occurrence in (second, third):
+        await scene.until(occurrence.at)
+        assert (await scene.refusal(occurrence)).skip == Skip(occurrence.at, before, occurrence.at + 20)
+    await scene.complete(before)
+    assert (await scene.refusal(third)).skip == Skip(third.at, before, fourth.at)
+    await require_status(scene, made.schedule, Reason.NOT_DUE, fourth.at)
+    assert (await scene.stands()).balance_wei == balance_wei
+    await scene.until(fourth.at)
+    await scene.world.advance(1)
+    assert await scene.start(fourth) is not None
+    await require_status(scene, made.schedule, None, fourth.at + 20)
+
+
+async def require_status(scene: Scene, schedule: Address, cause: Reason | None, next_at: int) -> None:
+    """Check what `schedule show` reports, which only the real contracts' client can read."""
+    if isinstance(scene.schedules, EvmSchedules):
+        report = await diagnose_schedule(scene.schedules, schedule)
+        assert report.stands.next_at == next_at
+        assert report.standing.cause in ((cause,) if cause else (None, Reason.SCHEDULE_RUNS_DRY))
+
+
+@pytest.mark.parametrize("is_timed_out", [False, True])
+async def test_an_overdue_execution_makes_no_occurrence_be_skipped(scene: Scene, is_timed_out: bool) -> None:
+    made = await scene.made(build_schedule("1d"))
+    assert made.next_at is not None
+    await scene.until(made.next_at)
+    before = await scene.start(Occurrence(made.schedule, made.next_at))
+    assert before is not None
+    await scene.until(made.next_at + 24 * HOUR)
+    if is_timed_out:
+        await scene.world.send(CheckPhaseTimeout(before, FIRST))
+    assert await scene.start(Occurrence(made.schedule, made.next_at + 24 * HOUR)) is not None
+
+
+async def test_skipping_the_last_occurrence_ends_the_schedule(scene: Scene) -> None:
+    first = await scene.now() + 60
+    made = await scene.made(replace(build_schedule("20s"), first_at=first, ends_at=first + 21))
+    await scene.until(first)
+    await scene.start(Occurrence(made.schedule, first))
+    await scene.until(first + 20)
+    assert await scene.start(Occurrence(made.schedule, first + 20)) is None
+    assert (await scene.stands()).next_at is None
+
+
 @pytest.mark.parametrize("overlap", ["skip", "wait", "start"])
 async def test_while_an_execution_runs_the_next_is_skipped_waits_or_starts(
     scene: Scene, overlap: str
 ) -> None:
-    made = await scene.made(build_schedule("1m", overlap=overlap))
+    # With `catch_up`, a skip has to be recorded.
+    made = await scene.made(build_schedule("1m", overlap=overlap, catch_up="1h"))
     assert made.next_at is not None
     await scene.until(made.next_at)
     before = await scene.start(Occurrence(made.schedule, made.next_at))
