@@ -67,7 +67,8 @@ PADDED_STARTS = Flaw(
     MOVE_SCHEDULES,
 )
 PADDED_RELAYS = Flaw(
-    "A relayer can pad its calls, and the deposit pays for the padding up to `--max-gas`.",
+    "A relayer can pad its calls, and the deposit pays for the padding up to `--max-gas`. A listed relayer can also "
+    "spend the whole daily limit, and so delay a feed's updates and halts.",
     "Upgrade the aggregators. Then the deposit's owner runs `hourglass gas move` on that chain (`--chain`).",
 )
 PADDED_SETTLEMENTS = Flaw(

@@ -4,6 +4,7 @@ import asyncio
 import json
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -65,6 +66,22 @@ async def sponsor(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Sp
             yaml.safe_dump({"chain": chain, "key": {"file": str(key)}})
         )
         yield Sponsor(world, file)
+
+
+async def test_each_of_two_relayers_is_offered_half_for_feeds_after_the_move(sponsor: Sponsor) -> None:
+    world = sponsor.world
+    await world.send(
+        build_call(EARLIER_GAS_DEPOSITS, "setTerms", ETHER, 10**11, [RELAYER, world.admin.address])
+    )
+    await world.send(build_call(EARLIER_GAS_DEPOSITS, "setTarget", FEED, 500_000, 7))
+
+    async def feed_share() -> float:
+        offer = partial(Reimbursements(evm(world), RELAYER).offer, world.admin.address, FEED)
+        return (await offer(is_feed=True)).max_gas / (await offer()).max_gas
+
+    assert await feed_share() == 1
+    await sponsor.gas("move")
+    assert await feed_share() == pytest.approx(0.5)
 
 
 async def test_an_earlier_deposit_is_served_until_it_moves_with_its_settings(sponsor: Sponsor) -> None:

@@ -10,6 +10,7 @@ import pytest
 import yaml
 from click.testing import Result
 from faulty_endpoint import faulty_endpoint
+from fee_vaults import PRICES, open_vault
 from shared_chain import SharedChain, evm
 from typer.testing import CliRunner
 
@@ -19,6 +20,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import deploy_if_missing
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.testing.chain_under_test import open_anvil_chain
 from hourglass.testing.deployment import Deployment
 from hourglass.testing.development_chain import DevelopmentChain
@@ -99,6 +101,39 @@ async def test_each_written_schedule_is_created_and_trusted_once(
         assert len(await user.ask("schedule", "list")) == 6
         for one in made:
             assert await trusted(chain, deployed, deployed.admin.address, one["schedule"])
+
+
+MONITOR = """
+from hourglass import Context, Workflow
+guard = Workflow("guard")
+
+@guard.continuous(operator_set=1, threshold="66.67%", timeout="1h", interval="12s", keep="latest", until=True)
+async def alarm(ctx: Context) -> bool:
+    return False
+
+guard.every("1m", overlap="wait")
+"""
+
+
+async def test_a_monitors_default_daily_limit_admits_eight_starts(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with shared_chain.as_deployed() as (chain, deployed), open_anvil_chain(chain, deployed) as world:
+        user, fee_wei = User(tmp_path, chain, deployed), 10**17
+        await open_vault(evm(world), world.admin, replace(PRICES, workflow_fee=0, phase_fee=fee_wei))
+        (tmp_path / "guard.py").write_text(MONITOR)
+        await user.ask("workflow", "register", "guard.py")
+
+        async def starts_per_day(*options: str) -> int:
+            (made,) = await user.ask("schedule", "create", "guard.py", "--again", *options)
+            limits = await EvmSchedules(evm(world), deployed.schedules).limits(
+                Address.parse(made["schedule"])
+            )
+            return limits.per_day_wei // fee_wei
+
+        assert await starts_per_day("--deposit", "1") == 8
+        assert await starts_per_day("--deposit", "0.5") == 5, "at most the deposit"
+        assert await starts_per_day("--deposit", "1", "--per-day", "0.2") == 2
 
 
 async def test_consumers_refuse_another_account_s_schedule_until_the_creator_trusts_it(

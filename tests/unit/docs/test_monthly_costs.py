@@ -42,6 +42,7 @@ RATE = StreamRate(
     number("`stream_fee_per_second`, in ether", unit=ETHER),
     number("`stream_gas_allowance`, in ether", unit=ETHER),
     number("`stream_period_s`"),
+    per_tick=number("`stream_fee_per_tick`, in ether", unit=ETHER),
 )
 
 
@@ -57,7 +58,7 @@ def operator_shares(per_phase: int) -> tuple[int, int]:
     """Return one operator's pay for a whole stream and for one phase, as the `fees` commands compute it."""
     unused: Any = None
     table: Any = SimpleNamespace(operators=[SimpleNamespace(weights=[1])], total_weights=[OPERATORS])
-    progress: Any = SimpleNamespace(per_tick=after_protocol(RATE.per_second))
+    progress: Any = SimpleNamespace(per_tick=after_protocol(RATE.tick_price(1)))
     pool = RewardPool(None, unused, unused, per_phase, 0, OPERATORS)
     return SettledStream(unused, "price", progress, table).share_of(0, STREAM_S), pool.share_of(1)
 

@@ -2,8 +2,10 @@
 
 import pytest
 
+from hourglass import Context, Workflow
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
-from hourglass.operations.schedules.funding import funding_warnings
+from hourglass.operations.schedules.funding import expected_starts_per_day, funding_warnings
+from hourglass.workflow.schedules import build_schedule
 
 GWEI, ETHER = 10**9, 10**18
 START = ETHER // 1000
@@ -36,3 +38,14 @@ def test_what_suffices_is_not_spoken_of() -> None:
 def test_each_amount_that_is_too_low_is_named_with_its_option(said: str, words: str) -> None:
     assert words in said
     assert said.count(".") - said.count("0.") <= 2
+
+
+@pytest.mark.parametrize(("overlap", "starts"), [("wait", 4), ("skip", 4), ("start", 1_440)])
+def test_a_running_stream_holds_off_the_next_start(overlap: str, starts: int) -> None:
+    workflow = Workflow("ticker")
+
+    @workflow.continuous(operator_set=1, threshold="66.67%", timeout="6h", interval="12s", keep="latest")
+    async def price(ctx: Context) -> int:
+        return 7
+
+    assert expected_starts_per_day(workflow.compile(), build_schedule("1m", overlap=overlap)) == starts

@@ -58,3 +58,11 @@ def test_a_late_signature_counts_only_for_the_certified_value_and_in_time() -> N
     assert attendance.pop_finished(10.0 + LATE_S / 2) is None
     assert attendance.pop_finished(10.0 + LATE_S) is decision
     assert attendance.late_signatures(decision) == {1: {late.operator: late.signature}}
+
+
+def test_a_tick_that_is_recorded_again_keeps_only_its_last_signers() -> None:
+    attendance = attendance_of(range(1, 11), range(5, 7))
+    attendance.forget_before(4)
+    attendance.record(5, OPERATORS)
+    attendance.record(2, ())
+    assert attendance.missed(1, 2**32 - 1, 7) == {0: 1}

@@ -1,10 +1,11 @@
-"""`hourglass fees claim` collects many phases and streams in one transaction."""
+"""Batched claims and tick fees, with the current fee contracts and with the released ones."""
 
 import asyncio
 import json
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -13,6 +14,9 @@ from fee_vaults import PRICES
 from shared_chain import SharedChain, evm
 from typer.testing import CliRunner
 
+from hourglass.avs.changes import Change
+from hourglass.avs.config import FeesConfig
+from hourglass.avs.steps.fees import _set_stream_rate
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import certificate_digest, phase_message_hash
@@ -173,6 +177,20 @@ async def test_shares_in_a_released_vault_are_claimed_with_those_in_its_successo
     assert [row["claimed"] for row in rows] == [True] * 8
     earlier, current = [await vault.credit(None, OPERATORS[1]) for vault in vaults]
     assert earlier == current > 0
+
+
+@pytest.mark.parametrize(("release", "is_set"), [("dbc3f360", False), (None, True)])
+async def test_the_avs_file_sets_a_tick_fee_only_on_a_meter_that_has_one(
+    market: Market, release: str | None, is_set: bool
+) -> None:
+    meter: Any = await StreamMeter.of_vault(await market.install(release))
+    site: Any = SimpleNamespace(
+        chain=meter.chain, chain_id=1, timelock=None, addresses={"stream_meter": meter.address}
+    )
+    (finding,) = [found async for found in _set_stream_rate(site, FeesConfig(stream_fee_per_tick=7), "wei")]
+    if isinstance(finding, Change):
+        await market.world.send(finding.call)
+    assert await meter.rate(None) == (StreamRate(0, 0, per_tick=7) if is_set else RATE)
 
 
 async def test_a_share_worth_less_than_its_gas_is_claimed_only_by_name(market: Market) -> None:
