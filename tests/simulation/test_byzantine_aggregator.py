@@ -254,14 +254,20 @@ class Closing(NamedTuple):
     result: bytes
 
 
-def close(settings: dict[str, Any], attack: Callable[..., Coroutine[Any, Any, None]]) -> Closing:
-    """Run a CONTINUOUS phase under attack, and check that it completes."""
+def close(
+    settings: dict[str, Any], attack: Callable[..., Coroutine[Any, Any, None]], honest_tick: int = 1
+) -> Closing:
+    """Run a CONTINUOUS phase under attack, and check that it completes. The honest aggregator leads `honest_tick`."""
 
-    async def main() -> Closing:
+    async def main() -> Closing | None:
         second = new_account()
         async with unequal_network(tickers(settings, source_s=0.3), second=second) as network:
             attacking = asyncio.create_task(attack(network, second))
-            await asyncio.sleep(settings["timeout"] + BLOCK_S)
+            await asyncio.sleep(BLOCK_S + 1)
+            if not first_round_of(network, second, honest_tick):
+                attacking.cancel()
+                return None  # the leader order depends on the random accounts
+            await asyncio.sleep(settings["timeout"])
             attacking.cancel()
             with suppress(asyncio.CancelledError):
                 await attacking
@@ -279,7 +285,7 @@ def close(settings: dict[str, Any], attack: Callable[..., Coroutine[Any, Any, No
                 execution.phase(0).completed.result,
             )
 
-    return run_simulated(main, 0)
+    return next(filter(None, (run_simulated(main, seed) for seed in range(64))))
 
 
 def test_agents_that_lost_every_certificate_sign_no_series_without_the_honest_leaders_ticks(
@@ -301,13 +307,9 @@ def test_agents_that_lost_every_certificate_sign_no_series_without_the_honest_le
     assert closing.signed == {closing.result}
 
 
-@pytest.mark.parametrize("timeout_s", [60, 61])
-def test_clock_tolerance_lets_no_aggregator_end_a_stream_before_the_honest_leaders_last_tick(
-    timeout_s: int,
-) -> None:
-    """The honest aggregator leads the last tick under one of the two timeouts."""
-    closing = close(STREAM | {"timeout": timeout_s}, close_early)
-    latest = StreamValue.decode(closing.honest_ticks[max(closing.honest_ticks)].value)
+def test_clock_tolerance_lets_no_aggregator_end_a_stream_before_the_honest_leaders_last_tick() -> None:
+    closing = close(STREAM | {"timeout": 60}, close_early, honest_tick=45)
+    latest = StreamValue.decode(closing.honest_ticks[45].value)
     assert min(decode_stream_result(result).time for result in closing.signed) >= latest.time
 
 
