@@ -1,11 +1,14 @@
-"""`python -m containers [PYTEST ARGUMENTS]`: an engine and the images once, then the tests, three files at a time."""
+"""`python -m containers [PYTEST ARGUMENTS]`: an engine and the images once, then three groups of tests at once.
+
+`python -m containers --images` only builds the images. A later run finds their layers in the engine's cache.
+"""
 
 import os
 import subprocess
 import sys
 from pathlib import Path
 
-from containers.engine import BUILT, engine, is_running
+from containers.engine import BUILD_IMAGES, BUILD_PREVIOUS_IMAGES, BUILT, engine, is_running
 from system_tools import CONTAINER_TOOLS, UnavailableError, install, report
 
 HERE = Path(__file__).parent
@@ -18,7 +21,11 @@ def main() -> int:
         if not is_running():
             install(CONTAINER_TOOLS)
         with engine():
-            subprocess.run([HERE.parents[1] / "deploy" / "build-images"], check=True)
+            subprocess.run([BUILD_IMAGES], check=True)
+            if sys.argv[1:] == ["--images"]:
+                # The upgrade test repeats this build and reports its failure.
+                subprocess.run(BUILD_PREVIOUS_IMAGES, check=False)
+                return 0
             command = [sys.executable, "-m", "pytest", str(HERE), *SIDE_BY_SIDE, *sys.argv[1:]]
             return subprocess.run(command, env=os.environ | {BUILT: "1"}, check=False).returncode
     except UnavailableError as error:

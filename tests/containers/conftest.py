@@ -7,11 +7,12 @@ from pathlib import Path
 
 import pytest
 from effort import PATIENCE
+from xdist.scheduler import LoadFileScheduling
 
 # testcontainers' own helper that removes what a killed test leaves behind would have to be pulled.
 os.environ["TESTCONTAINERS_RYUK_DISABLED"] = "true"
 
-from containers.engine import BUILT, engine
+from containers.engine import BUILD_IMAGES, BUILD_PREVIOUS_IMAGES, BUILT, engine
 from containers.hosts import AGGREGATORS, API_PORT, CHAIN_PORT, Hosts
 from network_driver import NetworkDriver
 from system_tools import UnavailableError, unavailable
@@ -20,7 +21,6 @@ from hourglass.chain.client import EvmChain
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.testing.anvil import DEFAULT_CHAIN_ID
 
-ROOT = Path(__file__).parents[2]
 NO_HISTORY = 3
 """How deploy/build-images ends without it."""
 PATIENCE_S = 150.0 * PATIENCE
@@ -29,6 +29,26 @@ PATIENCE_S = 150.0 * PATIENCE
 
 FIGURE = "measured"
 """The name of a property (`record_property`) that is printed at the end of the run. No test depends on one."""
+
+
+GROUPS = (
+    ("test_upgrade", "test_performer_container", "test_sandbox_in_image"),
+    ("test_releases", "test_hosts"),
+    ("test_bus_outages", "test_compose", "test_links"),
+)
+"""The files of each worker, balanced by duration. xdist's own choice gives the two longest files to one worker."""
+
+
+class GroupScheduling(LoadFileScheduling):
+    """Gives each group of files, and each other file, to one worker."""
+
+    def _split_scope(self, nodeid: str) -> str:
+        name = Path(super()._split_scope(nodeid)).stem
+        return next((files[0] for files in GROUPS if name in files), name)
+
+
+def pytest_xdist_make_scheduler(config: pytest.Config) -> GroupScheduling | None:
+    return GroupScheduling(config) if config.args == [str(Path(__file__).parent)] else None
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
@@ -52,17 +72,13 @@ def docker() -> Iterator[None]:
 def images(docker: None) -> None:
     """Built by the same script as anybody's, unless they have been for all workers."""
     if BUILT not in os.environ:
-        subprocess.run([ROOT / "deploy" / "build-images"], check=True, stdout=subprocess.DEVNULL)
+        subprocess.run([BUILD_IMAGES], check=True, stdout=subprocess.DEVNULL)
 
 
 @pytest.fixture(scope="session")
 def previous(images: None) -> str:
     """The tag of the images of the release before this one."""
-    done = subprocess.run(
-        [ROOT / "deploy" / "build-images", "--previous", "agent", "aggregator"],
-        stdout=subprocess.DEVNULL,
-        check=False,
-    )
+    done = subprocess.run(BUILD_PREVIOUS_IMAGES, stdout=subprocess.DEVNULL, check=False)
     if done.returncode == NO_HISTORY:
         unavailable("the previous release is not in this copy's history")
     assert done.returncode == 0

@@ -11,6 +11,8 @@ from pathlib import Path
 from system_tools import DOCKER, DOCKERD, INSTALL_COMMAND, UnavailableError
 
 START_TIMEOUT_S = 60.0
+BUILD_IMAGES = Path(__file__).parents[2] / "deploy" / "build-images"
+BUILD_PREVIOUS_IMAGES = (BUILD_IMAGES, "--previous", "agent", "aggregator")
 BUILT = "IMAGES_ARE_BUILT"
 """A variable that tells tests that they need not build the images."""
 
