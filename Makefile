@@ -6,6 +6,8 @@ BIN := .venv/bin
 WORKERS = $(shell $(PYTHON) -c 'import os; print(os.cpu_count() + 2)')
 # The slow tests wait for blocks, ticks and timeouts most of the time.
 SLOW_WORKERS = $(shell $(PYTHON) -c 'import os; print(2 * os.cpu_count() + 2)')
+# Each worker imports every file that it is given. tests/conftest.py checks that this search misses no slow test.
+SLOW_FILES = $$(grep -rlF --include='test_*.py' mark.slow tests | sort)
 # uv is ten times faster than pip but ignores pip's settings, so fall back to pip if only those configure a package
 # index.
 INSTALL = install() { VIRTUAL_ENV=.venv $(BIN)/uv pip install -q --compile-bytecode "$$@" 2> /dev/null || $(BIN)/pip install -q --disable-pip-version-check "$$@"; }; install
@@ -31,7 +33,7 @@ test: ## Run the quick suite (within 15 minutes on two cores)
 
 test-slow: ## Run the remaining tests that need no Docker engine, mostly end-to-end
 	+@$(MAKE) --no-print-directory -j 4 ready
-	$(BIN)/pytest -n $(SLOW_WORKERS) --dist loadfile --no-loadscope-reorder -m "slow and not containers and not soak" $(PYTEST)
+	$(BIN)/pytest -n $(SLOW_WORKERS) --dist loadfile --no-loadscope-reorder -m "slow and not containers and not soak" $(PYTEST) $(SLOW_FILES)
 
 ready: .setup/dev .setup/chain .setup/helm .setup/typescript compiled
 

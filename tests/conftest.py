@@ -28,6 +28,11 @@ settings.register_profile("any machine", deadline=None, suppress_health_check=[H
 settings.load_profile("any machine")
 
 
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if item.get_closest_marker("slow") and "mark.slow" not in item.path.read_text("utf-8"):
+        raise pytest.UsageError(f"`make test-slow` would miss {item.nodeid}: write `mark.slow` in its file.")
+
+
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     usual = float(config.getini("timeout"))

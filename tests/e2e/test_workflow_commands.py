@@ -7,7 +7,7 @@ from typing import Any
 from xml.etree import ElementTree
 
 import pytest
-from commands import Shell, local_network, refusal, run
+from commands import Shell, local_network, refusal, run, until
 
 from hourglass.certificate.ecdsa import address_of
 
@@ -49,11 +49,15 @@ def started(shell: Shell) -> str:
 
 
 def wait_until(shell: Shell, execution: str, phase: int, status: str) -> dict[str, Any]:
-    for _ in range(60):
-        row: dict[str, Any] = shell.ask("status", execution)[phase]
-        if row["status"] == status:
-            return row
-    pytest.fail(f"phase {phase} did not become {status}: {row}")
+    row: dict[str, Any] = {}
+
+    def has_status() -> bool:
+        nonlocal row
+        row = shell.ask("status", execution)[phase]
+        return bool(row["status"] == status)
+
+    until(f"status {status} of phase {phase}", has_status)
+    return row
 
 
 # ── validate, without a network ───────────────────────────────────────────────────────────────────────

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from hourglass.bls.mcl import MclBackend
 from hourglass.devtools.bench import stream_memory
 from hourglass.devtools.bench.memory import measure
 
@@ -28,8 +29,12 @@ def test_a_node_that_has_followed_twice_as_many_executions_takes_no_more_memory(
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("ticks", [4_200, pytest.param(10_000, marks=pytest.mark.soak)])
-def test_nodes_take_no_more_memory_after_twice_as_many_ticks(ticks: int) -> None:
+def test_nodes_take_no_more_memory_after_twice_as_many_ticks(
+    ticks: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The nodes' caches are full after about 4,000 ticks."""
+    # Every signature is valid here, and the pairings would take a quarter of the time.
+    monkeypatch.setattr(MclBackend, "pairing_is_one", lambda _backend, _pairs: True)
     before, after = stream_memory.measure([ticks, 2 * ticks])
     assert after.values > 2 * ticks - 100
     assert after.agent_mib < before.agent_mib + 0.5
