@@ -650,7 +650,7 @@ class Reason(Enum):
     )
     WORKER_CANNOT_START = (
         "worker_cannot_start", Fault.OPERATOR,
-        "The agent cannot run Python workflows, because its worker processes do not start.",
+        "The agent cannot run Python workflows, because its worker or host processes do not start.",
         "A system call filter or a limit on processes, files or memory blocks them, or Python was moved or removed.",
         "Under systemd, install this release's unit file and review its overrides. Otherwise, check the host's limits.",
     )

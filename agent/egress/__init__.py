@@ -1,5 +1,5 @@
 """Performs handlers' HTTP requests under the operator's policy, and inserts the operator's secrets.
 
-Create one `Gateway` for each workflow author, using an `EgressConfig`. Then create one `Egress` for each release, using
-the release's manifest.
+Each workflow author has one `Gateway`, which an agent runs in the author's host process (`agent.host`). Each release
+has one `Egress`, which is created from the release's manifest.
 """

@@ -63,8 +63,9 @@ class EgressConfig(StrictModel):
     requests may be sent at once.
     """
     cpu_share: float = Field(default=DEFAULT_SHARE, gt=0, le=1)
-    """The fraction of one CPU core that the agent may spend on checking requests and processing responses. For a
-    creator, it also covers handlers' messages, logs and mirrors. Work above this share is delayed. 1 means no limit.
+    """The fraction of one CPU core for the host process that performs the requests. The agent may spend the same
+    fraction on the messages and logs of the host and of a creator's handlers. Work above this share is delayed. 1 means
+    no limit.
     """
     timeout_s: float = Field(default=300.0, gt=0, allow_inf_nan=False)
     """Maximum duration of a request, including waiting and retries. The handler may choose a shorter timeout."""

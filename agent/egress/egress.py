@@ -1,11 +1,26 @@
 """Serves the `ctx.http` requests of one release, or of local workflows."""
 
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, Protocol
 
-from agent.egress.gateway import Gateway
+from agent.egress.requests import Response
+from agent.egress.secrets import BoundSecret
 from hourglass.errors import ConfigError, RefusedError
+from hourglass.secrets.known import KnownSecrets
 from hourglass.workflow.permissions import Permissions, overlap
+
+
+class GatewayPort(Protocol):
+    """An author's gateway: a `Gateway` in this process, or a `Host` that runs one."""
+
+    known: KnownSecrets
+    secrets: dict[str, BoundSecret]
+
+    def prepare(self) -> None:
+        """Get ready for a first request, without waiting."""
+
+    async def perform(self, message: object, permissions: Permissions, deadline: float) -> Response:
+        """Validate and perform a handler's request before `deadline`, in event loop time. Raises RefusedError."""
 
 
 class Egress:
@@ -20,7 +35,7 @@ class Egress:
         DefinitionError: A host or a secret's name is invalid.
     """
 
-    def __init__(self, hosts: Iterable[str], secrets: Iterable[str], gateway: Gateway) -> None:
+    def __init__(self, hosts: Iterable[str], secrets: Iterable[str], gateway: GatewayPort) -> None:
         self.permissions = Permissions.parse(hosts, secrets)
         self.known = gateway.known
         """The secrets that the author's code may have seen."""
@@ -31,6 +46,11 @@ class Egress:
         ignored.
         """
         return self
+
+    def prepare(self) -> None:
+        """Get ready for a first request, if any host is declared."""
+        if self.permissions.hosts:
+            self._gateway.prepare()
 
     def missing_secrets(self) -> tuple[str, ...]:
         """Return the names of the declared secrets that cannot be used now. Safe to publish."""
@@ -67,7 +87,7 @@ class Egress:
 class LocalEgress(Egress):
     """Serves the HTTP requests of local workflow files, using the hosts and secrets that their code declares."""
 
-    def __init__(self, gateway: Gateway) -> None:
+    def __init__(self, gateway: GatewayPort) -> None:
         super().__init__((), (), gateway)
 
     def for_loaded_code(self, hosts: Iterable[str], secrets: Iterable[str]) -> Egress:

@@ -5,7 +5,6 @@ import random
 import time
 import traceback
 from collections.abc import Awaitable, Callable, Iterable
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Self
@@ -19,21 +18,24 @@ from agent.egress.requests import Request, Response, canonical_name, parse_reque
 from agent.egress.responses import prepare_response, without_quotes
 from agent.egress.retries import is_retryable, retry_delay_s
 from agent.egress.secret_history import SecretHistory
-from agent.egress.secrets import BoundSecret
+from agent.egress.secrets import BoundSecret, OnNewValue, bind_secrets, refresh_secrets
 from agent.egress.sender import NetworkSender, Sender
-from hourglass.errors import ConfigError, RefusedError
+from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.address_guard import AddressGuard, Resolve
-from hourglass.runtime.cpu_budget import CpuBudget, Steps
-from hourglass.secrets.files import build_client_tls_context
+from hourglass.runtime.bounded_connector import bounded_tls_context
+from hourglass.runtime.cpu_budget import Steps
 from hourglass.secrets.known import KNOWN, KnownSecrets
 from hourglass.workflow.permissions import Permissions, covers
 
 RANGE_HEADERS = frozenset({"range", "if-range", "request-range", "x-range", "x-ms-range"})
+STEPS_PER_TURN = 32
 
 
 class Gateway:
     """One author's connections, secrets, limits and cache. Use it as an async context manager, or call `close`.
+
+    Nothing here limits CPU time, so an agent runs each gateway in a host process (`agent.host`).
 
     Args:
         config: The operator's policy for the author.
@@ -43,7 +45,7 @@ class Gateway:
         sleep: Waits before a retry.
         known: The registry against which the author's results and errors are checked. The secrets are added to it.
         histories: The histories of the author's secrets by name, shared with the gateways of earlier settings.
-        budget: The author's account of event loop time. Default: a new one with `config.cpu_share`.
+        on_new_value: Receives a secret's name and value whenever the secret's file has changed.
 
     Raises:
         ConfigError: `ca_file` is unusable.
@@ -59,27 +61,22 @@ class Gateway:
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
         known: KnownSecrets = KNOWN,
         histories: dict[str, SecretHistory] | None = None,
-        budget: CpuBudget | None = None,
+        on_new_value: OnNewValue = lambda *_: None,
     ) -> None:
         self.config, self.known = config, known
-        self._budget = budget or CpuBudget(config.cpu_share)
         self._histories = {} if histories is None else histories
-        self.secrets = {secret.name: secret for secret in secrets}
-        self._histories.update({name: secret.history for name, secret in self.secrets.items()})
-        for name, secret in config.secrets.items():
-            history = self._histories.setdefault(name, SecretHistory(name))
-            self.secrets.setdefault(name, BoundSecret.from_config(secret, known, history))
-        tls = None if config.ca_file is None else build_client_tls_context(config.ca_file, None, None)
-        self._guard = AddressGuard(
-            config.private_hosts, resolve=resolve, tls=tls, allow_plain_http=True, budget=self._budget
-        )
+        self.secrets = bind_secrets(config.secrets, known, self._histories, on_new_value)
+        for secret in secrets:
+            self.secrets[secret.name], self._histories[secret.name] = secret, secret.history
+        tls = None if config.ca_file is None else bounded_tls_context(config.ca_file)
+        self._guard = AddressGuard(config.private_hosts, resolve=resolve, tls=tls, allow_plain_http=True)
         self._sender: Sender = sender or NetworkSender(self._guard, config.max_concurrent)
         if config.mock_hosts:
             self._sender = MockHostSender(config.mock_hosts, self._sender, config.max_concurrent)
         self._limits = RequestLimits(config.max_concurrent, config.requests_per_second)
         self._cache = ResponseCache(config.cache_bytes)
         self._sleep = sleep
-        _refresh(self.secrets.values())
+        refresh_secrets(self.secrets.values())
 
     async def __aenter__(self) -> Self:
         return self
@@ -90,6 +87,9 @@ class Gateway:
     async def close(self) -> None:
         """Close all connections."""
         await self._sender.close()
+
+    def prepare(self) -> None:
+        """Do nothing: this gateway needs no process."""
 
     async def perform(self, message: object, permissions: Permissions, deadline: float) -> Response:
         """Validate and perform a handler's request before `deadline`, in event loop time. Raises RefusedError.
@@ -107,31 +107,23 @@ class Gateway:
                 if request.timeout_s is not None and request.timeout_s < timeout_s:
                     timeout_s = request.timeout_s
                     timeout.reschedule(now + timeout_s)
-                with self._budget.charging():
-                    cached = self._cache.get(request, now)
-                if cached is not None:
+                if self._cache.get(request, now) is not None:
                     # Copying a large response to the handler costs CPU, so cache hits are rate-limited too.
                     async with self._limits.slot():
                         # The entry may have expired during the wait.
-                        with self._budget.charging():
-                            cached = self._cache.get(request, asyncio.get_running_loop().time())
+                        cached = self._cache.get(request, asyncio.get_running_loop().time())
                     if cached is not None:
                         return cached
                 response = await self._send_with_retries(request, now + timeout_s)
         except TimeoutError:
             raise RefusedError(Reason.HTTP_TIMED_OUT, f"{subject} took over {timeout_s:.3g} s.") from None
-        with self._budget.charging():
-            self._cache.put(request, response, now)
+        self._cache.put(request, response, now)
         return response
 
     async def _admit(self, message: object, permissions: Permissions) -> Request:
-        """Validate and build the request, within the author's CPU limit. A refused request still counts towards the
-        rate limit.
-        """
-        await self._budget.turn()
+        """Validate and build the request. A refused request still counts towards the rate limit."""
         try:
-            with self._budget.charging():
-                return self._build_request(message, permissions)
+            return self._build_request(message, permissions)
         except Exception:
             await self._limits.count()
             raise
@@ -154,7 +146,7 @@ class Gateway:
         """
         host, port = request.host, request.url.port
         bound = [secret for secret in self.secrets.values() if secret.is_bound_to(host, port)]
-        _refresh(bound)
+        refresh_secrets(bound)
         return [
             history
             for history in self._histories.values()
@@ -203,16 +195,25 @@ class Gateway:
 
     async def _receive(self, request: Request) -> Response:
         response = await self._sender.send(request, self.config.max_response_bytes)
-        return await self._budget.run(self._prepare_response(request, response))
-
-    def _prepare_response(self, request: Request, response: Response) -> Steps[Response]:
         secrets = self._secrets_known_to(request)
         # Rotations during a slow request may have pushed the value that it carries out of the history.
         kept = {(history.name, value) for history in secrets for value in history.values}
         secrets += [old for old in request.histories if any((old.name, v) not in kept for v in old.values)]
         if request.has_secret_in_url:
             response = without_quotes(response)
-        return (yield from prepare_response(response, secrets, self.config.max_response_bytes))
+        return await _run_in_turns(prepare_response(response, secrets, self.config.max_response_bytes))
+
+
+async def _run_in_turns(steps: Steps[Response]) -> Response:
+    """Let other tasks run between steps, so that one server's large response does not hold up the other requests."""
+    while True:
+        try:
+            for _ in range(STEPS_PER_TURN):
+                next(steps)
+        except StopIteration as done:
+            response: Response = done.value
+            return response
+        await asyncio.sleep(0)
 
 
 def _negotiate(request: Request, host_has_secrets: bool) -> Request:
@@ -240,10 +241,3 @@ def _release_buffers(error: BaseException | None) -> None:
     while error is not None:
         traceback.clear_frames(error.__traceback__)
         error = error.__context__
-
-
-def _refresh(secrets: Iterable[BoundSecret]) -> None:
-    """Reread the secrets, so that their current values are removed from responses. Unreadable secrets are skipped."""
-    for secret in secrets:
-        with suppress(ConfigError):
-            secret.wire_forms()

@@ -28,6 +28,9 @@ SCHEME = re.compile(r"(?i)^(?:bearer|token|basic|key|apikey|api-key|bot) (?=\S.{
 the scheme. Any other first word is part of the secret.
 """
 
+HistorySnapshot = tuple[tuple[str, ...], tuple[tuple[str, tuple[str, ...]], ...]]
+"""A history as plain data: its hosts, and each value with the texts that were sent for it."""
+
 
 class WireForm(Enum):
     """A way in which the agent writes a secret into a request."""
@@ -61,14 +64,26 @@ class SecretHistory:
             # A server may drop the scheme and base64's padding, which are not secret.
             token = SCHEME.sub("", text) if text == value else text.rstrip("=")
             if token not in searches:
-                searches[token] = echoes = KnownSecrets()
-                echoes.register(self.name, _echo_variants(token, is_value=text == value))
+                searches[token] = echoes = _build_search(self.name, token, value)
                 if verify and not any((0, len(token)) in spans for spans in echoes.search(token)):
                     raise ValueError("the scrubber does not find the value")
         others = [item for item in self.values.items() if item[0] != value]
         self.values = dict([(value, searches), *others][:VALUES_KEPT])
         self.hosts.update(binding.hosts)
         return forms
+
+    def snapshot(self) -> HistorySnapshot:
+        """Return the history in a form that another process can `restore`."""
+        return tuple(self.hosts), tuple((value, tuple(tokens)) for value, tokens in self.values.items())
+
+    @classmethod
+    def restore(cls, name: str, snapshot: HistorySnapshot) -> "SecretHistory":
+        """Rebuild a history from its snapshot."""
+        hosts, values = snapshot
+        searches = {
+            value: {token: _build_search(name, token, value) for token in tokens} for value, tokens in values
+        }
+        return cls(name, set(hosts), searches)
 
     def searches(self) -> list[KnownSecrets]:
         """Return the search patterns that find the secret's recent values in a response."""
@@ -82,6 +97,12 @@ def decoded_credentials(token: str) -> str | None:
         if ":" in credentials and credentials.isprintable() and credentials.count("\\") <= MAX_BACKSLASHES:
             return credentials
     return None
+
+
+def _build_search(name: str, token: str, value: str) -> KnownSecrets:
+    echoes = KnownSecrets()
+    echoes.register(name, _echo_variants(token, is_value=token == SCHEME.sub("", value)))
+    return echoes
 
 
 def _wire_forms(value: str, binding: SecretBinding) -> dict[WireForm, str]:

@@ -7,7 +7,8 @@ piece.
 
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -37,6 +38,8 @@ MAX_MATCHES = 10_000
 """
 PRINTABLE = re.compile(r"[\x20-\x7e]+")
 
+OnNewValue = Callable[[str, str], None]
+
 
 class BoundSecret:
     """A secret with the hosts and places where it may be used.
@@ -47,6 +50,7 @@ class BoundSecret:
         read: Returns the current value. Raises ConfigError if there is none.
         known: The registry against which the author's results are checked. None for a secret that is not real.
         history: The secret's history under earlier settings.
+        on_new_value: Receives the secret's name and value whenever the value has changed.
     """
 
     def __init__(
@@ -56,16 +60,12 @@ class BoundSecret:
         read: Callable[[], str],
         known: KnownSecrets | None = None,
         history: SecretHistory | None = None,
+        on_new_value: OnNewValue = lambda *_: None,
     ) -> None:
         self.name, self.binding = name, binding
         self.history = history or SecretHistory(name)
-        self._read, self._known = read, known
+        self._read, self._known, self._on_new_value = read, known, on_new_value
         self._registered: set[str] = set()
-
-    @classmethod
-    def from_config(cls, config: SecretConfig, known: KnownSecrets, history: SecretHistory) -> "BoundSecret":
-        """Return the secret that is stored in the operator's file."""
-        return cls(history.name, config, partial(_read_file, config.file), known, history)
 
     @property
     def is_real(self) -> bool:
@@ -83,14 +83,21 @@ class BoundSecret:
         ConfigError.
         """
         try:
-            forms = self.history.admit(self._read(), self.binding, verify=self._known is not None)
-            self._register()
+            return self.admit(self._read())
         except ConfigError:
             raise
         except Exception as error:
             # The error's text may quote the value.
             detail = f"The value of {self.name} cannot be scrubbed from responses ({type(error).__name__})."
             raise ConfigError(Reason.KEY_UNUSABLE, detail) from None
+
+    def admit(self, value: str) -> Mapping[WireForm, str]:
+        """Add a value to the history and the registry, and return its encodings. Raises ValueError."""
+        is_new = value != next(iter(self.history.values), None)
+        forms = self.history.admit(value, self.binding, verify=self._known is not None)
+        self._register()
+        if is_new:
+            self._on_new_value(self.name, value)
         return forms
 
     def _register(self) -> None:
@@ -104,6 +111,33 @@ class BoundSecret:
             hidden = [Secret(text, blocks_results=False) for text in texts]
             KNOWN.register(f"{source} in {self.binding.file}", hidden)
         self._registered = texts
+
+
+def bind_secrets(
+    configs: Mapping[str, SecretConfig],
+    known: KnownSecrets,
+    histories: dict[str, SecretHistory],
+    on_new_value: OnNewValue = lambda *_: None,
+) -> dict[str, BoundSecret]:
+    """Return the secrets that are stored in the operator's files. Missing histories are added to `histories`."""
+    return {
+        name: BoundSecret(
+            name,
+            config,
+            partial(_read_file, config.file),
+            known,
+            histories.setdefault(name, SecretHistory(name)),
+            on_new_value,
+        )
+        for name, config in configs.items()
+    }
+
+
+def refresh_secrets(secrets: Iterable[BoundSecret]) -> None:
+    """Reread the secrets, so that their current values are removed from responses. Unreadable secrets are skipped."""
+    for secret in secrets:
+        with suppress(ConfigError):
+            secret.wire_forms()
 
 
 def scrub(text: str, secrets: Sequence[SecretHistory]) -> Steps[str]:

@@ -1,14 +1,15 @@
 """Opens the performers in the agent's configuration: Python workflows, a gRPC performer, or both."""
 
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 from agent.config import AgentConfig
 from agent.egress.config import EgressConfig
 from agent.egress.egress import LocalEgress
-from agent.egress.gateway import Gateway
+from agent.host.client import Host
+from agent.host.messages import HostSettings
 from agent.performers.code_files import CodeFiles
 from agent.performers.config import PerformerConfig
 from agent.performers.port import Performer, PerformerCall, Reduction
@@ -88,7 +89,7 @@ async def open_workflows(
     run each other's code.
     """
     async with AsyncExitStack() as stack:
-        egress = LocalEgress(await stack.enter_async_context(Gateway(policy)))
+        egress = LocalEgress(await stack.enter_async_context(aclosing(Host(HostSettings(egress=policy)))))
         starting = [
             PythonPerformer.start(
                 folder_specs,

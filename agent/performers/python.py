@@ -95,6 +95,8 @@ class PythonPerformer:
     """The definition hash of each workflow spec. Workflows that have only a task handler are omitted."""
     plain_definitions: dict[str, bytes | None] = field(default_factory=dict)
     """The hash that each workflow's definition would have if it did not name a release."""
+    has_stream: bool = False
+    """True if one of the workflows has a stream."""
     landlock_abi: int = 0
     """The Landlock ABI version that confines the worker, or 0 if the worker is not confined."""
     _poll_intervals: dict[tuple[bytes, int], int] = field(default_factory=dict)
@@ -500,8 +502,11 @@ class PythonPerformer:
                 Reason.CODE_DOES_NOT_LOAD, "The release defined different workflows when it was loaded again."
             )
         self.workflow_egress |= self._egress_of(hello.loaded)
+        for egress in self.workflow_egress.values():
+            egress.prepare()
         self._task_workflow_index = task_handlers[0] if task_handlers else None
         self.definitions = definitions
+        self.has_stream = any(workflow.has_stream for workflow in hello.loaded)
         self.plain_definitions = {spec: workflow.plain_definition for spec, workflow in loaded.items()}
         indices = {definition: self.specs.index(spec) for spec, definition in definitions.items()}
         self._workflow_indices = dict.fromkeys(self._workflow_indices) | indices

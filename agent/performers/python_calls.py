@@ -10,7 +10,7 @@ from typing import Any
 import structlog
 
 from agent.performers.python_messages import Call, Message
-from agent.sandbox.metering import metered, paying_quota
+from agent.sandbox.metering import metered
 from agent.sandbox.quota import Quota
 from hourglass.reasons import Reason, reason_by_code
 
@@ -96,7 +96,6 @@ class CallServer:
         self._open_bytes -= size
 
     async def _serve(self, call: Call, calls: RequestCalls) -> None:
-        paying_quota.set(self.quota)
         await metered(self._perform(call, calls), self.quota)
 
     async def _perform(self, call: Call, calls: RequestCalls) -> None:

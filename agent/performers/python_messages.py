@@ -210,6 +210,7 @@ class LoadedWorkflow(StrictModel):
         ],
         Field(max_length=MAX_PHASES),
     ]
+    has_stream: Annotated[bool, Field(strict=True)] = False
     hosts: tuple[str, ...] = ()
     secrets: tuple[str, ...] = ()
 

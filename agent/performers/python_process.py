@@ -72,7 +72,7 @@ class PythonProcess:
     quota: Quota | None = None
     """The author's quota, if the process is confined."""
     lifeline: ExitStack = field(default_factory=ExitStack)
-    """Closes the pipe that ties an unconfined process to the agent. See `_tie_to_agent`."""
+    """Closes the pipe that ties an unconfined process to the agent. See `tie_to_agent`."""
     calls: CallServer = field(init=False)
     pending: dict[int, asyncio.Future[Response]] = field(default_factory=dict)
     alive: bool = True
@@ -278,7 +278,7 @@ async def start_process(
         # Open the pipes first. Nothing may suspend between the start of the process and the start of its supervision.
         worker_read_fd, agent_write_fd = os.pipe()
         workers_ends.callback(os.close, worker_read_fd)
-        requests = await _open_pipe_writer(agent_write_fd)
+        requests = await open_pipe_writer(agent_write_fd)
         on_failure.callback(requests.close)
         agent_read_fd, worker_write_fd = os.pipe()
         workers_ends.callback(os.close, worker_write_fd)
@@ -321,7 +321,7 @@ async def start_process(
         on_failure.callback(_kill_group, process.pid)
         quota = None if confinement is None else confinement.quota
         if quota is None:
-            _tie_to_agent(process.pid, lifeline_read_fd)
+            tie_to_agent(process.pid, lifeline_read_fd)
             output = tasks.create_task(log_lines("handler", output_read_fd))
         else:
             source = {} if release is None else {"release": f"0x{release.hex()}"}
@@ -333,7 +333,7 @@ async def start_process(
     return worker
 
 
-def _tie_to_agent(group: int, pipe: int) -> None:
+def tie_to_agent(group: int, pipe: int) -> None:
     """Have Linux kill a process group when the pipe's write end closes, which only the agent holds.
 
     The worker's own watchdog thread cannot run while a handler holds the interpreter lock. A parent-death signal would
@@ -351,7 +351,8 @@ def _kill_group(pid: int) -> None:
         os.killpg(pid, signal.SIGKILL)
 
 
-async def _open_pipe_writer(descriptor: int) -> asyncio.StreamWriter:
+async def open_pipe_writer(descriptor: int) -> asyncio.StreamWriter:
+    """Wrap a pipe's write end in a stream writer. Closing the writer closes the descriptor."""
     loop = asyncio.get_running_loop()
     transport, protocol = await loop.connect_write_pipe(
         asyncio.streams.FlowControlMixin, os.fdopen(descriptor, "wb", 0)

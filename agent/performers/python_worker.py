@@ -133,6 +133,7 @@ def describe_workflow(workflow: Workflow, release: bytes | None = None) -> Messa
         "takes_tasks": workflow.task_handler is not None,
         "definition": None if definition is None else definition_hash(definition),
         "plain_definition": None if plain is None else definition_hash(plain),
+        "has_stream": definition is not None and any(phase.is_stream for phase in definition.phases),
         "hosts": workflow.hosts,
         "secrets": workflow.secrets,
         "look_every": [

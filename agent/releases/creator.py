@@ -6,7 +6,9 @@ tidy the folder, so that a rejection waits for neither the RPC endpoint nor file
 
 import asyncio
 from contextlib import suppress
+from dataclasses import replace
 
+from agent.host.client import HostedRpc
 from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.following import AnnouncementFollower
 from agent.releases.jobs import Runtime, Sources
@@ -15,6 +17,7 @@ from agent.releases.retries import Retries
 from agent.releases.serving import ReleaseCalls
 from agent.releases.state import CreatorState
 from agent.releases.tidying import FolderKeeper
+from hourglass.chain.client import EvmChain
 from hourglass.secrets.known import KnownSecrets
 from messages.releases import ReleaseState
 
@@ -30,6 +33,11 @@ class CreatorReleases:
         self._preparer = Preparer(self._state, self._tasks)
         self._folder = FolderKeeper(self._state)
         self.calls = ReleaseCalls(self._state, self._preparer)
+        self.chain: EvmChain | None = None
+        """The creator's own chain client."""
+        if sources.chain is not None:
+            rpc = HostedRpc(sources.chain.rpc.url, lambda: self._state.runtime.host)
+            self.chain = replace(sources.chain, rpc=rpc, eigenlayer=None)
         self._retired: list[Runtime] = []
         """Runtimes with earlier settings, which are closed once their jobs have ended."""
         self.advertised: dict[bytes, ReleaseState] = {}
@@ -107,6 +115,7 @@ class CreatorReleases:
 
     def _stop_jobs(self) -> None:
         idle_since = asyncio.get_running_loop().time() - self._state.shared.idle_s
+        self._state.runtime.host.supervisor.stop_if_idle(idle_since)
         for job in self._state.jobs:
             is_idle = job.code is not None and (job.last_call or job.started_at) < idle_since
             if not self._state.is_allowed(job) or (not job.calls and (is_idle or job.is_outdated)):

@@ -21,6 +21,7 @@ from hourglass.chain.releases import Announcement
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle, open_bundle, unpack
+from hourglass.releases.index_requests import RequestIndex
 from hourglass.releases.install import InstallLimits, install_dependencies
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MIB
 from hourglass.releases.manifest import Dependency, Manifest
@@ -136,7 +137,12 @@ class Installer:
         return bundle
 
     async def install(
-        self, bundle: Bundle, index: str | None, room: Callable[[], int], wheels: tuple[str, ...] = ()
+        self,
+        bundle: Bundle,
+        index: str | None,
+        request: RequestIndex,
+        room: Callable[[], int],
+        wheels: tuple[str, ...] = (),
     ) -> Installation:
         """Verify the release's installation, and create it if it is missing or corrupt.
 
@@ -158,7 +164,7 @@ class Installer:
         await self.budget.admit()
         try:
             await self.in_thread(unpack, bundle, installation.code)
-            chosen = await self._install_packages(installation, index, room)
+            chosen = await self._install_packages(installation, index, request, room)
             measured = await self.in_thread(seal.measure, installation.folder)
             # Nothing is awaited between the check and the reservation, so concurrent jobs cannot share the same room.
             if measured.disk_bytes > (left := room()):
@@ -224,7 +230,7 @@ class Installer:
         await self.in_thread(shutil.rmtree, trash, True)
 
     async def _install_packages(
-        self, installation: Installation, index: str | None, room: Callable[[], int]
+        self, installation: Installation, index: str | None, request: RequestIndex, room: Callable[[], int]
     ) -> tuple[str, ...]:
         if not installation.manifest.dependencies:
             installation.packages.mkdir()
@@ -239,7 +245,7 @@ class Installer:
                 files=min(limits.files, max_bytes // seal.BYTES_PER_INODE),
             )
             return await install_dependencies(
-                dependencies, installation.packages, index, limits, work=self.budget
+                dependencies, installation.packages, index, limits, work=self.budget, request=request
             )
 
     def _is_intact(self, installation: Installation) -> bool:

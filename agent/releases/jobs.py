@@ -7,10 +7,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
+from agent.host.client import Host
 from agent.performers.port import Performer
-from agent.releases.chains import CreatorChains
 from agent.releases.config import CreatorConfig
 from agent.releases.installer import Installation
+from hourglass.chain.client import EvmChain
 from hourglass.chain.releases import Announcement, Announcements
 from hourglass.runtime.work_budget import Work
 from hourglass.secrets.known import KnownSecrets
@@ -32,6 +33,8 @@ class Runtime(Protocol):
         """Return the announced bundle, and charge `work` for it. Raises HourglassError."""
         ...
 
+    host: Host
+    """Performs the creator's network requests."""
     known_secrets: KnownSecrets
     """The secrets that the creator's code may have seen."""
     fingerprint: str
@@ -48,7 +51,7 @@ class Runtime(Protocol):
         ...
 
     async def close(self) -> None:
-        """Close all connections."""
+        """Stop the host."""
         ...
 
 
@@ -60,8 +63,8 @@ class Sources:
     head_time: Callable[[], Awaitable[int]]
     """Returns the head block's timestamp. Raises ChainError."""
     runtime: Callable[[CreatorConfig], Runtime]
-    chains: CreatorChains | None = None
-    """The creators' separate chain connections. None if the chain is not reached through RPC endpoints."""
+    chain: EvmChain | None = None
+    """The agent's chain client. Each creator gets a copy that sends its requests through the creator's host."""
 
 
 @dataclass(slots=True, eq=False)

@@ -64,9 +64,9 @@ class ReleaseManager:
         )
 
     async def chain(self, creator: Address) -> Chain | None:
-        """Return the creator's own chain connection, or None if the creator is not accepted. Raises ChainError."""
-        releases, chains = self._creators.get(creator), self._sources.chains
-        return None if releases is None or chains is None else await chains.connect(releases.config)
+        """Return the creator's own chain connection, or None if the creator is not accepted."""
+        releases = self._creators.get(creator)
+        return None if releases is None else releases.chain
 
     def max_calls(self, creator: Address) -> int | None:
         """Return the creator's limit on concurrent calls, or None if the creator is not accepted."""
@@ -135,9 +135,6 @@ class ReleaseManager:
                 self._followers[address] = self._tasks.create_task(self._creators[address].run())
         if removed:
             await asyncio.wait(removed.values())
-        if (chains := self._sources.chains) is not None:
-            for address in removed:
-                await chains.disconnect(address)
 
     async def _watch_settings(self, changed_settings: ChangedSettings) -> None:
         pending: ReleasesConfig | None = None

@@ -1,11 +1,10 @@
 """Opens the releases in an agent's configuration."""
 
 from collections.abc import AsyncIterator
-from contextlib import aclosing, asynccontextmanager
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 from agent.config import AgentConfig
-from agent.releases.chains import CreatorChains
 from agent.releases.jobs import Sources
 from agent.releases.manager import ChangedSettings, ReleaseManager
 from agent.releases.port import NoReleases, Releases
@@ -46,11 +45,8 @@ async def follow_releases(
         # `releases` can change while the agent runs, so each start adds the paths that it names at that time.
         protected=protected_paths(config.model_copy(update={"releases": None}), settings_file),
         chain_slots=SharedSlots(CHAIN_READ_SLOTS),
+        chain=config.chain,
     )
-    async with (
-        aclosing(CreatorChains(config.chain, chain)) as chains,
-        ReleaseManager.open(
-            config.releases, Sources(contract, head_time, runtime, chains), changed_settings
-        ) as manager,
-    ):
+    sources = Sources(contract, head_time, runtime, chain)
+    async with ReleaseManager.open(config.releases, sources, changed_settings) as manager:
         yield manager

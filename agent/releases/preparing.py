@@ -126,7 +126,7 @@ class Preparer:
             return None
         wheels = self._state.records[job.digest].wheels
         installation = await self._state.installer.install(
-            bundle, self._state.shared.index, self._room, wheels
+            bundle, self._state.shared.index, self._state.runtime.host.request_index, self._room, wheels
         )
         self._state.update(job.digest, wheels=installation.wheels)
         return installation

@@ -7,8 +7,9 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from agent.egress.egress import Egress
-from agent.egress.gateway import Gateway
 from agent.egress.secret_history import SecretHistory
+from agent.host.client import Host
+from agent.host.messages import HostSettings
 from agent.performers.python import PythonPerformer
 from agent.releases.config import CreatorConfig
 from agent.releases.installer import Installation
@@ -17,17 +18,17 @@ from agent.sandbox.quota import Quota
 from agent.sandbox.shared_slots import SharedSlots
 from hourglass import __version__
 from hourglass.bus.fetch import fetch_bundle
+from hourglass.bus.mirrors import create_mirror_guard
 from hourglass.bus.store import BundleStore
+from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.releases import MAX_ANNOUNCEMENTS, Announcement
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
 from hourglass.releases.text import quoted
-from hourglass.runtime.address_guard import AddressGuard
 from hourglass.runtime.cpu_budget import CpuBudget
 from hourglass.runtime.work_budget import Work
-from hourglass.secrets.files import build_client_tls_context
 from hourglass.secrets.known import KnownSecrets
 from hourglass.secrets.settings import secrets_in_environment
 
@@ -35,17 +36,14 @@ Names = tuple[str, ...]
 
 
 class Downloader:
-    """Fetches one creator's bundles. Raises ConfigError if the creator's `ca_file` is unusable."""
+    """Fetches one creator's bundles. Raises ConfigError if the creator's `ca_file` is unusable.
 
-    def __init__(self, config: CreatorConfig, store: BundleStore | None) -> None:
-        ca_file = config.egress.ca_file
-        tls = None if ca_file is None else build_client_tls_context(ca_file, None, None)
-        self._account = CpuBudget(config.egress.cpu_share)
-        # Not `egress.private_hosts`: mirrors are requested before the operator has reviewed anything.
-        self._guard = AddressGuard(
-            config.private_mirrors, tls=tls, allow_plain_http=True, budget=self._account
-        )
-        self._store = store
+    Without a `host`, as in commands, this process requests the mirrors.
+    """
+
+    def __init__(self, config: CreatorConfig, store: BundleStore | None, host: Host | None = None) -> None:
+        self._guard = create_mirror_guard(config.private_mirrors, config.egress.ca_file)
+        self._store, self._download = store, None if host is None else host.download_from_mirror
 
     async def download(self, announcement: Announcement, work: Work | None = None) -> bytes:
         """Download and return the bundle of an announced release. Raises RefusedError."""
@@ -58,11 +56,12 @@ class Downloader:
             max_bytes=MAX_BUNDLE_BYTES,
             guard=self._guard,
             work=work,
+            download=self._download,
         )
 
 
 class ConfinedRuntime(Downloader):
-    """Starts one creator's releases. They share one resource quota, one HTTP gateway and one CPU account.
+    """Starts one creator's releases. They share one resource quota, one host process and one CPU account.
 
     Args:
         config: The creator's settings.
@@ -71,6 +70,7 @@ class ConfinedRuntime(Downloader):
         protected: The agent's keys and other files that no release may be able to read.
         chain_slots: The pool that the chain reads of all creators share.
         histories: The histories of the creator's secrets, which outlive a change of settings.
+        chain: The endpoints of the creator's RPC connection.
     """
 
     def __init__(
@@ -81,25 +81,31 @@ class ConfinedRuntime(Downloader):
         protected: tuple[Path, ...],
         chain_slots: SharedSlots,
         histories: dict[str, SecretHistory] | None = None,
+        chain: ConnectionConfig | None = None,
     ) -> None:
-        super().__init__(config, store)
         self._environment = {**environment, **config.environment}
         loads_with = sys.version, __version__, sorted(self._environment.items()), config.limits.model_dump()
         self.fingerprint = f"{zlib.crc32(repr(loads_with).encode()):08x}"
         self._protected = (*protected, *protected_paths(config))
-        self._quota = Quota(config.limits, event_loop=self._account, chain_slots=chain_slots)
-        self.known_secrets = KnownSecrets(self._account)
+        account = CpuBudget(config.egress.cpu_share)
+        self._quota = Quota(config.limits, event_loop=account, chain_slots=chain_slots)
+        self.known_secrets = KnownSecrets(account)
         for name, secrets in secrets_in_environment(config.environment).items():
             self.known_secrets.register(f"environment.{name}", secrets)
-        self._gateway = Gateway(
-            config.egress, known=self.known_secrets, histories=histories, budget=self._account
+        settings = HostSettings(
+            egress=config.egress,
+            private_mirrors=config.private_mirrors,
+            chain=chain,
+            chain_reads_per_second=config.limits.chain_reads_per_second,
         )
+        self.host = Host(settings, config.address, self._quota, self.known_secrets, histories)
+        super().__init__(config, store, self.host)
         self._egresses: BoundedCache[tuple[Names, Names], Egress] = BoundedCache(MAX_ANNOUNCEMENTS)
 
     def missing_secrets(self, hosts: Names, secrets: Names) -> Names:
         """Return the declared secrets that the operator does not supply for these hosts."""
         if (hosts, secrets) not in self._egresses:
-            self._egresses.put_most_recent((hosts, secrets), Egress(hosts, secrets, self._gateway))
+            self._egresses.put_most_recent((hosts, secrets), Egress(hosts, secrets, self.host))
         return self._egresses[hosts, secrets].missing_secrets()
 
     @asynccontextmanager
@@ -123,7 +129,7 @@ class ConfinedRuntime(Downloader):
             self._environment,
             confinement=confinement,
             release=installation.digest,
-            egress=Egress(manifest.hosts, manifest.secrets, self._gateway),
+            egress=Egress(manifest.hosts, manifest.secrets, self.host),
         ) as code:
             differing = [
                 entry.name
@@ -131,6 +137,9 @@ class ConfinedRuntime(Downloader):
                 if entry.definition and code.plain_definitions[spec] != bytes.fromhex(entry.definition)
             ]
             if not differing:
+                if code.has_stream:
+                    # The first tick cannot wait for the host that reads how its execution was started.
+                    self.host.prepare()
                 yield code
                 return
         # Raised outside the performer's task group, which would wrap it in an exception group.
@@ -141,8 +150,8 @@ class ConfinedRuntime(Downloader):
         )
 
     async def close(self) -> None:
-        """Close the gateway's connections."""
-        await self._gateway.close()
+        """Stop the host."""
+        await self.host.aclose()
 
 
 class ConfinedRuntimes:
@@ -154,7 +163,9 @@ class ConfinedRuntimes:
         environment: Mapping[str, str],
         protected: tuple[Path, ...],
         chain_slots: SharedSlots,
+        chain: ConnectionConfig | None = None,
     ) -> None:
+        self._chain = chain
         self._shared = store, environment, protected, chain_slots
         self._histories: dict[str, dict[str, SecretHistory]] = {}
 
@@ -162,4 +173,5 @@ class ConfinedRuntimes:
         """Create a runtime for the creator. It also redacts the secrets from the creator's earlier settings. Raises
         ConfigError.
         """
-        return ConfinedRuntime(config, *self._shared, self._histories.setdefault(config.address.lower(), {}))
+        histories = self._histories.setdefault(config.address.lower(), {})
+        return ConfinedRuntime(config, *self._shared, histories, self._chain)

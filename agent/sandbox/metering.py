@@ -5,7 +5,6 @@ import os
 import time
 import types
 from collections.abc import Awaitable, Callable, Generator
-from contextvars import ContextVar
 from typing import Any, TypeVar, cast
 
 from agent.sandbox.quota import Quota
@@ -16,9 +15,6 @@ RESPONSE_ALLOWANCE_S = 150e-6
 """CPU seconds refunded for each response that the agent asked for. They pay for reading and decoding a small one, so
 that the account does not limit the rate of ordinary calls.
 """
-
-paying_quota: ContextVar[Quota | None] = ContextVar("paying_quota", default=None)
-"""The quota of the handler whose call is being served. A task that takes over part of the call charges it too."""
 
 T = TypeVar("T")
 

@@ -1,4 +1,4 @@
-"""Logs the output of a confined process: escaped, truncated and rate-limited."""
+"""Logs the output of a confined process or a host: escaped, truncated and rate-limited."""
 
 import asyncio
 
@@ -34,19 +34,19 @@ def escape(text: str) -> str:
     return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
 
 
-async def log_untrusted_lines(descriptor: int, quota: Quota, **fields: str) -> None:
+async def log_untrusted_lines(descriptor: int, quota: Quota, event: str = "handler", **fields: str) -> None:
     """Log the lines read from a pipe, within the budget, until its write end closes."""
-    await metered(_log_lines(descriptor, quota, fields), quota)
+    await metered(_log_lines(descriptor, quota, event, fields), quota)
 
 
-async def _log_lines(descriptor: int, quota: Quota, fields: dict[str, str]) -> None:
+async def _log_lines(descriptor: int, quota: Quota, event: str, fields: dict[str, str]) -> None:
     reader, transport = await open_metered_pipe(descriptor, quota)
     budget = quota.log_lines
     try:
         while line := await next_line(reader, DISCARD_INTERVAL_S):
             text = escape(line.decode(errors="replace").rstrip()[: MAX_LINE_CHARACTERS + LOOKAHEAD])
             text = redact(await shorten_untrusted(text, MAX_LINE_CHARACTERS, KNOWN, quota.event_loop))
-            log.info("handler", line=text, **fields)
+            log.info(event, line=text, **fields)
             budget.spend(1 + max(len(line), len(text)) / BYTES_PER_TOKEN)
             await asyncio.sleep(quota.event_loop.wait_s)
             if budget.debt_s:

@@ -129,15 +129,18 @@ class Quota:
                 threads += os.stat(f"/proc/{pid}/task").st_nlink - 2
         return threads
 
-    async def supervise(self, process: asyncio.subprocess.Process) -> str:
-        """Throttle a process until it must be killed. Return the limit that it exceeded, or "" if it has exited."""
+    async def supervise(self, process: asyncio.subprocess.Process, free_cpu_s: float = 0.0) -> str:
+        """Throttle a process until it must be killed. Return the limit that it exceeded, or "" if it has exited.
+
+        The process's first `free_cpu_s` seconds of CPU time are not counted.
+        """
         pid, is_paused = process.pid, False
-        self._usage[pid] = Usage()
+        self._usage[pid] = Usage(free_cpu_s)
         try:
             with suppress(OSError):
                 while process.returncode is None:
                     usage = read_usage(pid)
-                    self._cpu.spend(usage.cpu_s - self._usage[pid].cpu_s)
+                    self._cpu.spend(max(usage.cpu_s - self._usage[pid].cpu_s, 0.0))
                     self._usage[pid] = usage
                     if excess := self._excess(usage):
                         return excess

@@ -2,6 +2,8 @@
 
 A worker's crash does not show whose fault it is. The check therefore only takes crashes as a hint to run a probe, and
 the probe decides. An author who crashes workers on purpose costs the agent one probe per `POLL_INTERVAL_S`.
+
+Hosts are probed only after one has failed to start, so an agent that needs no host never starts one.
 """
 
 import asyncio
@@ -11,6 +13,7 @@ from dataclasses import dataclass
 import structlog
 
 from agent.config import AgentConfig
+from agent.host.supervisor import HOST_STARTS, probe_host
 from agent.performers.probe import probe_sandbox, probe_worker
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
@@ -52,7 +55,7 @@ class WorkerCheck:
             await asyncio.sleep(POLL_INTERVAL_S)
             hints, polls = sum(refusals.get(reason, 0) for reason in HINTS), polls + 1
             is_due = self.has_releases and polls >= POLLS_PER_PROBE
-            if is_due or hints != known_hints or self.failure is not None:
+            if is_due or hints != known_hints or self.failure or HOST_STARTS.failure:
                 known_hints, polls = hints, 0
                 await self._probe()
 
@@ -64,6 +67,9 @@ class WorkerCheck:
     async def _probe(self) -> None:
         try:
             await (probe_sandbox() if self.needs_sandbox else probe_worker(None))
+            if HOST_STARTS.failure is not None:
+                await probe_host(HOST_STARTS.settings)
+                HOST_STARTS.failure = None
         except ConfigError as error:
             if self.failure is None:
                 reason = error.reason

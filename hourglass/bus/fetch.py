@@ -5,8 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from hashlib import sha256
 
-import aiohttp
-
+from hourglass.bus.mirrors import download_from_mirror
 from hourglass.bus.store import BundleStore
 from hourglass.common.logger import Logger
 from hourglass.errors import BusError, HourglassError, RefusedError
@@ -19,15 +18,8 @@ MAX_MIRRORS = 8
 """How many of an announcement's mirrors are tried."""
 MIN_CHARGE_BYTES = 256 * 1024
 """The least that one source costs of a budget. It covers headers, metadata and an oversized chunk."""
-MAX_REDIRECTS = 5
 SOURCE_TIMEOUT_S = 120.0
 """The time limit for one source, including DNS and redirects."""
-IDLE_TIMEOUT_S = 10.0
-"""The time limit for connecting to a mirror, and for each read."""
-MIN_READ_BYTES, READ_PAUSE_S = 16 * 1024, 0.005
-"""The read size below which a download pauses, and the length of the pause. The pause keeps a mirror that sends single
-bytes from occupying the event loop.
-"""
 
 log = Logger()
 
@@ -43,6 +35,7 @@ async def fetch_bundle(
     guard: AddressGuard | None = None,
     timeout_s: float = SOURCE_TIMEOUT_S,
     work: Work | None = None,
+    download: Callable[[str, int], Awaitable[bytes | None]] | None = None,
 ) -> bytes:
     """Return the announced bundle from the first source that has it: the store, then each mirror in order.
 
@@ -57,21 +50,25 @@ async def fetch_bundle(
         timeout_s: The time limit for each source.
         work: The creator's budget. Each source that is tried costs `size`, whatever it returns. A URL that is refused
             without a request costs MIN_CHARGE_BYTES.
+        download: Requests a mirror, given its URL and `size`. Default: `download_from_mirror` in this process.
 
     Raises:
         RefusedError: With DOWNLOAD_INVALID if `size` is out of range, which is final. With BUNDLE_UNAVAILABLE if every
             source failed, which may be temporary; the detail gives each source's cause.
     """
     if not 0 < size <= max_bytes:
-        raise _invalid(f"The announced size is {size} bytes; expected 1 to {max_bytes}.")
+        raise RefusedError(
+            Reason.DOWNLOAD_INVALID, f"The announced size is {size} bytes; expected 1 to {max_bytes}."
+        )
     guard, work = guard or AddressGuard(), work or Work()
+    download = download or partial(download_from_mirror, guard)
     sources: dict[str, Callable[[], Awaitable[bytes | None]]] = {}
     refused: set[str] = set()
     if store is not None:
         sources["Bus"] = partial(store.get, creator, digest, size)
     for number, url in enumerate(mirrors[:MAX_MIRRORS], 1):
         # Mirrors are named by number, because the URL is the author's text.
-        sources[f"Mirror {number}"] = partial(_download, url, size, guard)
+        sources[f"Mirror {number}"] = partial(download, url, size)
         try:
             guard.check_url(url)
         except Exception:  # reported when the mirror's turn comes
@@ -105,31 +102,3 @@ async def fetch_bundle(
     if not mirrors:
         failures.append("The release has no mirrors.")
     raise RefusedError(Reason.BUNDLE_UNAVAILABLE, " ".join(failures))
-
-
-async def _download(url: str, size: int, guard: AddressGuard) -> bytes | None:
-    """Return the response body, which has at most `size` bytes, or None for status 404."""
-    timeout = aiohttp.ClientTimeout(connect=IDLE_TIMEOUT_S, sock_read=IDLE_TIMEOUT_S)
-    async with (
-        guard.session(timeout=timeout, auto_decompress=False) as session,
-        session.get(
-            guard.check_url(url), headers={"Accept-Encoding": "identity"}, max_redirects=MAX_REDIRECTS + 1
-        ) as response,
-    ):
-        if response.status == 404:
-            return None
-        if response.status != 200:
-            raise _invalid(f"The response has status {response.status}.")
-        if response.content_length not in (None, size):
-            raise _invalid(f"The response's Content-Length is not the announced {size} bytes.")
-        body = bytearray()
-        async for chunk in response.content.iter_any():
-            if len(body) + len(chunk) > size:
-                raise _invalid(f"The response is larger than the announced {size} bytes.")
-            body += chunk
-            await asyncio.sleep(READ_PAUSE_S if len(chunk) < MIN_READ_BYTES else 0)
-        return bytes(body)
-
-
-def _invalid(detail: str) -> RefusedError:
-    return RefusedError(Reason.DOWNLOAD_INVALID, detail)

@@ -14,11 +14,11 @@ from functools import cache, partial
 from pathlib import Path
 from typing import TypeVar
 
-import aiohttp
 from packaging.markers import Marker
 
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
+from hourglass.releases.index_requests import RequestIndex, request_index
 from hourglass.releases.limits import MIB
 from hourglass.releases.manifest import Dependency
 from hourglass.releases.staging import Staging
@@ -31,14 +31,9 @@ from hourglass.releases.wheel_index import (
     usable_wheels,
 )
 from hourglass.releases.wheels import WheelExtractor
-from hourglass.runtime.cpu_budget import CpuBudget
-from hourglass.runtime.metered_connector import MeteredConnector
 from hourglass.runtime.work_budget import Work
 
 T = TypeVar("T")
-
-SILENCE_S = 30.0
-"""The number of seconds to wait for the package index. The timeout applies to connecting and to each read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +53,7 @@ async def install_dependencies(
     limits: InstallLimits | None = None,
     on_progress: Callable[[Dependency], None] = lambda _: None,
     work: Work | None = None,
+    request: RequestIndex = request_index,
 ) -> tuple[str, ...]:
     """Install dependencies into a new folder, without running any of their code. Return the hashes of the wheels.
 
@@ -72,6 +68,7 @@ async def install_dependencies(
         limits: The limits on time, size and file count.
         on_progress: Called before each dependency is downloaded.
         work: The threads and the budget for all downloading, parsing and unpacking.
+        request: Sends the requests to an HTTP(S) index.
 
     Raises:
         ReleaseError: INDEX_UNREACHABLE, which includes the timeout and is worth a retry. WHEEL_UNAVAILABLE,
@@ -85,14 +82,12 @@ async def install_dependencies(
             Reason.WHEEL_UNAVAILABLE, f"The release needs {needed[0]}, but no index is configured."
         )
     installation = _Installation(Staging(folder), limits, work)
-    timeout = aiohttp.ClientTimeout(total=None, sock_connect=SILENCE_S, sock_read=SILENCE_S)
     deadline = asyncio.timeout(limits.timeout_s)
     try:
-        connector = MeteredConnector(CpuBudget())
-        async with deadline, aiohttp.ClientSession(connector=connector, timeout=timeout) as session:
+        async with deadline:
             for dependency in needed:
                 on_progress(dependency)
-                await installation.add(dependency, _source(index or "", session, work))
+                await installation.add(dependency, _source(index or "", request, work))
             await installation.flush()
         installation.staging.commit()
     except TimeoutError:
@@ -106,9 +101,9 @@ async def install_dependencies(
     return tuple(installation.hashes)
 
 
-def _source(index: str | Path, session: aiohttp.ClientSession, work: Work) -> WheelSource:
+def _source(index: str | Path, request: RequestIndex, work: Work) -> WheelSource:
     if isinstance(index, str) and index.startswith(("http://", "https://")):
-        return SimpleIndex(session, index, work)
+        return SimpleIndex(request, index, work)
     return WheelFolder(Path(index), work)
 
 

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Protocol
 from urllib.parse import unquote, urldefrag, urljoin, urlsplit
 
-import aiohttp
 from packaging.tags import Tag, sys_tags
 from packaging.utils import parse_wheel_filename
 from packaging.version import Version
@@ -20,13 +19,12 @@ from yarl import URL
 
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
+from hourglass.releases.index_requests import CHUNK_BYTES, IndexResponse, RequestIndex, index_failure
 from hourglass.releases.limits import MIB
 from hourglass.releases.manifest import Dependency
-from hourglass.runtime.http_fetch import proxy_for
 from hourglass.runtime.work_budget import Work
 
 MAX_PAGE_BYTES = 16 * MIB
-CHUNK_BYTES = 256 * 1024
 MAX_NAME_LENGTH, MAX_TAGS = 255, 256
 """Limits on a wheel's file name. Its compressed tag sets expand to every combination."""
 INDEX_DISCOUNT = 8
@@ -111,14 +109,14 @@ class SimpleIndex:
     contain any part of the URL.
     """
 
-    def __init__(self, session: aiohttp.ClientSession, url: str, work: Work | None = None) -> None:
-        self._session, self._url, self._work = session, URL(url), work or Work()
+    def __init__(self, request: RequestIndex, url: str, work: Work | None = None) -> None:
+        self._request, self._url, self._work = request, URL(url), work or Work()
 
     async def files(self, dependency: Dependency) -> list[IndexFile]:
         """Read the package's page. Raises ReleaseError."""
         async with self._get(self._url / dependency.name / "", f"{SIMPLE_JSON}, text/html;q=0.5") as response:
             page = bytearray()
-            async for chunk in response.content.iter_chunked(CHUNK_BYTES):
+            while chunk := await response.read():
                 await self._work.admit(len(chunk) // INDEX_DISCOUNT)
                 page += chunk
                 if len(page) > MAX_PAGE_BYTES:
@@ -127,33 +125,28 @@ class SimpleIndex:
                         f"The index page of {dependency.name} exceeds {MAX_PAGE_BYTES:,} bytes.",
                     )
             parse = _json_files if response.content_type == SIMPLE_JSON else _html_files
-            return await self._work.run(lambda: parse(page.decode(errors="replace"), str(response.url)))
+            return await self._work.run(lambda: parse(page.decode(errors="replace"), response.url))
 
     async def read(self, file: IndexFile) -> AsyncGenerator[bytes, None]:
         """Yield the file's content in chunks. Raises ReleaseError."""
         async with self._get(file.location, "*/*") as response:
-            async for chunk in response.content.iter_chunked(CHUNK_BYTES):
+            while chunk := await response.read():
                 yield chunk
 
     @asynccontextmanager
-    async def _get(self, location: URL | str, accept: str) -> AsyncIterator[aiohttp.ClientResponse]:
+    async def _get(self, location: URL | str, accept: str) -> AsyncIterator[IndexResponse]:
         try:
             url = URL(location)
             if url.origin() == self._url.origin():
                 url = url.with_user(self._url.user).with_password(self._url.password)
-            async with self._session.get(
-                url, headers={"Accept": accept}, proxy=proxy_for(str(url))
-            ) as response:
+            async with self._request(str(url), accept) as response:
                 if response.status != 200:
                     reason = Reason.WHEEL_UNAVAILABLE if response.status == 404 else Reason.INDEX_UNREACHABLE
                     raise ReleaseError(reason, f"The index responded with HTTP {response.status}.")
                 yield response
-        except (aiohttp.ClientError, TimeoutError, ValueError, IndexError) as error:
-            # yarl raises IndexError for some malformed links and redirects.
-            # Report only the error type: the message may contain the URL with its credentials.
-            raise ReleaseError(
-                Reason.INDEX_UNREACHABLE, f"The request to the index failed with {type(error).__name__}."
-            ) from None
+        except (ValueError, IndexError) as error:
+            # yarl raises IndexError for some malformed links.
+            raise index_failure(error) from None
 
 
 def _json_files(page: str, base: str) -> list[IndexFile]:

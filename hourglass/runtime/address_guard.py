@@ -20,8 +20,7 @@ from yarl import URL
 
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
-from hourglass.runtime.cpu_budget import CpuBudget
-from hourglass.runtime.metered_connector import MeteredConnector
+from hourglass.runtime.bounded_connector import BoundedConnector
 
 Resolve = Callable[[str], Awaitable[Sequence[str]]]
 """Returns the IP addresses of a host name. Raises OSError if the lookup fails."""
@@ -95,7 +94,6 @@ class AddressGuard:
         resolve: The DNS lookup. Default: the system's.
         tls: The TLS context that verifies servers. Default: the system trust store.
         allow_plain_http: Also allow `http://`, but only to `private_hosts`.
-        budget: Pays for parsing the responses of all of the guard's sessions. Default: a budget of its own.
 
     Raises:
         ConfigError: An entry of `private_hosts` is invalid.
@@ -108,9 +106,7 @@ class AddressGuard:
         resolve: Resolve | None = None,
         tls: ssl.SSLContext | None = None,
         allow_plain_http: bool = False,
-        budget: CpuBudget | None = None,
     ) -> None:
-        self._budget = budget or CpuBudget()
         self._private_hosts = frozenset(map(parse_private_host, private_hosts))
         self._resolve = resolve or SystemResolver()
         self._tls = tls
@@ -185,13 +181,12 @@ class AddressGuard:
             self.check_url(request.url)
             return await send(request)
 
-        connector = MeteredConnector(
-            self._budget,
+        connector = BoundedConnector(
+            self._tls,
             resolver=_GuardedResolver(self),
             use_dns_cache=False,
             limit=max_connections,
             force_close=not reuse_connections,
-            ssl=self._tls or True,
         )
         return aiohttp.ClientSession(
             connector=connector,

@@ -103,7 +103,7 @@ def read_password(file: Path | None, variable: str | None) -> str:
 def _read_secret(file: Path | None, variable: str | None) -> str:
     """Read a secret from a variable or a file, stripping whitespace and byte order marks in both cases."""
     if variable is not None:
-        text = _pop_environment_variable(variable).strip("\ufeff").strip()
+        text = read_secret_variable(variable).strip("\ufeff").strip()
         KNOWN.register(variable, secrets_in_credential(text))
         return text
     return "" if file is None else read_plaintext_secret(file)
@@ -128,8 +128,11 @@ def read_headers(file: Path | None, variable: str | None) -> dict[str, str]:
 
 
 @cache
-def _pop_environment_variable(variable: str) -> str:
-    # Remove the variable so that child processes do not inherit it. The cache serves other keys with this password.
+def read_secret_variable(variable: str) -> str:
+    """Return a variable's value, and remove the variable so that child processes do not inherit it.
+
+    Later calls return the same value. Raises ConfigError(KEY_UNUSABLE) if the variable is not set.
+    """
     try:
         return os.environ.pop(variable)
     except KeyError:

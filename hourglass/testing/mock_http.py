@@ -61,7 +61,7 @@ def mock_egress(
     if secrets and not permissions.hosts:
         raise ValueError("the workflow declares no `hosts` to which a secret could be sent")
     gateway = Gateway(
-        EgressConfig(private_hosts=LOOPBACK_HOSTS, requests_per_second=UNLIMITED_RATE, cpu_share=1),
+        EgressConfig(private_hosts=LOOPBACK_HOSTS, requests_per_second=UNLIMITED_RATE),
         sender=_MockSender(http),
         secrets=[_bind(name, secret, permissions.hosts) for name, secret in (secrets or {}).items()],
         sleep=_skip_delay,

@@ -6,6 +6,7 @@ from functools import partial
 from pathlib import Path
 
 from agent.config import AgentConfig
+from agent.host.supervisor import probe_host
 from agent.performers.opening import open_workflows
 from agent.sandbox.confinement import protected_paths
 from agent.signer.key_lock import get_lock_time
@@ -74,12 +75,12 @@ async def _load_workflows(settings: AgentConfig) -> tuple[frozenset[bytes], tupl
             protected_paths(settings),
         ) as performers:
             definitions = frozenset[bytes]().union(*(performer.definition_hashes for performer in performers))
+            egresses = [egress for performer in performers for egress in performer.workflow_egress.values()]
             problems = {
-                name: problem
-                for performer in performers
-                for egress in performer.workflow_egress.values()
-                for name, problem in egress.secret_problems().items()
+                name: cause for egress in egresses for name, cause in egress.secret_problems().items()
             }
+            if any(egress.permissions.hosts for egress in egresses):
+                await probe_host()
             return definitions, tuple(path for performer in performers for path in performer.files), problems
     except ExceptionGroup as group:
         # Raise only the group's first error, which is the one that cancelled the other tasks.

@@ -5,6 +5,8 @@ import platform
 from collections.abc import AsyncIterator
 
 from agent.config import AgentConfig
+from agent.host.messages import HostSettings
+from agent.host.supervisor import probe_host
 from agent.performers.probe import probe_sandbox
 from agent.sandbox.confinement import protected_paths, require_not_exposed, runtime_paths
 from hourglass.cli.doctor.resources import NodeResources
@@ -14,7 +16,7 @@ from hourglass.reasons import Reason
 
 
 async def check_sandbox(resources: NodeResources) -> AsyncIterator[CheckResult]:
-    """Confine a test process, and report what the kernel supports."""
+    """Confine a test process, and report what the kernel supports. Releases also need a host process."""
     settings = resources.settings
     if not isinstance(settings, AgentConfig):
         return
@@ -31,6 +33,8 @@ async def check_sandbox(resources: NodeResources) -> AsyncIterator[CheckResult]:
         return
     if is_needed:
         require_not_exposed(protected_paths(settings), runtime_paths())
+    if settings.releases is not None:
+        await probe_host(HostSettings(chain=settings.chain))
     yield passes(f"Linux {platform.release()} confines handlers with seccomp and Landlock ABI {abi}.")
 
 

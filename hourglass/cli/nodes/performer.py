@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from contextlib import aclosing
 from pathlib import Path
 from typing import Annotated
 
@@ -62,7 +63,8 @@ def serve(
 async def _serve(workflow: str, listen: str, timeout_s: float, egress_file: Path | None) -> None:
     from agent.egress.config import EgressConfig
     from agent.egress.egress import LocalEgress
-    from agent.egress.gateway import Gateway
+    from agent.host.client import Host
+    from agent.host.messages import HostSettings
     from agent.performers.avs_process import INHERITED_VARIABLES
     from agent.performers.python import PythonPerformer
     from hourglass.cli.common.log_setup import set_up_logs
@@ -81,8 +83,8 @@ async def _serve(workflow: str, listen: str, timeout_s: float, egress_file: Path
     )
     policy = EgressConfig() if egress_file is None else load_settings(egress_file, EgressConfig)
     async with (
-        Gateway(policy) as gateway,
-        PythonPerformer.start((workflow,), dict(os.environ), egress=LocalEgress(gateway)) as performer,
+        aclosing(Host(HostSettings(egress=policy))) as host,
+        PythonPerformer.start((workflow,), dict(os.environ), egress=LocalEgress(host)) as performer,
         serve_performer(performer, listen, timeout_s, GRACE_S) as port,
     ):
         print_ready(port)

@@ -11,7 +11,8 @@ matrix, crash = Workflow("matrix"), Workflow("crash")
 
 @matrix.immediate(operator_set=1, threshold="100%", timeout="10m")
 async def determinant(ctx: Context) -> int:
-    """Needs all the stake, so a result shows that every operator ran NumPy."""
+    """Needs all the stake, so a result shows that every operator ran NumPy and a host process."""
+    await ctx.chain.balance(bytes(20))
     return round(float(np.linalg.det(np.diag([2.0, 3.0, 7.0]))))
 
 

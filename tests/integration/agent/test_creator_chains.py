@@ -15,21 +15,23 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 import samples
 from aiohttp import web
+from effort import PATIENCE
 
 from agent.chain_reads import MAX_BYTES, MAX_CONCURRENT_READS, ChainReads
 from agent.checks import ChainSnapshot, Identity
 from agent.condition import ConditionMet
-from agent.node_io import Connections, NodeIO
-from agent.performers.python_process import start_process
-from agent.read_point import ReadBlock, ReadPoint
-from agent.releases.chains import (
+from agent.host.chain_budget import (
     MAX_CONCURRENT_REQUESTS,
     MAX_RESPONSE_BYTES,
     BudgetedRpc,
     ChainBudget,
-    CreatorChains,
+    open_budgeted_rpc,
 )
-from agent.releases.config import CreatorConfig
+from agent.host.client import Host, HostedRpc
+from agent.host.messages import HostSettings, decode_error, encode_error
+from agent.node_io import Connections, NodeIO
+from agent.performers.python_process import start_process
+from agent.read_point import ReadBlock, ReadPoint
 from agent.releases.port import ReleaseId
 from agent.releases.state import CreatorState
 from agent.verification.pipeline import ExecutionOrigin
@@ -109,7 +111,7 @@ async def endpoint(answer: Answer, scheme: str) -> AsyncIterator[str]:
 
 @asynccontextmanager
 async def clients(*answers: Answer, quorum: int = 1, scheme: str = "http") -> AsyncIterator[list[Any]]:
-    """Yield the chain clients of the agent and of two creators."""
+    """Yield the chain clients of the agent and of two creators, as they are inside their hosts."""
     async with AsyncExitStack() as stack:
         urls = [await stack.enter_async_context(endpoint(answer, scheme)) for answer in answers]
         config = ConnectionConfig.model_validate(
@@ -117,9 +119,7 @@ async def clients(*answers: Answer, quorum: int = 1, scheme: str = "http") -> As
         )
         rpc = await open_endpoints(config, stack, votes_on_head=True)
         agent = EvmChain(rpc, samples.CHAIN_ID, samples.MACHINE, load_contract("WorkflowStateMachine"))
-        chains = await stack.enter_async_context(aclosing(CreatorChains(config, agent)))
-        creators = [CreatorConfig.model_validate({"address": "0x" + digit * 40}) for digit in "12"]
-        yield [agent, *[await chains.connect(creator) for creator in creators]]
+        yield [agent, *[replace(agent, rpc=await open_budgeted_rpc(config, 100, stack)) for _ in range(2)]]
 
 
 async def test_untrusted_calls_do_not_change_endpoint_health() -> None:
@@ -242,22 +242,40 @@ async def test_response_after_a_timeout_is_charged_and_not_kept(scheme: str) -> 
     assert sum(call.args[0] for call in charge.call_args_list) // size == 1
 
 
-@pytest.mark.parametrize("scheme", ["http", "ws", "ipc"])
+@pytest.mark.slow
+@pytest.mark.parametrize("scheme", ["http", "ws"])
 async def test_disconnected_creator_s_reads_fail_and_do_not_reconnect(scheme: str) -> None:
     answer, is_requested, finish = held_answer(0)
-    async with endpoint(answer, scheme) as url, asyncio.timeout(20):
-        agent = EvmChain(Mock(), samples.CHAIN_ID, samples.MACHINE, load_contract("WorkflowStateMachine"))
-        chains = CreatorChains(ConnectionConfig.model_validate({"rpc_url": url, "chain_id": 31337}), agent)
-        creator: Any = await chains.connect(CreatorConfig.model_validate({"address": str(TARGET)}))
-        in_flight = asyncio.create_task(creator.balance(TARGET))
-        await is_requested.wait()
-        asyncio.get_running_loop().call_soon(finish.set)
-        await chains.disconnect(TARGET)
+    async with endpoint(answer, scheme) as url, asyncio.timeout(30 * PATIENCE):
+        config = ConnectionConfig.model_validate({"rpc_url": url, "chain_id": 31337})
+        async with aclosing(Host(HostSettings(chain=config, chain_reads_per_second=100))) as host:
+            creator = EvmChain(HostedRpc(url, lambda: host), samples.CHAIN_ID, samples.MACHINE, Mock())
+            assert (await creator.head()).number == 0x64
+            in_flight = asyncio.create_task(creator.balance(TARGET))
+            await is_requested.wait()
+            async with host.supervisor.use() as running:
+                process = running.process
+        finish.set()
         for read in (in_flight, creator.head()):
             with pytest.raises(ChainError):
                 await read
-        closed = creator.rpc.rpc
-        assert closed.session._session is None if scheme == "http" else closed._is_closed
+        assert process.returncode is not None
+        assert not host.supervisor._tasks
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        RpcRefusedError({"code": 3, "message": "execution reverted", "data": {"data": "0xabcd"}}),
+        RpcRefusedError({"code": 2**70, "message": "\ud800"}),
+        RateLimitedError("Too many requests.", 7.0),
+        ChainError(Reason.ENDPOINT_LAGS, "Block 5."),
+    ],
+    ids=["revert", "odd fields", "rate limit", "lag"],
+)
+def test_error_from_a_host_equals_the_endpoints(error: Exception) -> None:
+    copy = decode_error(encode_error(error))
+    assert (type(copy), copy.args, vars(copy)) == (type(error), error.args, vars(error))
 
 
 async def handler_reads(chain: EvmChain) -> ChainReads:

@@ -578,7 +578,7 @@ async def test_echo_is_scrubbed_across_search_windows(world: World, before_bound
 
 async def test_endless_echo_is_refused(world: World) -> None:
     world.replies = [web.Response(text=VALUE * 10_001)]
-    assert await refusal(world.client(cpu_share=1).get(world.url())) is Reason.HTTP_LIMIT_EXCEEDED
+    assert await refusal(world.client().get(world.url())) is Reason.HTTP_LIMIT_EXCEEDED
 
 
 async def test_large_response_is_scrubbed_in_steps_and_takes_no_thread(world: World) -> None:

@@ -50,7 +50,7 @@ def without_garbage_collection():
 async def test_failed_responses_are_freed_without_garbage_collection(path):
     async with RawTestServer(respond) as server:
         host = f"api.test:{server.port}"
-        config = EgressConfig(private_hosts=(host,), max_response_bytes=LIMIT, cpu_share=1)
+        config = EgressConfig(private_hosts=(host,), max_response_bytes=LIMIT)
         async with Gateway(config, resolve=loopback) as gateway:
             egress, timeout_s = Egress([host], [], gateway), 0.15 if path == "stalled" else 20
             request = ["GET", f"http://{host}/{path}", [], b"", timeout_s, 0]

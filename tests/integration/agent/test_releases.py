@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import Mock
 
 import certifi
 import performer_work
@@ -25,6 +25,7 @@ from release_samples import hash_of, release, source
 from wheel_samples import locked, write_wheel
 
 from agent.checks import Rejection
+from agent.host.client import Host
 from agent.metrics import release_families
 from agent.releases import following, installer, policy
 from agent.releases.config import ReleasesConfig
@@ -38,6 +39,7 @@ from agent.sandbox import confinement
 from agent.sandbox.shared_slots import SharedSlots
 from hourglass.bus import fetch
 from hourglass.certificate.slots import ContractKind
+from hourglass.chain.client import EvmChain
 from hourglass.chain.releases import Announcement
 from hourglass.cli.doctor.releases import _check_directory
 from hourglass.cli.doctor.results import CheckStatus
@@ -50,6 +52,7 @@ from hourglass.reasons import Reason
 from hourglass.releases import install
 from hourglass.releases.build import build_bundle
 from hourglass.releases.bundle import Bundle, pack_bundle
+from hourglass.releases.index_requests import request_index
 from hourglass.releases.manifest import Dependency, Manifest, WorkflowEntry
 from hourglass.releases.wheel_index import IndexFile, usable_wheels
 from hourglass.runtime import work_budget
@@ -314,12 +317,12 @@ async def test_slow_mirror_does_not_hold_up_a_release_on_the_bus(
     requested, may_respond = list[str](), asyncio.Event()
     mirrored = {"https://mirror.invalid/one": ONE, "https://mirror.invalid/two": TWO}
 
-    async def download(url: str, *_: object) -> bytes:
+    async def download(_: Host, url: str, size: int) -> bytes:
         requested.append(url)
         await may_respond.wait()
         return mirrored[url].data
 
-    monkeypatch.setattr(fetch, "_download", download)
+    monkeypatch.setattr(Host, "download_from_mirror", download)
     monkeypatch.setattr(policy, "retry_after_s", lambda *_: 0.05)
     for url, bundle in mirrored.items():
         world.publish(bundle)
@@ -479,10 +482,10 @@ async def test_failed_read_deletes_no_installation(
 
     async def verify() -> None:
         await restarted.scan()
-        await restarted.install(ONE, None, lambda: 2**20)
+        await restarted.install(ONE, None, request_index, lambda: 2**20)
 
     try:
-        installation = await before.install(ONE, None, lambda: 2**20)
+        installation = await before.install(ONE, None, request_index, lambda: 2**20)
         fail_reads(monkeypatch, name, times=1)
         with pytest.raises(OSError, match=os.strerror(errno.EMFILE)):
             await verify()
@@ -837,12 +840,18 @@ async def test_failed_settings_change_removes_creators_and_is_retried(world: Wor
 
 
 async def test_removed_creator_loses_its_connections_and_its_lane(world: World) -> None:
-    chains = AsyncMock()
+    chain = EvmChain(Mock(), samples.CHAIN_ID, samples.MACHINE, Mock())
     runtimes = ConfinedRuntimes(world.store, {}, (), SharedSlots(8))
-    sources = Sources(world, world.head_time, runtimes, chains)
+    sources = Sources(world, world.head_time, runtimes, chain)
     async with ReleaseManager.open(world.config((ALICE, BOB)), sources) as manager:
+        alices, bobs = await manager.chain(ALICE), await manager.chain(BOB)
+        await world.polls()
+        earlier_host = bobs.rpc.current_host()
         await manager.configure(world.config((BOB,), max_calls=3))
-        chains.disconnect.assert_awaited_once_with(ALICE)
+        with pytest.raises(ChainError):
+            await alices.head()
+        assert await manager.chain(ALICE) is None
+        assert bobs.rpc.current_host() is not earlier_host
         assert (manager.max_calls(ALICE), manager.max_calls(BOB)) == (None, 3)
 
 

@@ -1,5 +1,6 @@
 """Every secret that the agent accepts is scrubbed in every form in which the agent sends it."""
 
+import asyncio
 import base64
 import bz2
 import json
@@ -22,11 +23,12 @@ from agent.egress.egress import Egress
 from agent.egress.gateway import Gateway
 from agent.egress.requests import Request, Response, header
 from agent.egress.secrets import MAX_LENGTH, MAX_SYMBOLS
+from agent.host.messages import HostStart
+from agent.host.service import Service
 from agent.releases.config import CreatorConfig
 from agent.releases.runtime import ConfinedRuntimes
 from agent.sandbox.shared_slots import SharedSlots
 from hourglass.reasons import Reason
-from hourglass.runtime.cpu_budget import CpuBudget
 from hourglass.secrets.known import KnownSecrets, Secret
 from hourglass.secrets.redaction import redact
 from hourglass.secrets.unwrapping import BLOCK
@@ -71,7 +73,7 @@ class EchoingHost:
         self.file, self.sent, self.echo = file, list[str](), ECHOES[0]
         places = {"basic_user": "me", "query": ["key"], "path_prefix": "/v2/"}
         secrets = {"KEY": {"file": file, "hosts": ["api.test"], **places}}
-        settings = {"secrets": secrets, "cpu_share": 1, "requests_per_second": 10_000, "cache_bytes": 0}
+        settings = {"secrets": secrets, "requests_per_second": 10_000, "cache_bytes": 0}
         self.gateway = Gateway(EgressConfig.model_validate(settings | policy), sender=self)
         self.egress = Egress(["api.test"], ["KEY"], self.gateway)
 
@@ -189,7 +191,8 @@ async def test_earlier_values_are_scrubbed_after_a_settings_change(host: Echoing
 
     async def echo_under(secrets: dict[str, Any], creator: int = 0) -> bytes:
         settings = {"address": str(samples.OPERATORS[creator]), "egress": {"secrets": secrets}}
-        gateway = runtimes(CreatorConfig.model_validate(settings))._gateway
+        start = runtimes(CreatorConfig.model_validate(settings)).host._describe()
+        gateway = Service(HostStart.model_validate(start.model_dump(mode="json")), print)._gateway
         await gateway.close()
         gateway._sender, host.egress = host, Egress(["api.test"], [], gateway)
         return (await host.get("/", []))["body"]
@@ -202,17 +205,18 @@ async def test_earlier_values_are_scrubbed_after_a_settings_change(host: Echoing
     assert await echo_under({}, creator=1) == VALUE.encode()
 
 
-async def test_refused_requests_are_charged_before_they_are_parsed(host: EchoingHost) -> None:
-    readings = iter(range(0, 10**6, 3600))
-    host.gateway._budget = CpuBudget(cpu_clock=lambda: next(readings))
-    await assert_second_refusal_waits(host)
+async def test_large_response_does_not_hold_up_a_small_one(host: EchoingHost) -> None:
+    host.file.write_text(VALUE)
+    host.echo = lambda _: bytes(2**20 if len(host.sent) == 1 else 1)
+    large = asyncio.create_task(host.get())
+    await asyncio.sleep(0)
+    assert (await host.get())["body"] == bytes(1)
+    assert not large.done()
+    large.cancel()
 
 
 async def test_refused_requests_count_towards_the_rate(tmp_path: Path) -> None:
-    await assert_second_refusal_waits(EchoingHost(tmp_path / "key", requests_per_second=0.01))
-
-
-async def assert_second_refusal_waits(host: EchoingHost) -> None:
+    host = EchoingHost(tmp_path / "key", requests_per_second=0.01)
     assert (await host.get("/?" + "%=&" * 2500 + KEY, []))["reason"] == Reason.SECRET_NOT_ALLOWED.code
     assert (await host.egress.serve("malformed", 0))["reason"] == Reason.HTTP_TIMED_OUT.code
     host.gateway.config = host.gateway.config.model_copy(update={"timeout_s": 0.05})

@@ -4,19 +4,24 @@ import asyncio
 import sys
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
 from types import SimpleNamespace
-from typing import cast
+from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import pytest
 from effort import PATIENCE
 
 from agent.config import AgentConfig
+from agent.host.client import Host
+from agent.host.messages import HostSettings
+from agent.host.supervisor import HOST_STARTS
 from agent.performers.probe import probe_sandbox
 from agent.self_check import workers
 from agent.self_check.workers import WorkerCheck
-from hourglass.errors import ConfigError
+from hourglass.cli.doctor import sandbox
+from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 
 ONLY_RELEASES = cast("AgentConfig", SimpleNamespace(workflows=(), releases=object(), sandbox=None))
@@ -72,6 +77,35 @@ async def test_fault_that_begins_later_is_found(
         await until(lambda: check.failure)
     assert check.failure is not None
     assert check.failure.reason is Reason.WORKER_CANNOT_START
+
+
+@pytest.mark.parametrize("python", ["/nonexistent", "/bin/false"])
+async def test_agent_is_not_ready_while_hosts_cannot_start(
+    monkeypatch: pytest.MonkeyPatch, python: str
+) -> None:
+    monkeypatch.setattr(HOST_STARTS, "failure", None)
+    monkeypatch.setattr(workers, "probe_worker", AsyncMock())
+    monkeypatch.setattr(sys, "executable", python)
+    async with watching(check := WorkerCheck(has_workflows=True)), aclosing(Host(HostSettings())) as host:
+        with pytest.raises(RefusedError) as refused:
+            await host.download_from_mirror("no URL", 1)
+        await until(lambda: check.failure)
+        with pytest.raises(ConfigError) as unready:
+            await check.check_ready()
+        assert refused.value.reason is unready.value.reason is Reason.WORKER_CANNOT_START
+        monkeypatch.setattr(workers, "probe_host", AsyncMock())
+        await until(lambda: check.failure is None)
+    assert HOST_STARTS.failure is None
+
+
+async def test_doctor_reports_a_host_that_cannot_start(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sandbox, "probe_sandbox", AsyncMock())
+    monkeypatch.setattr(sandbox, "protected_paths", lambda _: ())
+    monkeypatch.setattr(sys, "executable", "/bin/false")
+    settings = AgentConfig.model_construct(releases=cast("Any", object()), chain=cast("Any", None))
+    with pytest.raises(ConfigError) as caught:
+        await anext(sandbox.check_sandbox(cast("Any", SimpleNamespace(settings=settings))))
+    assert caught.value.reason is Reason.WORKER_CANNOT_START
 
 
 async def test_crashes_of_a_release_cost_one_probe_and_leave_the_agent_ready(

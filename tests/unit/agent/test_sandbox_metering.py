@@ -2,16 +2,18 @@
 
 import asyncio
 import os
+from contextlib import nullcontext
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from agent.host.client import Host
+from agent.host.messages import HostSettings
 from agent.performers.python_calls import CallServer
 from agent.performers.python_messages import Call, Message
-from agent.releases.chains import BudgetedRpc, ChainBudget
 from agent.sandbox.metering import PIPE_READ_COST_S, metered, open_metered_pipe
 from agent.sandbox.quota import Quota
-from hourglass.runtime.cpu_budget import CpuBudget
+from hourglass.runtime.cpu_budget import CpuBudget, Steps
 from hourglass.secrets.known import KnownSecrets, Secret
 from hourglass.workflow.chain_reads import serve_chain_read
 
@@ -55,13 +57,15 @@ async def test_decoding_a_handlers_rpc_response_is_charged(monkeypatch: pytest.M
     clock, quota = Mock(return_value=0), Mock(event_loop=CpuBudget())
     monkeypatch.setattr("agent.sandbox.metering.time", Mock(thread_time=clock))
 
-    async def request(method: str) -> Message:
+    def decode(_: str) -> Message:
         clock.return_value += 3
         return {}
 
-    rpc = BudgetedRpc(Mock(request=request), ChainBudget(100), 10)
+    monkeypatch.setattr("agent.host.client.json", Mock(loads=decode))
+    host = Host(HostSettings())
+    host.supervisor = Mock(use=lambda: nullcontext(AsyncMock()))
     server = CallServer(Mock(), AsyncMock(), {}, quota)
-    with server.serving(1, {"chain": rpc.request}) as calls:
+    with server.serving(1, {"chain": host.request_rpc}) as calls:
         server.begin(Call(1, 0, "chain", "eth_call"), 1)
         await asyncio.gather(*calls.tasks)
     assert sum(charge.args[0] for charge in quota.charge_cpu.call_args_list) == 3
@@ -79,6 +83,22 @@ async def test_search_inside_a_metered_step_is_charged_once(monkeypatch: pytest.
 
     await metered(check_result(), Quota(event_loop=account))
     assert (account.measured_s, account.wait_s) == pytest.approx((200, 800), abs=5)
+
+
+async def test_work_stops_when_the_budget_is_spent() -> None:
+    done: list[int] = []
+
+    def hour_long_steps() -> Steps[None]:
+        for step in range(3):
+            done.append(step)
+            yield
+
+    work = asyncio.create_task(CpuBudget(cpu_clock=lambda: 3600 * len(done)).run(hour_long_steps()))
+    for _ in range(20):
+        await asyncio.sleep(0)
+    work.cancel()
+    await asyncio.wait([work])
+    assert done == [0]
 
 
 async def test_refunds_cannot_be_saved_up() -> None:

@@ -1,9 +1,9 @@
-"""A server's bytes are metered before TLS processes them, on both event loops."""
+"""TLS connections to untrusted servers, on both event loops."""
 
 import asyncio
 import ssl
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -11,23 +11,12 @@ import aiohttp
 import pytest
 import uvloop
 
-from hourglass.runtime.cpu_budget import CpuBudget
-from hourglass.runtime.metered_connector import SLICE_BYTES, MeteredConnector
-from hourglass.runtime.tls_transport import MAX_HANDSHAKE_BYTES
+from hourglass.runtime.bounded_connector import BoundedConnector, bounded_tls_context
 
 TLS = Path(__file__).parents[2] / "tls"
 HELLO_REQUEST = b"\x16\x03\x03\x00\x04" + bytes(4)
 Serve = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 pytestmark = pytest.mark.parametrize("new_loop", [asyncio.SelectorEventLoop, uvloop.new_event_loop])
-
-
-class CountingBudget(CpuBudget):
-    steps = 0
-
-    @contextmanager
-    def charging(self) -> Iterator[None]:
-        self.steps += 1
-        yield
 
 
 @asynccontextmanager
@@ -49,13 +38,13 @@ async def serving(serve: Serve) -> AsyncIterator[int]:
             await done.wait()
 
 
-def fetch(new_loop: Any, serve: Serve, budget: CpuBudget, *, trusted: bool = True) -> bytes:
+def fetch(new_loop: Any, serve: Serve, *, trusted: bool = True) -> bytes:
     async def main() -> bytes:
-        context = ssl.create_default_context(cafile=TLS / "localhost.pem") if trusted else True
+        context = bounded_tls_context(TLS / "localhost.pem") if trusted else None
         async with (
             asyncio.timeout(20),
             serving(serve) as port,
-            aiohttp.ClientSession(connector=MeteredConnector(budget, ssl=context)) as session,
+            aiohttp.ClientSession(connector=BoundedConnector(context)) as session,
             session.get(f"https://127.0.0.1:{port}/", server_hostname="localhost") as response,
         ):
             return await response.read()
@@ -91,34 +80,30 @@ def responding(records: list[bytes], *, is_damaged: bool = False) -> Serve:
     return serve
 
 
-def test_endless_handshake_is_metered_and_cut_off(new_loop: Any) -> None:
+def test_endless_handshake_is_cut_off(new_loop: Any) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(65536)
         writer.write(HELLO_REQUEST * 40_000)
 
-    budget = CountingBudget()
     with pytest.raises(aiohttp.ClientConnectorError) as caught:
-        fetch(new_loop, serve, budget)
+        fetch(new_loop, serve)
     assert "handshake has over" in str(caught.value.os_error)
-    assert budget.steps >= MAX_HANDSHAKE_BYTES // SLICE_BYTES
 
 
-def test_records_are_metered_by_their_encrypted_size(new_loop: Any) -> None:
-    budget = CountingBudget()
-    assert fetch(new_loop, responding([b"a"] * 20_000), budget) == b"a" * 20_000
-    assert budget.steps >= 20_000 * 22 // SLICE_BYTES  # a record adds at least 21 bytes
+def test_response_in_tiny_records_arrives_whole(new_loop: Any) -> None:
+    assert fetch(new_loop, responding([b"a"] * 20_000)) == b"a" * 20_000
 
 
 def test_large_response_arrives_whole(new_loop: Any) -> None:
     records = [bytes([number]) * 16_000 for number in range(200)]
-    assert fetch(new_loop, responding(records), CpuBudget()) == b"".join(records)
+    assert fetch(new_loop, responding(records)) == b"".join(records)
 
 
 def test_damaged_record_fails_the_request(new_loop: Any) -> None:
     with pytest.raises(aiohttp.ClientError):
-        fetch(new_loop, responding([b"a"], is_damaged=True), CpuBudget())
+        fetch(new_loop, responding([b"a"], is_damaged=True))
 
 
 def test_untrusted_certificate_is_refused(new_loop: Any) -> None:
     with pytest.raises(aiohttp.ClientConnectorCertificateError):
-        fetch(new_loop, responding([]), CpuBudget(), trusted=False)
+        fetch(new_loop, responding([]), trusted=False)

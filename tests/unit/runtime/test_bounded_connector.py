@@ -1,24 +1,20 @@
-"""What an untrusted server can cost the event loop, against raw servers on loopback."""
+"""The limits on connections to untrusted servers, against raw servers on loopback."""
 
 import asyncio
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
-from itertools import count
 from pathlib import Path
 
 import aiohttp
 import pytest
 
 from hourglass.runtime.address_guard import AddressGuard
-from hourglass.runtime.cpu_budget import CpuBudget, Steps
-from hourglass.runtime.metered_connector import MAX_RESPONSES, SLICE_BYTES
+from hourglass.runtime.bounded_connector import MAX_RESPONSES, bounded_tls_context
 
 TLS = Path(__file__).parents[2] / "tls"
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
-CHUNKS = 20_000
-CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + b"1\r\na\r\n" * CHUNKS + b"0\r\n\r\n"
 
 
 @dataclass
@@ -53,9 +49,9 @@ async def loopback(host: str) -> list[str]:
     return ["127.0.0.1"]
 
 
-def session(budget: CpuBudget | None = None) -> aiohttp.ClientSession:
-    tls = ssl.create_default_context(cafile=TLS / "localhost.pem")
-    guard = AddressGuard(["localhost"], resolve=loopback, tls=tls, allow_plain_http=True, budget=budget)
+def session() -> aiohttp.ClientSession:
+    tls = bounded_tls_context(TLS / "localhost.pem")
+    guard = AddressGuard(["localhost"], resolve=loopback, tls=tls, allow_plain_http=True)
     return guard.session(max_connections=2)
 
 
@@ -93,27 +89,6 @@ async def test_interim_responses_are_limited() -> None:
             await get(client, server)
 
 
-async def test_response_is_parsed_in_slices() -> None:
-    readings = count()
-    budget = CpuBudget(1, cpu_clock=lambda: next(readings))
-    async with Server(CHUNKED).running() as server, session(budget) as client:
-        assert await get(client, server) == b"a" * CHUNKS
-    assert next(readings) // 2 >= len(CHUNKED) // SLICE_BYTES
-
-
-async def test_spent_budget_stops_parsing_only_for_its_owner() -> None:
-    hours = count(step=3600)
-    spent = CpuBudget(cpu_clock=lambda: next(hours))
-    async with Server(CHUNKED).running() as server, session(spent) as client, session(CpuBudget(1)) as other:
-        waiting = asyncio.create_task(get(client, server))
-        while not spent.wait_s:
-            await asyncio.sleep(0.01)
-        assert await get(other, server) == b"a" * CHUNKS
-        assert not waiting.done()
-        assert next(hours) // 3600 < len(CHUNKED) // SLICE_BYTES
-        waiting.cancel()
-
-
 @pytest.mark.parametrize("use_tls", [False, True])
 async def test_data_before_the_end_of_the_stream_is_not_lost(use_tls: bool) -> None:
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -122,19 +97,3 @@ async def test_data_before_the_end_of_the_stream_is_not_lost(use_tls: bool) -> N
     server = Server(b"HTTP/1.0 200 OK\r\n\r\n" + body, hangs_up=True)
     async with server.running(tls if use_tls else None), session() as client:
         assert await get(client, server) == body
-
-
-async def test_work_stops_when_the_budget_is_spent() -> None:
-    done: list[int] = []
-
-    def hour_long_steps() -> Steps[None]:
-        for step in range(3):
-            done.append(step)
-            yield
-
-    work = asyncio.create_task(CpuBudget(cpu_clock=lambda: 3600 * len(done)).run(hour_long_steps()))
-    for _ in range(20):
-        await asyncio.sleep(0)
-    work.cancel()
-    await asyncio.wait([work])
-    assert done == [0]
