@@ -81,9 +81,11 @@ EXPORTED = (
 CONTRACTS_FOR_PROJECTS = (
     "consumers/GuardedPriceFeed",
     "consumers/GuardedFixedCall",
+    "consumers/GuardedUpkeep",
     "services/GuardedFreezer",
     "services/GuardedGovernor",
     "services/GuardedTreasury",
+    "services/local/Auctions",
     "services/local/Coin",
     "services/local/InterestVault",
     "services/local/PaperMarket",

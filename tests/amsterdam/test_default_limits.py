@@ -222,7 +222,7 @@ async def test_ready_made_consumers_fit_the_limits_that_deploy_suggests(
     assert {f"deliver, to {name}" for name in ("PriceFeed", "FixedCall", "WorkflowStarter")} <= delivered
 
 
-@pytest.mark.parametrize("template", ["security-monitor", "governance", "yield", "fraud-desk"])
+@pytest.mark.parametrize("template", ["keeper", "security-monitor", "governance", "yield", "fraud-desk"])
 @pytest.mark.soak
 def test_template_consumer_acts_within_its_limit(on_fork: Fork, template: str, tmp_path: Path) -> None:
     on_fork("amsterdam")

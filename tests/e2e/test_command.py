@@ -168,9 +168,8 @@ def test_a_measurement_that_is_told_to_end_ends_its_network_first(tmp_path: Path
 def test_the_demo_names_the_broken_operator_and_ends_by_itself(tmp_path: Path) -> None:
     finished = hourglass("demo", cwd=tmp_path)
     assert finished.returncode == 0, finished.stdout + finished.stderr
-    for said in ("Feed has acted on `update`", "Contracts now read from the feed", "but operator-5"):
+    for said in ("Contracts now read from the feed", "operator-5 observed wrong values"):
         assert said in finished.stdout
-    assert "operator-5 signed another value" in finished.stdout
     assert list(tmp_path.iterdir()) == []
 
 

@@ -16,8 +16,6 @@ from hourglass.testing.local_network import LocalNetwork, start_local
 from hourglass.workflow.identifiers import Address
 
 CHAIN_ID = 17_000
-FIVE_MINUTES_S = 300
-"""Until the project's schedule starts it."""
 
 
 def written_commands(project: Path) -> tuple[dict[str, str], list[list[str]]]:
@@ -27,6 +25,13 @@ def written_commands(project: Path) -> tuple[dict[str, str], list[list[str]]]:
     exported = (line[1].replace("$PWD", str(project)) for line in lines if line[0] == "export")
     variables = dict(one.split("=") for one in exported)
     return variables, [line[1:] for line in lines if line[0] == "hourglass"]
+
+
+def paying_commands(project: Path, schedule: str, feed: str) -> list[list[str]]:
+    """The commands of the README's section about starting the feed, with their addresses filled in."""
+    section = (project / "README.md").read_text("utf-8").partition("## Start and pay for the feed")[2]
+    script = section.split("```")[1].replace("0x…", feed, 1).replace("0x…", schedule)
+    return [shlex.split(line, comments=True)[1:] for line in script.splitlines()[1:]]
 
 
 def write_down(network: LocalNetwork, project: Path) -> None:
@@ -74,11 +79,13 @@ async def test_the_feed_on_another_chain_has_its_price(tmp_path: Path) -> None:
         plan = replace(network_plan(url, (f"{project}/workflow.py",), 3, {}), chain_id=CHAIN_ID)
         # Operators get the code only as a release.
         operators = tuple(replace(operator, workflows=(), releases={}) for operator in plan.operators)
-        async with start_local(replace(plan, operators=operators), prepare=prepare) as network:
+        async with start_local(replace(plan, operators=operators, free_feeds=False), prepare=prepare):
             for command in commands[1:]:
                 await follow(command)
-            await network.anvil.increase_time(FIVE_MINUTES_S)
             feed = json.loads((project / "addresses.json").read_text("utf-8"))[str(CHAIN_ID)]["Feed"]
+            (schedule,) = json.loads(await follow(["schedule", "list", "-o", "json"]))
+            for command in paying_commands(project, schedule["schedule"], feed):
+                await follow(command)
             async with asyncio.timeout(PATIENCE_S):
                 while not (shown := json.loads(await follow(["consumer", feed, "-o", "json"])))["answer"]:
                     await asyncio.sleep(1)

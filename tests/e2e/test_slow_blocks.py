@@ -22,9 +22,9 @@ from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.local_network import LocalNetwork, start_local
 from hourglass.testing.story import LocalChain
+from hourglass.workflow.alarms import decode_found
 from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow.series import decode_series
+from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 BLOCK_S = 12
 REPLACED, MISSED = 1, 2
@@ -109,12 +109,13 @@ async def _watch_and_report(
         await asyncio.sleep(THEFT_S)
         await local.send(addresses["Vault"], "withdraw(uint256)", 5 * ETHER, sender=2)
         await local.until(addresses["Vault"], "paused()(bool)")
-        await local.until(addresses["Feed"], "latestExecution()(uint64)")
-        series = decode_series(await driver.result(watch, 0))
+        await local.until(addresses["Feed"], "stored()(int256)")
+        alarm = decode_found(await driver.result(watch, 0))
+        view = await driver.chain.phase(watch, PhaseIndex(0))
     finally:
         mining.cancel()
         with suppress(asyncio.CancelledError):
             await mining
-    assert series.stopped
-    assert series.missed == ()
-    assert series.ticks >= THEFT_S // 6
+    assert view is not None
+    assert alarm.count == (alarm.time - view.started_at) // 6 + 1, "every tick up to the alarm was certified"
+    assert alarm.count >= THEFT_S // 6

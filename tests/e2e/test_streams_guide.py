@@ -1,4 +1,4 @@
-"""The guide docs/developers/streams.md, and the stream of the price-oracle template, followed command by command."""
+"""The guide docs/developers/streams.md, followed command by command."""
 
 import json
 import re
@@ -7,8 +7,6 @@ from pathlib import Path
 import pytest
 from commands import Shell, local_network, until
 from guides import blocks, done
-
-from hourglass.operations.project.templates import write_project
 
 GUIDE = "docs/developers/streams.md"
 pytestmark = pytest.mark.timeout(400)  # Ten commands, each a process of its own.
@@ -50,17 +48,3 @@ def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
             lambda: f"kept up to date in {feed}" in shell.ask("status", execution)[0]["delivery"],
         )
         assert not done(shell, f"{by_hand} --once", feed), "its price is new enough"
-
-
-@pytest.mark.slow
-def test_the_price_oracle_streams_as_its_readme_says(tmp_path: Path) -> None:
-    project = tmp_path / "my-oracle"
-    write_project(project, "price-oracle")
-    serve, register, execute, deploy, look = blocks(project / "README.md", "sh")[0].splitlines()
-    assert serve == "hourglass dev --workflow stream.py"
-    with local_network(project, "stream.py", operators=3) as shell:
-        done(shell, register)
-        done(shell, execute)
-        feed = found_in(done(shell, deploy), "feed")
-        brought = first_value(shell, f"{look} --feed {feed}")
-        assert 4_000 < int(brought["value"]) / 10**8 < 6_000

@@ -23,20 +23,6 @@ from hourglass.runtime.process_group import child_process_group
 TUTORIAL = "docs/tutorial.md"
 CHAINLINK = "docs/from-chainlink.md"
 FILE_NAME = re.compile(r"(?:#|//) ([\w/]+\.\w+)\n")
-COUNTER = """pragma solidity ^0.8.30;
-
-contract Counter {
-    uint256 public count;
-
-    function checkUpkeep(bytes calldata) external view returns (bool, bytes memory) {
-        return (count == 0, "");
-    }
-
-    function performUpkeep(bytes calldata) external {
-        ++count;
-    }
-}
-"""
 pytestmark = pytest.mark.timeout(10 * PATIENCE_S)
 
 
@@ -131,19 +117,18 @@ def test_tutorial_works_in_a_fresh_installation(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_chainlink_ports_fulfill_a_request_and_perform_an_upkeep(tmp_path: Path) -> None:
+def test_the_chainlink_functions_port_fulfills_a_request(tmp_path: Path) -> None:
     (tmp_path / "hourglass-workflow").symlink_to(ROOT)
     terminal = Terminal(tmp_path)
     for script in blocks(TUTORIAL, "sh")[1:3]:
         terminal.run(script)
     terminal.save_files(CHAINLINK)
     project = terminal.folder
-    (project / "contracts" / "Counter.sol").write_text(COUNTER, "utf-8")
-    start, deploy_keeper = blocks(CHAINLINK, "sh")
+    start, _ = blocks(CHAINLINK, "sh")
     build, serve = start.splitlines()
     terminal.run(build)
 
-    with terminal.running(f"{serve} --workflow quotes.py --workflow upkeep.py") as network:
+    with terminal.running(serve) as network:
         wait_for_output(network, "The local network is running")
         settings = yaml.safe_load((project / ".hourglass" / "network.yaml").read_text("utf-8"))
         author = Author(settings["chain"]["rpc_url"])
@@ -151,14 +136,3 @@ def test_chainlink_ports_fulfill_a_request_and_perform_an_upkeep(tmp_path: Path)
         author.send(quotes, "request()")
         until("the response", lambda: author.read(quotes, "cents(uint256)", 1) > 0)
         assert 400_000 < author.read(quotes, "cents(uint256)", 1) < 600_000
-
-        counter = author.create(project, "contracts/Counter.sol:Counter")
-        deployed = terminal.run(deploy_keeper.replace("0x…", counter))
-        (keeper,) = re.findall(r"^consumer +(0x\w{40})$", deployed, re.MULTILINE)
-        source = (project / "upkeep.py").read_text("utf-8")
-        for placeholder, address in zip(re.findall(r"0x\w{40}", source), (counter, keeper), strict=True):
-            source = source.replace(placeholder, address)
-        (project / "upkeep.py").write_text(source, "utf-8")
-        wait_for_output(network, r"upkeep\.py")
-        terminal.run("hourglass workflow register upkeep.py && hourglass workflow execute upkeep")
-        until("the upkeep", lambda: author.read(counter, "count()") >= 1)

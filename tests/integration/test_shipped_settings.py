@@ -52,9 +52,11 @@ from hourglass.testing.chain_under_test import (
 from hourglass.testing.deployment import Deployment
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow import abi
+from hourglass.workflow.alarms import Found, encode_found
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.identifiers import Address, Attempt, ExecutionId, PhaseIndex, Round, Tick
+from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Round, Tick
 from hourglass.workflow.keyed.tree import KeyedTree
+from hourglass.workflow.series import alarm_plan_of
 from hourglass.workflow.streams import StreamFormat, StreamValue
 
 LAUNCH_GUIDE = "docs/developers/launch.md"
@@ -152,8 +154,11 @@ class Service:
 
     async def deliver(self, execution: ExecutionId, phase: int, value: int, earlier: int = 1) -> None:
         """Certify `earlier` as the result of the phases before `phase`, and then certify and deliver `value`."""
+        phases = (await self.workflow()).definition.phases
         for index in map(PhaseIndex, range(phase + 1)):
             result = (value if index == phase else earlier).to_bytes(32, "big")
+            if alarm_plan_of(phases[index]):
+                result = encode_found(Found(result, ChainTime(1)))
             await self.world.send(await self.world.build_result_submission(execution, index, result))
         number = await read_execution_count(evm(self.world), None)  # the execution is the latest
         await self.send(
@@ -185,10 +190,7 @@ class Feed:
         """Submit a price that all operators of the table have signed. The default is the latest table."""
         service = self.service
         await service.world.advance(1)
-        if self.kind == "GuardedPriceFeed":
-            await service.deliver(await service.execute(), (await self.view("phaseIndex"))[0], price)
-        else:
-            await service.world.send(build_update_call(self.address, await self.prove(price, table)))
+        await service.world.send(build_update_call(self.address, await self.prove(price, table)))
 
     async def prove(self, price: int, table: OperatorTable | None = None) -> StreamProof:
         chain, workflow = self.service.world.chain, await self.service.workflow(self.workflow)
@@ -249,16 +251,6 @@ async def template_feed(service: Service) -> Feed:
 async def template_keyed_feed(service: Service) -> Feed:
     await service.deploy("price-oracle", "markets.py")
     return Feed(service, service.named["MarketFeed"], f"{NAME}-markets")
-
-
-async def template_stream_feed(service: Service) -> Feed:
-    await service.deploy("price-oracle", "stream.py")
-    (line,) = re.findall(
-        r"^hourglass (deploy stream-feed .*)", (service.folder / "README.md").read_text("utf-8"), re.MULTILINE
-    )
-    address = Address.parse((await service.command(line))["feed"])
-    service.contracts[address] = "GuardedStreamFeed"
-    return Feed(service, address, f"{NAME}-stream")
 
 
 async def launch_guide_feed(service: Service) -> Feed:
@@ -352,6 +344,8 @@ async def test_a_template_survives_a_third_party_and_an_ejected_quorum(
     world, ejected, running = service.world, await service.table(), await service.execute()
     await service.eject_quorum()
     for consumer in list(load_project(service.folder).contracts.values())[:1]:  # `blank` has none
+        if consumer[0] == "GuardedStreamFeed":
+            continue  # the next test covers feeds
         phase = int(consumer[1][4])
         # The operators can still certify the execution that uses their table. These results meet its conditions.
         with pytest.raises(RevertedError, match="StartedBeforeResume"):
@@ -362,9 +356,7 @@ async def test_a_template_survives_a_third_party_and_an_ejected_quorum(
         await world.send(build_submission(world.chain, later, FIRST, bytes(32), stale, ejected))
 
 
-@pytest.mark.parametrize(
-    "deploy", [template_feed, template_keyed_feed, template_stream_feed, launch_guide_feed]
-)
+@pytest.mark.parametrize("deploy", [template_feed, template_keyed_feed, launch_guide_feed])
 async def test_a_feed_survives_a_third_party_a_crash_and_an_ejected_quorum(
     service: Service, deploy: Any
 ) -> None:
@@ -389,9 +381,7 @@ async def test_a_feed_survives_a_third_party_a_crash_and_an_ejected_quorum(
 
     ejected = await service.table()
     await service.eject_quorum()
-    # The test above covers the feed that takes deliveries.
-    if deploy is not template_feed:
-        with pytest.raises(RevertedError, match="TableBeforeResume"):
-            await feed.update(PRICE * 1_000, ejected)
+    with pytest.raises(RevertedError, match="TableBeforeResume"):
+        await feed.update(PRICE * 1_000, ejected)
     await feed.update(PRICE)
     assert await feed.read() == PRICE

@@ -5,12 +5,10 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from runpy import run_path
 from typing import Any, NamedTuple
 
 import pytest
 from simulation.unequal_network import (
-    MONITOR,
     SET,
     Chooser,
     certified_ticks,
@@ -33,7 +31,7 @@ from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.series import TickValue, decode_continuous_metadata, decode_series, tick_schedule_of
+from hourglass.workflow.series import TickValue, decode_series, tick_schedule_of
 from hourglass.workflow.streams import StreamValue, decode_stream_result
 from messages.subjects import RESPONSES, subject_of
 from messages.types import Attestation, Proposal, SeriesProposal, TickCertificate, proposal_signing_digest
@@ -187,10 +185,8 @@ def test_agents_name_an_equivocating_aggregator_with_its_signatures(monkeypatch:
 def test_a_series_closes_although_the_honest_aggregator_cannot_get_the_signatures_of_a_certified_tick() -> (
     None
 ):
-    """The last tick is due when that of the security monitor is, and the series has the same timeout."""
-    watch = run_path(str(MONITOR))["guard"].compile().phases[0]
-    plan = decode_continuous_metadata(watch.metadata)
-    timing = {"updates": 3, "interval": (plan.updates - 1) * plan.interval_s // 2, "timeout": watch.timeout_s}
+    """The timeout leaves 96 s after the last tick, in which the honest aggregator can try twice."""
+    timing = {"updates": 3, "interval": 147, "timeout": 390}
     workflow, keys = Workflow("ticker"), [operator_keys(new_account(), [SET], ()) for _ in range(5)]
 
     @workflow.continuous(**SERIES | timing)
@@ -214,7 +210,7 @@ def test_a_series_closes_although_the_honest_aggregator_cannot_get_the_signature
             signature = default_backend().g1_sum([own.bls[SET].sign(digest) for own in keys])
             message = replace(sample, certified=replace(hidden, signature=signature.to_bytes()))
             await MemoryBus(network.hub).publish(str(subject_of(message)), encode(message))
-            await asyncio.sleep(watch.timeout_s - timing["interval"] + BLOCK_S)
+            await asyncio.sleep(timing["timeout"] - timing["interval"] + BLOCK_S)
             view = await chain.phase(sample.slot.execution_id, sample.slot.phase_index)
             assert view.status is PhaseStatus.COMPLETED
             assert [number[-1] for _, number in decode_series(view.result)] == [0, 5, 5]

@@ -2,15 +2,12 @@
 
 import asyncio
 from collections.abc import Sequence
-from runpy import run_path
 
 import pytest
-from simulation.unequal_network import MONITOR, certified_ticks, unequal_network
+from simulation.unequal_network import certified_ticks, unequal_network
 
-from hourglass import Context, EarlyStop, Workflow, contract_address
+from hourglass import Context, EarlyStop, Workflow
 from hourglass.devtools.bench.distant_network import BLOCK_S
-from hourglass.testing.consumers import DeliveredResult
-from hourglass.testing.network import memory_network
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.series import TickValue
 
@@ -50,38 +47,3 @@ def test_a_minority_in_a_bare_quorum_cannot_prevent_a_stop(stakes: Sequence[int]
 @pytest.mark.parametrize("stakes", STAKES)
 def test_a_minority_in_a_bare_quorum_cannot_cause_a_stop(stakes: Sequence[int]) -> None:
     assert first_tick(stakes, is_alarm=False) == TickValue(False, bytes(32))
-
-
-def shipped_monitor(shortfall: int, always_stops: bool = False) -> Workflow:
-    """Return the template's workflow for an operator that reads this shortfall."""
-
-    async def missing(ctx: Context) -> int:
-        if always_stops:
-            raise EarlyStop(shortfall)
-        return shortfall
-
-    template = run_path(str(MONITOR))
-    template["missing"].__globals__["missing"] = missing
-    return template["guard"]
-
-
-def test_a_minority_cannot_end_the_shipped_monitors_watch_without_an_alarm() -> None:
-    """Half of the honest stake has seen the theft's block. 2% vote to stop as well, but report no shortfall."""
-    ahead, behind = shipped_monitor(10**18), shipped_monitor(0)
-    others = {0: shipped_monitor(0, always_stops=True), 1: behind}
-
-    async def main() -> None:
-        pauses: list[DeliveredResult] = []
-        async with memory_network(
-            ahead,
-            weights=(2, 49, 49),
-            others=others,
-            consumers={contract_address("Guard"): pauses.append},
-            chain={contract_address("Vault"): {"paused()(bool)": True}},
-        ) as network:
-            execution = await network.execute()
-            series = await network.result(execution, ahead.phases[0])
-            assert (series.stopped, series.latest) == (True, 0)
-        assert [pause.value for pause in pauses] == [True]
-
-    run_simulated(main, 0)

@@ -6,7 +6,7 @@ Production nodes with default timing run on virtual time, without speculative ex
 import asyncio
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -49,8 +49,10 @@ from hourglass.testing.mock_http import mock_egress
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.abi_signatures import parse_event_signature
+from hourglass.workflow.authored_phase import Phase
+from hourglass.workflow.definition import is_stream_metadata
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId, PhaseIndex, to_address
+from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainId, OperatorSetId, PhaseIndex, to_address
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
 from hourglass.workflow.timing_warnings import MIN_CONFIRMATIONS, find_timing_warnings
 from hourglass.workflow.value_codecs import payload_bytes
@@ -71,12 +73,8 @@ class Scenario:
     """The emitter, signature and arguments of the event that starts the execution."""
 
 
-def now_s() -> int:
-    return int(asyncio.get_running_loop().time())
-
-
-def price_oracle(module: ModuleType) -> Scenario:
-    return Scenario(module.oracle, {module.FEED: {module.DECIMALS: 8, module.LATEST: (1, 1, 0, 0, 1)}})
+def keeper(module: ModuleType) -> Scenario:
+    return Scenario(module.keeper, {module.TARGET: {"checkUpkeep(bytes)(bool,bytes)": (True, b"data")}})
 
 
 def security_monitor(module: ModuleType) -> Scenario:
@@ -91,13 +89,8 @@ def governance(module: ModuleType) -> Scenario:
 
 
 def yield_keeper(module: ModuleType) -> Scenario:
-    steady, bold = module.VAULTS.values()
-    contracts = {
-        steady: {module.SHARE_PRICE: module.SHARE},
-        bold: {module.SHARE_PRICE: lambda _: module.SHARE + now_s() // BLOCK_S * 10**12},
-        module.TREASURY: {"main()(uint256)": 0, "Moved(address indexed,uint256)": [(bold, 1_000)]},
-    }
-    return Scenario(module.keeper, contracts)
+    treasury = {module.CHECKPOINT: (0, [100, 100]), module.SHARE_PRICES: [100, 101], "main()(uint256)": 0}
+    return Scenario(module.keeper, {module.TREASURY: treasury})
 
 
 def fraud_desk(module: ModuleType) -> Scenario:
@@ -122,7 +115,8 @@ def resolver(module: ModuleType) -> Scenario:
 
 SCENARIOS: dict[Path, Callable[[ModuleType], Scenario]] = {
     TEMPLATES / "blank/workflow.py": lambda module: Scenario(module.service),
-    TEMPLATES / "price-oracle/workflow.py": price_oracle,
+    TEMPLATES / "keeper/workflow.py": keeper,
+    TEMPLATES / "price-oracle/workflow.py": lambda module: Scenario(module.oracle),
     TEMPLATES / "security-monitor/workflow.py": security_monitor,
     TEMPLATES / "governance/workflow.py": governance,
     TEMPLATES / "yield/workflow.py": yield_keeper,
@@ -147,6 +141,14 @@ def isolated_imports(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 def short_name(path: Path) -> str:
     return f"{path.parent.name}/{path.name}"
+
+
+def shorten_stream(phase: Phase[Any]) -> None:
+    """Make a stream that runs for days end within the simulation, and tick at least once a minute."""
+    if is_stream_metadata(phase.metadata):
+        interval_s = min(60, int.from_bytes(phase.metadata[:WORD_BYTES]))
+        object.__setattr__(phase, "metadata", interval_s.to_bytes(WORD_BYTES) + phase.metadata[WORD_BYTES:])
+        object.__setattr__(phase, "settings", replace(phase.settings, timeout_s=240))
 
 
 def prepare_payload(ledger: LongLedger, scenario: Scenario) -> bytes:
@@ -221,13 +223,15 @@ async def execute_on_ethereum(scenario: Scenario) -> dict[str, PhaseStatus]:
 @pytest.mark.parametrize("path", SHIPPED, ids=short_name)
 def test_every_phase_of_a_shipped_workflow_completes(path: Path) -> None:
     scenario = SCENARIOS[path](load_file(path))
+    for phase in scenario.workflow.phases:
+        shorten_stream(phase)
     statuses = run_simulated(lambda: execute_on_ethereum(scenario), 0)
     assert statuses == dict.fromkeys(statuses, PhaseStatus.COMPLETED)
 
 
 @pytest.mark.parametrize(
     "path",
-    [*SHIPPED, TEMPLATES / "price-oracle/stream.py", TEMPLATES / "price-oracle/markets.py"],
+    [*SHIPPED, TEMPLATES / "price-oracle/markets.py"],
     ids=short_name,
 )
 def test_no_shipped_workflow_gets_a_timing_warning(path: Path) -> None:

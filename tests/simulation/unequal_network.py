@@ -5,7 +5,6 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 from agent.signer.signer import OperatorKeys
@@ -27,7 +26,6 @@ from messages.wire import decode, encode
 
 AVS = Address(b"\xbb" * 20)
 SET = OperatorSetId(AVS, 1)
-MONITOR = Path(__file__).parents[2] / "hourglass/templates/security-monitor/workflow.py"
 ROUND_TRIPS_S = (0.04, 0.06, 0.08, 0.10, 0.12)
 ENDPOINTS_S = (0.002, 0.002, 0.08, 0.08, 0.12)
 

@@ -3,9 +3,11 @@
 import os
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
+from guides import blocks
 
 from hourglass.errors import ConfigError
 from hourglass.operations.feeds.unguarded import is_unguarded_consumer
@@ -13,7 +15,7 @@ from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.contracts import creation_code
 from hourglass.operations.project.policies import policy_code, with_project_references
 from hourglass.operations.project.settings import load_project
-from hourglass.operations.project.templates import NAME_PLACEHOLDER, templates, write_project
+from hourglass.operations.project.templates import NAME_PLACEHOLDER, TEMPLATES, templates, write_project
 from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.identifiers import Address
@@ -52,7 +54,7 @@ def test_its_contracts_can_be_made(template: str, tmp_path: Path) -> None:
     assert all(policy_code(policy, named) for policy in project.policies.values())
     for contract, *arguments in contracts.values():
         artifact = tmp_path / "my-service" / "out" / f"{contract}.sol" / f"{contract}.json"
-        assert artifact.exists() or contract == "KeyedFeed"
+        assert artifact.exists() or contract in ("GuardedStreamFeed", "KeyedFeed")
         assert creation_code(tmp_path / "my-service", contract, arguments, named)
 
 
@@ -60,7 +62,8 @@ def test_its_contracts_can_be_made(template: str, tmp_path: Path) -> None:
 def test_its_consumer_pins_the_phase_that_delivers_to_it(template: str, tmp_path: Path) -> None:
     write_project(tmp_path / "my-service", template)
     project = load_project(tmp_path / "my-service")
-    _, (*_, policy, phase, _, _), *_ = next(iter(project.contracts.values()))
+    contract, pinned, *others = next(iter(project.contracts.values()))
+    phase, policy = pinned[4], others[1] if contract == "GuardedStreamFeed" else pinned[3]
     definition = load_workflow(project.specs(tmp_path / "my-service")[0]).compile()
     assert list(definition.consumers) == [int(phase)]
     assert project.policies[policy.removeprefix("$")].workflow == definition.name
@@ -76,6 +79,23 @@ def test_its_workflow_has_a_policy_and_a_sandbox_and_every_consumer_is_guarded(
     assert project.dev.sandbox
     contracts = {name: compiled_contract(folder, name).contract for name, *_ in project.contracts.values()}
     assert [name for name, contract in contracts.items() if is_unguarded_consumer(contract)] == []
+
+
+def test_the_keeper_fits_in_25_lines_and_is_the_one_in_the_chainlink_guide() -> None:
+    code = (TEMPLATES / "keeper" / "workflow.py").read_text("utf-8")
+    assert len(code.splitlines()) <= 25
+    assert code.replace(NAME_PLACEHOLDER, "upkeep") in blocks("docs/from-chainlink.md", "python")
+
+
+def test_a_new_project_is_a_uv_project_that_never_looks_for_hourglass_in_an_index(tmp_path: Path) -> None:
+    write_project(tmp_path / "my-service", "keeper")
+    settings = tomllib.loads((tmp_path / "my-service" / "pyproject.toml").read_text("utf-8"))
+    assert settings["project"]["name"] == "my-service"
+    assert settings["project"]["dependencies"] == [], (
+        "operators provide hourglass, so a release must not lock it"
+    )
+    assert "hourglass-workflow[local]" in settings["dependency-groups"]["dev"]
+    assert "path" in settings["tool"]["uv"]["sources"]["hourglass-workflow"]
 
 
 def test_a_real_network_needs_a_guard_and_an_owner_for_the_policy(tmp_path: Path) -> None:

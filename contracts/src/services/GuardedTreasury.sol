@@ -154,22 +154,58 @@ abstract contract Rebalancing {
     }
 
     /// @dev Returns the gas budget for one vault, so that no vault can consume the gas that the others need.
-    function _gasPerVault() private view returns (uint256) {
+    function _gasPerVault() internal view returns (uint256) {
         return gasleft() / (vaults.length + 1);
     }
 }
 
 /// @title Consumer that moves a treasury's assets, for the workflow versions that its trust policy admits
+/// @notice It keeps the share prices of the latest result as a checkpoint, from which operators measure each vault's
+/// yield off-chain.
 contract GuardedTreasury is GuardedConsumer, Rebalancing {
+    uint256 private _checkpointAt;
+    uint256[] private _checkpointPrices;
+
     constructor(
         Subscription memory subscription,
         IVault[] memory vaults_,
         address owner_,
         uint256 mostAtOnce_,
         uint256 pause_
-    ) GuardedConsumer(subscription) Rebalancing(vaults_, owner_, mostAtOnce_, pause_) {}
+    ) GuardedConsumer(subscription) Rebalancing(vaults_, owner_, mostAtOnce_, pause_) {
+        _checkpointAt = block.timestamp;
+        for (uint256 i = 0; i < vaults_.length; ++i) {
+            _checkpointPrices.push(sharePrice(vaults_[i]));
+        }
+    }
+
+    /// @notice Returns the time and the share prices of the latest result, or of the deployment before any result.
+    function checkpoint() external view returns (uint256 time, uint256[] memory prices) {
+        return (_checkpointAt, _checkpointPrices);
+    }
+
+    /// @notice Returns each vault's share price, with 0 for a vault that reverts or runs out of gas.
+    function sharePrices() external view returns (uint256[] memory prices) {
+        prices = new uint256[](vaults.length);
+        for (uint256 i = 0; i < prices.length; ++i) {
+            try this.sharePrice{gas: _gasPerVault()}(vaults[i]) returns (uint256 price) {
+                prices[i] = price;
+            } catch {}
+        }
+    }
+
+    /// @notice Returns the value of SHARE shares of a vault, or 0 if the value is too large to be plausible.
+    function sharePrice(IVault vault) public view returns (uint256 price) {
+        price = vault.convertToAssets(SHARE);
+        if (price > type(uint128).max) return 0;
+    }
 
     function _actOnTrusted(CertifiedResult calldata certified) internal override {
         _rebalance(certified.result);
+        uint256[] memory numbers = abi.decode(certified.result, (uint256[]));
+        _checkpointAt = block.timestamp;
+        for (uint256 i = 1; i < numbers.length; ++i) {
+            _checkpointPrices[i - 1] = numbers[i];
+        }
     }
 }

@@ -132,6 +132,7 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("Governor", "f1ac5e8d"): (),
     Build("GuardedPriceFeed", "dbc3f360"): (Flaw(OLD_PRICE, REPLACE_PRICE_FEED),),
     Build("GuardedStreamFeed", "dbc3f360"): (Flaw(OLD_PRICE_AND_TABLE, REPLACE_STREAM_FEED),),
+    Build("GuardedTreasury", "dbc3f360"): (),
     Build("KeyedFeed", "dbc3f360"): (Flaw(OLD_PRICE_AND_TABLE, REPLACE_KEYED_FEED),),
     Build("LoadPricer", "babd88a9"): (MOMENTARY_LOAD,),
     Build("LocalCore", "570094b"): (),

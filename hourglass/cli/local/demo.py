@@ -130,15 +130,18 @@ async def _run(project: LocalProject, network: "LocalNetwork") -> None:
                 await display.wait_until_ended()
                 events_task.cancel()
                 display_task.cancel()
-        for name in sorted(
-            {
-                network.operator_name(address)
-                for progress in display.progress.values()
-                for address in progress.outvoted_operators
-            }
-        ):
+        outvoted = {
+            network.operator_name(address)
+            for progress in display.progress.values()
+            for address in progress.outvoted_operators
+        }
+        for name in sorted(outvoted):
             message = "signed another value than the quorum; the phases completed without it."
             out.print(parse_markup(f"\n[red]{escape(name)}[/red] {message}"))
+        # In a stream, a faulty operator signs the agreed value too, so no signature shows its fault.
+        if workflow.compile().has_only_streams:
+            message = "observed wrong values, which the stake-weighted median ignored."
+            out.print(parse_markup(f"\n[red]{escape(network.agents[-1].name)}[/red] {message}"))
 
 
 @dataclass(slots=True)

@@ -6,8 +6,6 @@ workflows: [workflow.py]
 # veto. On a real network, set `required_stake` on every phase and add a `min_stake` to match. Local networks skip the delay.
 policies:
   Policy: {workflow: service-name, operator_sets: [1], threshold: 66.67%, delay: 2d}
-  # Remove this policy if you do not use stream.py.
-  StreamPolicy: {workflow: service-name-stream, operator_sets: [1], threshold: 66.67%, delay: 2d}
   # Remove this policy, MarketFeed and Market if you do not use markets.py.
   MarketPolicy: {workflow: service-name-markets, operator_sets: [1], threshold: 66.67%, delay: 2d}
 
@@ -15,27 +13,29 @@ policies:
 owners: {}
 
 contracts:
-  # A consumer's first argument pins what it accepts: deliveries, creator, workflow, policy, the phase's index from 0, the payload,
-  # and the seconds from the phase's start in which its result must arrive.
   Feed:
-    - GuardedPriceFeed
-    - [$deliveries, $creator, service-name, $Policy, 2, $no_payload, 3600]
-    # Bounds: a result is at most 900 s old, reads revert after 7,200 s, and the price may drift by 1,000 basis points per 300 s.
+    - GuardedStreamFeed
+    # The stream: chain, state machine, creator, workflow, phase index, payload and operator set. Then its verifier, true if the
+    # set uses ECDSA, the threshold in basis points, and the seconds for which a replaced operator table stays valid.
+    - [$source_chain_id, $state_machine, $creator, keccak(service-name), 0, $no_payload, [$avs, 1], $verifier, false, 6667, 691200]
+    # The operator table's least stake, which must be at least Policy's `min_stake`, and its greatest age in seconds.
+    - [1, 864000]
+    - $Policy
+    # Bounds: a value is at most 60 s old, reads revert after 7,200 s, and the price may drift by 1,000 basis points per 300 s.
     # The last entry would allow zero and negative prices.
-    - [900, 7200, 1000, 300, false]
+    - [60, 7200, 1000, 300, false]
     - 8 # decimals
+    - keccak(ETH/USD) # the price ID, for readers that use Pyth's interface
     - ETH / USD
 
   # To trade on another chain, move these two entries to `destination_contracts`.
   MarketFeed:
     - KeyedFeed
-    # The stream: chain, state machine, creator, workflow, phase index, payload and operator set. Then its verifier, true if the
-    # set uses ECDSA, the threshold in basis points, and the seconds for which a replaced operator table stays valid.
+    # The arguments are those of Feed, up to the decimals.
     - [$source_chain_id, $state_machine, $creator, keccak(service-name-markets), 0, $no_payload, [$avs, 1], $verifier, false, 6667, 691200]
-    # The operator table's least stake, which must be at least MarketPolicy's `min_stake`, and its greatest age in seconds.
     - [1, 864000]
     - $MarketPolicy
-    - [60, 3600, 1000, 300, false] # bounds, as for Feed
+    - [60, 3600, 1000, 300, false]
     - 8 # decimals
     - 1 # the stream's interval in seconds
   Market: [PaperMarket, $MarketFeed, 30] # a trade's price is at most 30 s old

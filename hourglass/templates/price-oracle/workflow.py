@@ -4,21 +4,10 @@ import asyncio
 from decimal import Decimal
 from statistics import median
 
-from hourglass import (
-    Context,
-    ContractError,
-    Workflow,
-    all_of,
-    contract_address,
-    delivered,
-    stake_weighted_median,
-)
+from hourglass import Context, Workflow, contract_address, moved_by
 
 FEED = contract_address("Feed")  # a Chainlink-compatible price feed
-LATEST = "latestRoundData()(uint80,int256,uint256,uint256,uint80)"
-DECIMALS = "decimals()(uint8)"  # the number of decimals is set in hourglass.yaml
-MOVED_BPS = 50  # deviation threshold: update the feed when the price has moved by 0.5 %
-HEARTBEAT_S = 3600  # heartbeat: also update the feed when its price is an hour old
+DECIMALS = 8  # also set for Feed in hourglass.yaml
 # Replace these hosts, which `hourglass dev` mocks, with independent price APIs.
 SOURCES = ["a.prices.example", "b.prices.example", "c.prices.example"]
 
@@ -44,59 +33,23 @@ async def my_price(ctx: Context, pair: str = "ETH-USD") -> Decimal:
     return median(prices)
 
 
-@oracle.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
-async def agree(ctx: Context) -> int:
+@oracle.continuous(
+    operator_set=1,
+    threshold="66.67%",
+    interval="6s",
+    keep="latest",
+    timeout="1d2m",  # overlaps with the next daily execution, so that the stream has no gap
+    sign_definition=True,  # lets the feed ask its trust policy about each value
+    deliver_to=FEED,
+    deliver_when=moved_by("0.5%", or_older_than="1h"),  # only these updates cost gas
+)
+async def price(ctx: Context) -> int:
     """Return this operator's price.
 
-    The result is the stake-weighted median, which stays within the range of honest prices as long as less
-    than a third of the stake is faulty.
+    Each value of the stream is the stake-weighted median, which stays within the range of honest prices as
+    long as less than a third of the stake is faulty.
     """
-    decimals = await ctx.chain.call(FEED, DECIMALS)
-    return int(await my_price(ctx) * 10**decimals)
+    return int(await my_price(ctx) * 10**DECIMALS)
 
 
-@oracle.immediate(after=[agree], operator_set=1, threshold="66.67%", timeout=60)
-async def is_due(ctx: Context) -> bool:
-    """Return True if the price has crossed the deviation threshold or the heartbeat has elapsed."""
-    if ctx.result(agree) <= 0:
-        return False  # the price is too small for the feed's decimals
-    try:
-        _, feed_price, _, updated_at, _ = await ctx.chain.call(FEED, LATEST)
-    except ContractError:
-        return True  # the feed reverts until it has its first price, and while it is halted
-    has_moved = abs(ctx.result(agree) - feed_price) * 10_000 >= MOVED_BPS * feed_price
-    return bool(has_moved or ctx.chain.time - updated_at >= HEARTBEAT_S)
-
-
-@oracle.conditional(
-    after=[is_due, agree],
-    when=is_due,
-    skip_if_unmet=True,
-    operator_set=1,
-    threshold="66.67%",
-    timeout=60,
-    deliver_to=FEED,
-)
-async def update(ctx: Context) -> int:
-    """Return the agreed price, which is delivered to the feed."""
-    return ctx.result(agree)
-
-
-@oracle.conditional(
-    after=[is_due, update],
-    when=all_of(is_due, delivered(update)),
-    skip_if_unmet=True,
-    operator_set=1,
-    threshold="66.67%",
-    timeout=120,
-)
-async def validate(ctx: Context) -> bool:
-    """Confirm that the feed reports the agreed price after the delivery."""
-    try:
-        _, answer, *_ = await ctx.chain.call(FEED, LATEST)
-    except ContractError:
-        return False  # the price was beyond the feed's bounds, and has halted the feed
-    return bool(answer == ctx.result(update))
-
-
-oracle.every("5m")
+oracle.every("1d", overlap="start")

@@ -12,7 +12,7 @@ contracts:
   # A consumer's first argument pins what it accepts: deliveries, creator, workflow, policy, the phase's index from 0, the payload,
   # and the seconds from the phase's start in which its result must arrive.
   # Makes one fixed call, the vault's pause(). The vault's owner must authorize the guard.
-  Guard: [GuardedFixedCall, [$deliveries, $creator, service-name, $Policy, 2, $no_payload, 3600], $Vault, "0x8456cb59"]
+  Guard: [GuardedFixedCall, [$deliveries, $creator, service-name, $Policy, 1, $no_payload, 3600], $Vault, "0x8456cb59"]
 
 stand_ins:
   # A mock of your protocol for local networks. For a real network, add the protocol's address to addresses.json.

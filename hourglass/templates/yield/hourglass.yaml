@@ -11,15 +11,15 @@ owners: {}
 contracts:
   # A consumer's first argument pins what it accepts: deliveries, creator, workflow, policy, the phase's index from 0, the payload,
   # and the seconds from the phase's start in which its result must arrive.
-  # Holds the funds. Operators can only move them between these vaults, at most 1,000 coins every 10 seconds; on a real network, use
-  # an interval of an hour or more. The owner, here $owner, can withdraw everything at any time.
-  Treasury: [GuardedTreasury, [$deliveries, $creator, service-name, $Policy, 3, $no_payload, 3600], [$Steady, $Bold], $owner, 1000, 10]
+  # Holds the funds. Operators can only move them between these vaults, at most 1,000 coins an hour. The owner, here $owner,
+  # can withdraw everything at any time.
+  Treasury: [GuardedTreasury, [$deliveries, $creator, service-name, $Policy, 1, $no_payload, 3600], [$Steady, $Bold], $owner, 1000, 3600]
 
 stand_ins:
   # Mocks of a token and two ERC-4626 vaults for local networks. For a real network, add the real addresses to addresses.json.
   Token: [Coin, $creator]
-  Steady: [InterestVault, $Token, 4000]
-  Bold: [InterestVault, $Token, 1000]
+  Steady: [InterestVault, $Token, 4]
+  Bold: [InterestVault, $Token, 1]
 
 dev:
   sandbox: true # confine handlers on the local network, as operators confine a release

@@ -21,6 +21,8 @@ async def play(chain: LocalChain) -> None:
     """Wait until the treasury has moved its funds to the vault with the higher yield."""
     chain.say("A treasury has 1,000 coins in the vault Bold. The vault Steady earns four times as much.")
     await asyncio.sleep(2)
-    await chain.rpc.request("evm_increaseTime", 26)  # shorten the wait by two samples
+    chain.say("A day passes.")
+    await chain.rpc.request("evm_increaseTime", 86_400)
+    await chain.rpc.request("evm_mine")
     coins = await chain.until(STEADY, HELD, TREASURY)
     chain.say(f"[bold]{coins:,} coins are in Steady now.[/bold]")

@@ -3,12 +3,14 @@
 import httpx
 from hourglass.pytest_plugin import ProjectNetwork
 
-from workflow import FEED, LATEST, oracle, validate
+from workflow import FEED, oracle
+
+LATEST = "latestRoundData()(uint80,int256,uint256,uint256,uint80)"
 
 
 async def test_the_feed_reports_the_price(project_network: ProjectNetwork) -> None:
     project_network.http = lambda _: httpx.Response(200, json={"price": 4998.12})
-    execution = await project_network.execute(oracle)
-    assert await execution.result(validate, timeout_s=60)
+    await project_network.execute(oracle)
+    await project_network.chain.until(FEED, "stored()(int256)")
     _, answer, *_ = await project_network.chain.call(FEED, LATEST)
     assert answer == 4998_12000000

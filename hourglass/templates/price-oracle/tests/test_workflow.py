@@ -2,12 +2,11 @@
 
 import httpx
 import pytest
-from hourglass.testing.consumers import DeliveredResult
 from hourglass.testing.handlers import agreed, context_for
 from hourglass.testing.mock_http import MockHttp
 from hourglass.testing.network import memory_network
 
-from workflow import DECIMALS, FEED, LATEST, SOURCES, agree, oracle
+from workflow import DECIMALS, SOURCES, oracle, price
 
 PRICE = 5_001
 
@@ -20,28 +19,16 @@ def sources(*first: object) -> MockHttp:
 
 @pytest.mark.parametrize("first_price", [PRICE, 0, 1, 10**30, "NaN"])
 async def test_one_faulty_source_does_not_move_the_price(first_price: object) -> None:
-    calls = list[DeliveredResult]()
-
-    def latest() -> tuple[int, ...]:
-        assert calls, "no price yet"
-        return 1, calls[-1].value, 0, 0, 1
-
-    async with memory_network(
-        oracle,
-        [1] * 5,
-        http=sources(first_price),
-        consumers={FEED: calls.append},
-        chain={FEED: {LATEST: latest, DECIMALS: 8}},
-    ) as network:
-        await network.ended(await network.execute())
-    assert [call.value for call in calls] == [PRICE * 10**8]
+    async with memory_network(oracle, [1] * 5, http=sources(first_price)) as network:
+        execution = await network.execute()
+        assert await network.streamed(execution, price) == PRICE * 10**DECIMALS
 
 
 def test_one_faulty_operator_does_not_move_the_price() -> None:
-    assert agreed(agree, [(10**30, 1), (PRICE, 1), (PRICE, 1), (PRICE, 1)]) == PRICE
+    assert agreed(price, [(10**30, 1), (PRICE, 1), (PRICE, 1), (PRICE, 1)]) == PRICE
 
 
 async def test_no_price_is_observed_if_most_sources_fail() -> None:
-    ctx = context_for(agree, http=sources(0, 0), chain={FEED: {DECIMALS: 8}})
+    ctx = context_for(price, http=sources(0, 0))
     with pytest.raises(ValueError, match="too few sources"):
-        await agree.handler(ctx)
+        await price.handler(ctx)

@@ -2,9 +2,8 @@
 
 from hourglass.testing.consumers import DeliveredResult
 from hourglass.testing.network import memory_network
-from hourglass.workflow.identifiers import Tick
 
-from workflow import GUARD, VAULT, guard, watch
+from workflow import GUARD, VAULT, guard, is_short, pause
 
 ETHER = 10**18
 
@@ -19,10 +18,8 @@ async def is_paused(owed: int, balance: int) -> bool:
     }
     async with memory_network(guard, consumers={GUARD: calls.append}, chain={VAULT: vault}) as network:
         execution = await network.execute()
-        await network.certified(execution, watch.index, Tick(1))
-        if owed == balance:
-            network.ledger.advance(300)  # no alarm, so skip to the end of the `watch` phase
-        await network.ended(execution)
+        if await network.streamed(execution, is_short):
+            await network.delivered(execution, pause)
     return [call.value for call in calls] == [True]
 
 

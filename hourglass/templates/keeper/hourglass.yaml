@@ -1,0 +1,22 @@
+# Project settings. `hourglass dev` deploys the project to a local network, and `hourglass deploy contracts` to a real one.
+
+# Consumers accept only the versions that their policy admits: those that meet these rules, after a delay in which the AVS's guardian can
+# veto. On a real network, set `required_stake` on every phase and add a `min_stake` to match. Local networks skip the delay.
+policies:
+  Policy: {workflow: service-name, operator_sets: [1], threshold: 66.67%, delay: 2d}
+
+# On a real network, name a multisig for each chain ID, as in {1: "0x…"}. It becomes $owner. Locally, $owner is the creator.
+owners: {}
+
+contracts:
+  # A consumer's first argument pins what it accepts: deliveries, creator, workflow, policy, the phase's index from 0, the payload,
+  # and the seconds from the phase's start in which its result must arrive.
+  # Calls the target's performUpkeep. If the target accepts only a forwarder, give it this contract's address.
+  Forwarder: [GuardedUpkeep, [$deliveries, $creator, service-name, $Policy, 1, $no_payload, 600], $Target]
+
+stand_ins:
+  # A mock of your Automation-compatible contract for local networks. For a real network, add its address to addresses.json.
+  Target: [Auctions]
+
+dev:
+  sandbox: true # confine handlers on the local network, as operators confine a release
