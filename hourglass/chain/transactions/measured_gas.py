@@ -59,6 +59,11 @@ SETTLE = GasCost(66_200, 1)
 
 The figure comes from `hourglass bench gas`, which measures a submission with and without fees.
 """
+PAID_RESULT = GasCost(62_000, 0)
+"""The further gas of a result in a template's month, where the fee vault also pays the protocol and ends executions.
+
+The figure comes from `hourglass bench gas`.
+"""
 
 
 def non_signer_gas(new_slot_gas: int) -> int:

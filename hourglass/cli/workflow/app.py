@@ -69,6 +69,9 @@ async def validate(
     For each phase with a reducer, prints the share of total stake that can shift the result, and warns if any amount of
     stake can.
 
+    For a workflow with `every`, estimates the gas of an idle month and of each action, and warns if idle executions
+    dominate. The estimate excludes the consumers' own gas, and needs a network to include fees.
+
     With a network, also checks the operator sets, which operators serve the workflow, whether the account may register
     it, and the costs. No transactions are sent. ✓ means OK, ! marks a likely mistake, and ✗ marks an error that would
     be rejected. Exits with 1 if there is any ✗.

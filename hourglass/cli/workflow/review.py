@@ -9,6 +9,7 @@ from rich.table import Table
 from rich.text import Text
 
 from hourglass.chain.client import EvmChain
+from hourglass.chain.fees.tokens import Currency
 from hourglass.chain.registration import require_hash_storage
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.findings import MARKS
@@ -24,10 +25,20 @@ from hourglass.extensions.delivery.contracts.remote_consumers import reports_cli
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.changes import review_contracts
 from hourglass.operations.releases.local_source import definition_on_network
+from hourglass.operations.review.monthly_costs import (
+    ASSUMED_TARIFF,
+    Cost,
+    MonthlyCosts,
+    Tariff,
+    estimate_month,
+    format_gas,
+    warn_about_idle_runs,
+)
 from hourglass.operations.review.network_checks import Costs, PlannedRegistration, RegistrationReview
 from hourglass.operations.review.offline import offline_findings
 from hourglass.operations.schedules.renewals import explain_missing_cover
 from hourglass.project.workflow_files import load_workflow
+from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.drawing.diagram import HASH_ONLY
@@ -53,6 +64,14 @@ class WorkflowReview:
     """For each phase with a reducer, how much dishonest stake the reducer tolerates. The keys are phase indices."""
     value_types: Sequence[ValueType[Any]] = ()
     """The type that each phase's handler returns."""
+    month: MonthlyCosts | None = None
+    """The cost of the time-based schedules that the workflow's code declares, if there are any."""
+
+    @property
+    def currency(self) -> Currency | None:
+        """The currency of the network's fees, or None if they are unknown or there are none."""
+        prices = None if self.network_review is None else self.network_review.costs.prices
+        return None if prices is None else prices.currency
 
     @property
     def structs(self) -> list[str]:
@@ -90,18 +109,25 @@ async def review_workflow(
         name, definition, findings, starts=starts, tolerances=tolerances, value_types=value_types
     )
     if network is None:
-        return offline
+        return _with_month(offline, workflow, ASSUMED_TARIFF)
     creator_address = None if creator is None else parse_address_argument(creator)
     if creator_address is None and network.key is not None:
         creator_address = load_paying_account(network).address
     network_review = await _review_on_network(network, definition, triggers, creator_address)
-    return replace(
+    online = replace(
         offline,
         findings=[*findings, *network_review.findings],
         network=network,
         creator=creator_address,
         network_review=network_review,
     )
+    return _with_month(online, workflow, network_review.tariff or ASSUMED_TARIFF)
+
+
+def _with_month(review: WorkflowReview, workflow: Workflow, tariff: Tariff) -> WorkflowReview:
+    assert review.definition is not None
+    month = estimate_month(review.definition, workflow.schedules, tariff)
+    return replace(review, month=month, findings=[*review.findings, *warn_about_idle_runs(workflow, month)])
 
 
 async def _review_on_network(
@@ -209,6 +235,19 @@ def as_json(report: WorkflowReview) -> dict[str, Any]:
         "structs": report.structs,
         "creator": None if report.creator is None else str(report.creator),
         "costs": None if network_review is None else _costs_as_json(network_review.costs),
+        "month": _month_as_json(report.month, has_fees=report.currency is not None),
+    }
+
+
+def _month_as_json(month: MonthlyCosts | None, has_fees: bool) -> dict[str, Any] | None:
+    if month is None:
+        return None
+    return {
+        "executions": month.executions,
+        "idle gas": month.idle.gas,
+        "idle fees": str(month.idle.fee) if has_fees else None,
+        "gas per action": None if month.action is None else month.action.gas,
+        "fees per action": str(month.action.fee) if has_fees and month.action is not None else None,
     }
 
 
@@ -317,6 +356,8 @@ def print_review(report: WorkflowReview) -> None:
         _print_costs(report.network_review.costs)
     elif report.definition is not None:
         out.print("Operator sets, roles and costs were not checked, as no network was given.", style="dim")
+    if report.month is not None:
+        _print_month(report.month, report.currency)
     errors, warnings = report.count("error"), report.count("warning")
     out.print(f"{_pluralize(errors, 'error')}, {_pluralize(warnings, 'warning')}.")
 
@@ -333,6 +374,17 @@ def _print_costs(costs: Costs) -> None:
         parts += [f"a fee of {fee}"] if fee else []
         if parts:
             out.print(f"{label} {' and '.join(parts)}")
+
+
+def _print_month(month: MonthlyCosts, currency: Currency | None) -> None:
+    def describe(cost: Cost) -> str:
+        fees = f" and fees of {currency.format_amount(cost.fee)}" if currency and cost.fee else ""
+        return f"≈ {format_gas(cost.gas)}{fees}"
+
+    runs = f"{month.executions:,} scheduled execution{'' if month.executions == 1 else 's'}"
+    out.print(f"{'A' if month.action is None else 'An idle'} month of {runs} costs {describe(month.idle)}")
+    if month.action is not None:
+        out.print(f"Each action adds {describe(month.action)}")
 
 
 def _finding_lines(findings: Sequence[Finding], phase: int | None, names: Mapping[str, str]) -> list[str]:

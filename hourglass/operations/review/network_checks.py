@@ -7,7 +7,7 @@ from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_set_checks import check_operator_sets
 from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow, StoreHashesOnly
 from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.streams import StreamMeter
+from hourglass.chain.fees.streams import StreamMeter, StreamRate
 from hourglass.chain.fees.tokens import Currency, balance_of, build_approval_calls, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.registration import NO_WORKFLOW
@@ -19,6 +19,7 @@ from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 from hourglass.operations.review.approver_checks import check_approvers
+from hourglass.operations.review.monthly_costs import Tariff
 from hourglass.operations.review.timing_checks import check_timeouts
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
@@ -39,6 +40,8 @@ class Prices:
     currency: Currency
     register: int
     execute: int
+    phase_fee: int = 0
+    stream_rate: StreamRate | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +70,8 @@ class RegistrationReview:
     delivery_gas: int
     """The measured gas to deliver a result, excluding the gas that the consumer uses."""
     costs: Costs
+    tariff: Tariff | None = None
+    """The prices for estimating a month, or None if the fee vault's prices are unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +121,14 @@ class PlannedRegistration:
             starts, table = sum(index in phase.dependencies for phase in phases), known[phase_set].table
             ecdsa_signers = len(table.operators) if isinstance(table, EcdsaOperatorTable) else 0
             gas.append(submission_gas(prices, starts, settles, ecdsa_signers))
-        return RegistrationReview(tuple(findings), sets, tuple(gas), DELIVER.gas_at_prices(prices), costs)
+        tariff = Tariff(prices, has_vault=False) if vault is None else None
+        if costs.prices is not None:
+            tariff = Tariff(
+                prices, costs.prices.execute > 0, costs.prices.phase_fee, costs.prices.stream_rate
+            )
+        return RegistrationReview(
+            tuple(findings), sets, tuple(gas), DELIVER.gas_at_prices(prices), costs, tariff
+        )
 
     async def find_lasting_error(self, creator: Address) -> Finding | None:
         """Return why the registration would revert, or None. Raises ChainError.
@@ -253,7 +265,7 @@ class _Simulation:
         meter = await StreamMeter.of_vault(self.vault)
         rate = None if meter is None else await meter.rate(schedule.token)
         deposit = 0 if rate is None else rate.deposit_for(self.registration.definition)
-        return Prices(currency, schedule.workflow_fee, quoted.amount + deposit)
+        return Prices(currency, schedule.workflow_fee, quoted.amount + deposit, quoted.amount // phases, rate)
 
     async def _estimate_costs(
         self, register: Call, hashes: int, consumers: int, prices: Prices | None

@@ -1,4 +1,4 @@
-"""Measured gas costs of calls to the `Deliveries` contract."""
+"""Measured gas costs of deliveries and feed updates."""
 
 from hourglass.chain.transactions.measured_gas import GasCost
 
@@ -9,3 +9,5 @@ Once every 256 executions, a delivery costs more because it needs a new storage 
 """
 SET_CONSUMER = GasCost(76_854, 1)
 """The gas cost of setting a phase's consumer contract, as measured by `hourglass bench gas`."""
+FEED_UPDATE = GasCost(301_000, 0)
+"""The gas cost of updating a `GuardedStreamFeed` through a gas deposit, as measured by `hourglass bench gas`."""

@@ -117,6 +117,17 @@ def test_what_the_contract_would_refuse_ends_with_1_and_has_its_name(
     assert (found["severity"], found["rule"]) == ("error", rule)
 
 
+def test_a_scheduled_workflow_gets_the_cost_of_a_month(author: Author) -> None:
+    assert json.loads(author.validates(FINE, output="json").stdout)["month"] is None
+    checks = FINE.replace("int:", "bool:").replace("timeout=60", f"timeout=60, deliver_to='0x{'11' * 20}'")
+    result = author.validates(checks, "workflow.every('1m')", output="json")
+    report = json.loads(result.stdout)
+    assert (result.exit_code, [finding["rule"] for finding in report["findings"]]) == (0, ["idle_runs"])
+    assert (report["month"]["executions"], report["month"]["idle fees"]) == (43_200, None)
+    assert report["month"]["idle gas"] > 20 * 10**9
+    assert "month of 43,200 scheduled executions" in author.validates(checks, "workflow.every('1m')").stdout
+
+
 def test_a_program_reads_phases_with_their_findings(author: Author) -> None:
     report = json.loads(author.validates(FINE, ODD, output="json").stdout)
     assert report["workflow"] == "[bold]w[/bold]"

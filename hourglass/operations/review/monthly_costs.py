@@ -1,0 +1,200 @@
+"""Estimates a month of a workflow's schedules from measured gas, and finds workflows that mostly pay for idling.
+
+The estimate assumes results of one word, BLS keys and no absent operator. It excludes the consumers' own gas and the
+operators' claims. Does no I/O.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from functools import cache
+from math import ceil
+
+from hourglass.chain.fees.streams import StreamRate
+from hourglass.chain.transactions.measured_gas import PAID_RESULT, submission_gas
+from hourglass.chain.transactions.storage_costs import STANDARD_PRICES, StoragePrices
+from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, FEED_UPDATE
+from hourglass.extensions.schedules.contracts.measured_gas import PAID_START, SCHEDULED_START
+from hourglass.extensions.stream_fees.measured_gas import FIRST_SETTLEMENT, REFUND, SETTLEMENT
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.definition_warnings import Finding, Severity
+from hourglass.workflow.phases import PLANS
+from hourglass.workflow.schedules import DAY_S, Overlap, Schedule, occurrences_per_day
+from hourglass.workflow.series import alarm_plan_of, decode_continuous_metadata, tick_schedule_of
+from hourglass.workflow.trigger_encoding import decode
+from hourglass.workflow.trigger_rules import evaluate_from_results
+from hourglass.workflow.value_codecs import BOOL, INT
+
+MONTH_DAYS = 30
+MONTH_S = MONTH_DAYS * DAY_S
+RULE = "idle_runs"
+MAX_IDLE_RUNS_PER_DAY = 4
+"""With more idle executions than this, they cost more than acting once a day, by a wide margin."""
+
+
+@dataclass(frozen=True, slots=True)
+class Tariff:
+    """A network's prices. Fees are in the smallest unit of the fee token."""
+
+    storage: StoragePrices = STANDARD_PRICES
+    has_vault: bool = True
+    phase_fee: int = 0
+    stream_rate: StreamRate | None = None
+
+
+ASSUMED_TARIFF = Tariff(stream_rate=StreamRate(per_second=1, gas_allowance=0, per_tick=99))
+"""The tariff for estimating gas without a network. It settles as often as that of `hourglass avs init`, whose prices
+have the same ratio.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Cost:
+    """Gas, and the fees that the payer does not get back."""
+
+    gas: int = 0
+    fee: int = 0
+
+    def __add__(self, other: "Cost") -> "Cost":
+        return Cost(self.gas + other.gas, self.fee + other.fee)
+
+    def times(self, count: float) -> "Cost":
+        """Return the cost of this many repetitions."""
+        return Cost(round(self.gas * count), round(self.fee * count))
+
+
+@dataclass(frozen=True, slots=True)
+class MonthlyCosts:
+    """The cost of 30 days in which no phase with `skip_if_unmet` runs, and the extra cost of each action."""
+
+    executions: int
+    idle: Cost
+    action: Cost | None
+    """The extra cost of an execution that skips no phase, or of a feed update. None if all executions cost the same."""
+
+
+def estimate_month(
+    definition: WorkflowDefinition, schedules: Sequence[Schedule], tariff: Tariff
+) -> MonthlyCosts | None:
+    """Return the cost of the workflow's time-based schedules, or None if it has none."""
+    if not schedules:
+        return None
+    phases, actions = definition.phases, _find_actions(definition)
+    routine = [index for index in range(len(phases)) if index not in {*actions, *definition.fallbacks}]
+    executions = sum(
+        _count_executions(schedule, _idle_duration_s(definition, actions)) for schedule in schedules
+    )
+    start = Cost((PAID_START if tariff.has_vault else SCHEDULED_START).gas_at_prices(tariff.storage))
+    fixed = sum((_phase_cost(definition, index, tariff) for index in routine), start)
+    streams = [phases[index] for index in routine if phases[index].is_stream]
+    ticking = sum((_stream_cost(stream, tariff) for stream in streams), Cost())
+    idle = (fixed + ticking).times(executions)
+
+    action = sum((_phase_cost(definition, index, tariff) for index in actions), Cost())
+    if any(map(alarm_plan_of, phases)):
+        # An alarm ends the execution, so another one starts.
+        action += fixed + Cost(_closing_gas(tariff))
+    for stream in streams:
+        if stream.consumer is not None:
+            update = Cost(FEED_UPDATE.gas_at_prices(tariff.storage))
+            action += update
+            if rule := decode_continuous_metadata(stream.metadata).deliver_when:
+                idle += update.times(len(schedules) * MONTH_S / rule.heartbeat_s)
+    return MonthlyCosts(round(executions), idle, action if action.gas else None)
+
+
+def warn_about_idle_runs(workflow: Workflow, month: MonthlyCosts | None) -> Iterable[Finding]:
+    """Yield a warning that names a cheaper form, if the workflow checks on-chain many times a day whether to act."""
+    definition = workflow.compile()
+    delivers_verdict = any(workflow.phases[index].value_type is BOOL for index in definition.consumers)
+    acts_rarely = delivers_verdict or _find_actions(definition)
+    if month is None or not acts_rarely or month.executions <= MAX_IDLE_RUNS_PER_DAY * MONTH_DAYS:
+        return
+    if any(map(alarm_plan_of, definition.phases)):
+        remedy = 'Give the stream a longer `timeout`, such as "5d".'
+    else:
+        remedy = (
+            "Check off-chain instead, in a stream with `until=True`, and act in a phase with `when=found(…)`, as the "
+            "`keeper` template does. For a price feed, use a stream with `deliver_when`."
+        )
+    idle = f"Even if it never acts, it runs {month.executions:,} times a month, for {format_gas(month.idle.gas)}."
+    yield Finding(Severity.WARNING, RULE, f"{idle} {remedy}")
+
+
+def format_gas(gas: int) -> str:
+    """Format an estimate in millions of gas."""
+    return f"{gas / 10**6:,.{0 if gas >= 10**7 else 1}f} million gas"
+
+
+def _find_actions(definition: WorkflowDefinition) -> set[int]:
+    """Return the phases that an idle execution skips."""
+    return {index for index, phase in enumerate(definition.phases) if phase.options.skip_if_unmet}
+
+
+def _count_executions(schedule: Schedule, duration_s: int) -> float:
+    """Return a month's executions, if each takes this long."""
+    occurrences = occurrences_per_day(schedule) * MONTH_DAYS
+    if occurrences and schedule.overlap is not Overlap.START:
+        gap_s = MONTH_S / occurrences
+        is_waiting = schedule.overlap is Overlap.WAIT
+        occurrences = MONTH_S / max(gap_s, duration_s if is_waiting else ceil(duration_s / gap_s) * gap_s)
+    return min(occurrences, schedule.runs)
+
+
+def _idle_duration_s(definition: WorkflowDefinition, actions: set[int]) -> int:
+    """Return the time that an idle execution spends on ticks, and on conditions that never hold."""
+
+    @cache
+    def end_s(index: int) -> int:
+        phase = definition.phases[index]
+        own_s = 0
+        if PLANS[phase.phase_type].ticks:
+            own_s = phase.timeout_s if phase.is_stream else _last_tick_s(phase)
+        elif index in actions and not _is_decided_by_results(phase):
+            own_s = phase.timeout_s
+        return own_s + max(map(end_s, phase.dependencies), default=0)
+
+    return max(map(end_s, range(len(definition.phases))))
+
+
+def _last_tick_s(phase: PhaseDefinition) -> int:
+    ticks = tick_schedule_of(phase.metadata, 0, phase.timeout_s)
+    return ticks.tick_count * ticks.interval_s
+
+
+def _is_decided_by_results(phase: PhaseDefinition) -> bool:
+    """Return True if the contract skips the phase at once for some result of its dependencies."""
+    condition = decode(phase.trigger_condition, phase.dependencies)
+    return any(
+        evaluate_from_results(condition, ((index, result) for index in phase.dependencies)) is False
+        for result in (None, INT.encode(0))
+    )
+
+
+def _phase_cost(definition: WorkflowDefinition, index: int, tariff: Tariff) -> Cost:
+    """Return the cost of a phase's result and its delivery."""
+    phase = definition.phases[index]
+    starts = sum(index in other.dependencies for other in definition.phases)
+    gas = submission_gas(tariff.storage, starts, tariff.has_vault)
+    if tariff.has_vault:
+        gas += PAID_RESULT.gas_at_prices(tariff.storage)
+    if phase.consumer is not None and not phase.is_stream:
+        gas += DELIVER.gas_at_prices(tariff.storage)
+    return Cost(gas, tariff.phase_fee)
+
+
+def _stream_cost(stream: PhaseDefinition, tariff: Tariff) -> Cost:
+    """Return the fee for all ticks of a stream, and the gas for settling it and refunding the deposit."""
+    if not _closing_gas(tariff) or tariff.stream_rate is None:
+        return Cost()
+    ticks, rate = tick_schedule_of(stream.metadata, 0, stream.timeout_s), tariff.stream_rate
+    full_periods = (ticks.tick_count - 1) // rate.period_ticks(ticks.interval_s)
+    gas = full_periods * SETTLEMENT.gas_at_prices(tariff.storage) + _closing_gas(tariff)
+    return Cost(gas, ticks.tick_count * rate.tick_price(ticks.interval_s))
+
+
+def _closing_gas(tariff: Tariff) -> int:
+    """Return the gas that a paid stream takes whatever its length: one settlement and the refund."""
+    if tariff.stream_rate is None or not tariff.stream_rate.tick_price(1):
+        return 0
+    return FIRST_SETTLEMENT.gas_at_prices(tariff.storage) + REFUND.gas_at_prices(tariff.storage)
