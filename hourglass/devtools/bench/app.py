@@ -322,9 +322,25 @@ def gas(
     """Measure the gas and new storage slots that the main transactions use, on a local chain.
 
     Every submitted result starts another phase. All operators sign each result unless the row says otherwise.
+
+    Unless --contracts is given, also sends 30 days of transactions for each template that watches off-chain: starts,
+    results, deliveries, settlements, refunds and five operators' claims. One day's feed updates count 30 times. The
+    gas after the Amsterdam fork is calculated from the number of new storage slots.
     """
-    measure = _import_benchmark("gas").measure
-    _run_and_show(output, "Gas", "Sending transactions on a local chain", measure(contracts))
+    rows = _run_benchmark(
+        "Sending transactions on a local chain", _import_benchmark("gas").measure(contracts)
+    )
+    months = []
+    if contracts is None:
+        months = _run_benchmark(
+            "Playing a month of each template", _import_benchmark("monthly_gas").measure()
+        )
+    if output is Format.json:
+        print_rows(output, "Gas", rows + months)
+    else:
+        print_rows(output, "Gas", rows)
+        if months:
+            print_rows(output, "Gas per month", months)
 
 
 @app.command()

@@ -11,7 +11,7 @@ from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import certificate_digest, phase_message_hash
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.slots import Slot
-from hourglass.chain.calls import Call, ExecuteWorkflow, StoreHashesOnly, SubmitPhaseResult
+from hourglass.chain.calls import Call, ExecuteWorkflow, Receipt, StoreHashesOnly, SubmitPhaseResult
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.registration import register
@@ -64,6 +64,14 @@ def count_new_slots(trace: dict[str, Any]) -> int:
         int(value, 16) != 0 and int(before.get(address, {}).get(slot, "0x0"), 16) == 0
         for address, state in trace["post"].items()
         for slot, value in state.get("storage", {}).items()
+    )
+
+
+async def read_new_slots(chain: EvmChain, receipt: Receipt) -> int:
+    """Trace a mined transaction, and count the storage slots that it created."""
+    tracer = {"tracer": "prestateTracer", "tracerConfig": {"diffMode": True}}
+    return count_new_slots(
+        await chain.rpc.request("debug_traceTransaction", "0x" + receipt.tx_hash.hex(), tracer)
     )
 
 
@@ -148,8 +156,6 @@ class GasMeter:
         share that the vault reimburses.
         """
         receipt = await (by or self.submitter).send(call)
-        tracer = {"tracer": "prestateTracer", "tracerConfig": {"diffMode": True}}
-        trace = await self.chain.rpc.request("debug_traceTransaction", "0x" + receipt.tx_hash.hex(), tracer)
         block = await self.chain.rpc.request("eth_getBlockByNumber", hex(receipt.block), False)
         base_fee_wei = int(block["baseFeePerGas"], 16)
         # An idle chain's base fee is almost zero, so the default priority fee far exceeds the reimbursed one.
@@ -157,7 +163,7 @@ class GasMeter:
         paid_back, cost_wei = "", receipt.gas_used * price_wei
         if vault:
             paid_back = f"{100 * receipt.credited_wei / cost_wei:.0f} %"
-        self.add_row(name, receipt.gas_used, count_new_slots(trace), paid_back)
+        self.add_row(name, receipt.gas_used, await read_new_slots(self.chain, receipt), paid_back)
         return cost_wei
 
     async def register_workflow(self, name: str) -> WorkflowId:

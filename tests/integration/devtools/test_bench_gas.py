@@ -2,6 +2,7 @@
 
 from importlib import resources
 from pathlib import Path
+from statistics import fmean
 
 import pytest
 
@@ -9,8 +10,15 @@ from hourglass.chain.transactions.measured_gas import STORE_HASHES
 from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
 from hourglass.devtools.bench.gas import measure
 from hourglass.devtools.bench.gas_meter import count_new_slots
+from hourglass.devtools.bench.monthly_gas import SCENARIOS, Scenario, measure_month
+from hourglass.devtools.bench.template_service import Step
 from hourglass.errors import ConfigError
-from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
+from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, FEED_UPDATE, SET_CONSUMER
+from hourglass.extensions.schedules.contracts.measured_gas import PAID_START, SCHEDULED_START
+from hourglass.extensions.stream_fees.measured_gas import FIRST_SETTLEMENT, REFUND, SETTLEMENT
+from hourglass.operations.project.templates import TEMPLATES
+from hourglass.operations.review.monthly_costs import ASSUMED_TARIFF, MONTH_DAYS, MONTH_S, estimate_month
+from hourglass.project.workflow_files import load_workflow
 
 
 async def test_each_transaction_is_measured_on_the_given_contracts() -> None:
@@ -26,6 +34,8 @@ async def test_each_transaction_is_measured_on_the_given_contracts() -> None:
     assert by_hash["new slots"] < 10 < 100 < measured["submitPhaseResult, 4,096 bytes"]["new slots"]
     assert measured["submitPhaseResult, a hash, with fees"]["paid back"] in ("98 %", "99 %", "100 %")
     assert measured["deliver, to a bare consumer"]["gas"] == pytest.approx(DELIVER.gas, rel=0.05)
+    start = measured["start of a schedule"]
+    assert (start["gas"], start["new slots"]) == pytest.approx(tuple(SCHEDULED_START), rel=0.05)
     assert measured["setConsumer"]["gas"] == pytest.approx(SET_CONSUMER.gas, rel=0.05)
     assert measured["storeHashesOnly"]["gas"] == pytest.approx(STORE_HASHES.gas, rel=0.05)
     first, further = measured["update of a keyed feed, first key"], measured["for each further key"]
@@ -34,6 +44,41 @@ async def test_each_transaction_is_measured_on_the_given_contracts() -> None:
     for consumer in ("a bare consumer", "PriceFeed", "FixedCall", "WorkflowStarter"):
         later, first = (measured[f"deliver, to {consumer}{which}"] for which in ("", ", first of 256"))
         assert first["new slots"] > later["new slots"]
+
+
+@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.template)
+async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(scenario: Scenario) -> None:
+    """Two executions overstate a month, because first uses of storage and the claims' overhead count many times."""
+    month = await measure_month(scenario, max_executions=2)
+    assert month.total().gas <= scenario.goal
+
+    # The second execution creates no storage that later ones would reuse.
+    sent = month.sent
+    settlements = sent[Step.SETTLEMENT][len(sent[Step.SETTLEMENT]) // 2 :]
+    pairs = [
+        (PAID_START, sent[Step.START][-1]),
+        (REFUND, sent[Step.REFUND][-1]),
+        (FIRST_SETTLEMENT, settlements[0]),
+    ]
+    pairs += [(SETTLEMENT, cost) for cost in settlements[1:2]]
+    pairs += [(FEED_UPDATE, cost) for cost in sent[Step.FEED_UPDATE][-1:]]
+    for constant, measured in pairs:
+        # Hashing a message to the curve takes a varying number of tries, at 5,000 gas each.
+        assert constant.gas == pytest.approx(measured.gas, rel=0.25)
+        assert constant.new_slots == pytest.approx(measured.new_slots, abs=1)
+
+    workflow = load_workflow(str(TEMPLATES / scenario.template / "workflow.py"))
+    estimate = estimate_month(workflow.compile(), workflow.schedules, ASSUMED_TARIFF)
+    assert estimate is not None
+    assert estimate.action is not None
+    # The estimate excludes the claims, and the consumers' share of deliveries.
+    measured_gas = month.total(*set(Step) - {Step.CLAIM, Step.DELIVERY}).gas
+    if scenario.alarm_gaps_s:
+        expected = MONTH_S / fmean(scenario.alarm_gaps_s) * (estimate.action.gas - DELIVER.gas)
+    else:
+        beyond_heartbeats = max(0, scenario.feed_updates_per_day - 24) * MONTH_DAYS
+        expected = estimate.idle.gas + beyond_heartbeats * estimate.action.gas
+    assert expected == pytest.approx(measured_gas, rel=0.12)
 
 
 async def test_a_folder_without_the_contracts_is_refused(tmp_path: Path) -> None:

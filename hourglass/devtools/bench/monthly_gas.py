@@ -1,0 +1,120 @@
+"""Measures a month of each template that watches off-chain, with a fee vault and five operators."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from statistics import fmean
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from hourglass.chain.transactions.measured_gas import GasCost
+from hourglass.chain.transactions.storage_costs import AMSTERDAM, read_storage_prices
+from hourglass.devtools.bench.template_service import Step, TemplateService, open_template_service
+from hourglass.operations.review.monthly_costs import MONTH_DAYS, MONTH_S
+from hourglass.testing.story import LocalChain
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules import DAY_S
+
+MILLION, HOUR_S = 10**6, 3_600
+FEED_UPDATES_PER_DAY = 48
+Provocation = Callable[[LocalChain, Mapping[str, Address], int], Awaitable[None]]
+"""Prepares the chain at the start of the execution with this number, so that the execution ends at an alarm."""
+
+
+@dataclass(frozen=True, slots=True)
+class Scenario:
+    """A month of a template."""
+
+    template: str
+    activity: str
+    goal: int
+    """The most gas that the month may take before the Amsterdam fork."""
+    alarm_gaps_s: tuple[int, ...] = ()
+    """The times between alarms, which repeat throughout the month. Each must be within the stream's timeout."""
+    provoke: Provocation | None = None
+    feed_updates_per_day: int = 0
+
+
+async def _open_auction(chain: LocalChain, contracts: Mapping[str, Address], _: int) -> None:
+    await chain.send(contracts["Target"], "open(uint256)", HOUR_S, sender=2)
+
+
+async def _swap_rates(chain: LocalChain, contracts: Mapping[str, Address], number: int) -> None:
+    """Make the other vault better for every second execution. The executions in between renew the checkpoint."""
+    better, worse = ("Steady", "Bold") if number // 2 % 2 == 0 else ("Bold", "Steady")
+    for name, rate in ((better, 4), (worse, 1)):
+        await chain.send(contracts[name], "setRate(uint256)", rate, sender=2)
+
+
+SCENARIOS = (
+    Scenario("security-monitor", "no alarm", 25 * MILLION),
+    Scenario("keeper", "one upkeep a day", 130 * MILLION, (DAY_S,), _open_auction),
+    Scenario("price-oracle", "48 updates a day", 600 * MILLION, feed_updates_per_day=FEED_UPDATES_PER_DAY),
+    Scenario("yield", "four moves, four checkpoints", 50 * MILLION, (84 * HOUR_S, 96 * HOUR_S), _swap_rates),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Month:
+    """The transactions of a scenario."""
+
+    scenario: Scenario
+    sent: Mapping[Step, list[GasCost]]
+    weights: Mapping[Step, float]
+    """The number of the month's transactions that each sent transaction stands for."""
+    slot_gas: int
+    """The chain's price of a new storage slot."""
+
+    def total(self, *steps: Step) -> GasCost:
+        """Return the month's cost of these steps, or by default of all."""
+        weighted = [(self.weights[step], cost) for step in steps or Step for cost in self.sent[step]]
+        return GasCost(
+            round(sum(weight * cost.gas for weight, cost in weighted)),
+            round(sum(weight * cost.new_slots for weight, cost in weighted)),
+        )
+
+    def as_row(self) -> dict[str, Any]:
+        """Return the month in the columns of the other measurements, followed by its own."""
+        total = self.total()
+        return {
+            "transaction": f"a month of {self.scenario.template}, {self.scenario.activity}",
+            "gas": total.gas,
+            "new slots": total.new_slots,
+            "paid back": "",
+            "goal": self.scenario.goal,
+            "after the fork": total.gas + total.new_slots * (AMSTERDAM.slot - self.slot_gas),
+            "settlements and refunds": self.total(Step.SETTLEMENT, Step.REFUND).gas,
+            "claims": self.total(Step.CLAIM).gas,
+        }
+
+
+async def measure() -> list[dict[str, Any]]:
+    """Return one table row per scenario."""
+    return [(await measure_month(scenario)).as_row() for scenario in SCENARIOS]
+
+
+async def measure_month(scenario: Scenario, max_executions: int | None = None) -> Month:
+    """Send a month's transactions on a new chain. Only the first day's feed updates are sent, and count for each day.
+
+    With `max_executions`, only that part of the month is played, and the result is scaled.
+    """
+    with TemporaryDirectory(prefix="hourglass-") as folder:
+        async with open_template_service(Path(folder) / "service", scenario.template) as service:
+            executions = round(MONTH_S / fmean(scenario.alarm_gaps_s or [service.stream.timeout_s]))
+            played = min(executions, max_executions or executions)
+            for number in range(played):
+                await _play_execution(service, scenario, number)
+            await service.pay_out()
+            prices = await read_storage_prices(service.chain.rpc)
+    weights = dict.fromkeys(Step, executions / played) | {Step.FEED_UPDATE: MONTH_DAYS}
+    return Month(scenario, service.sent, weights, prices.slot)
+
+
+async def _play_execution(service: TemplateService, scenario: Scenario, number: int) -> None:
+    execution = await service.start()
+    if scenario.provoke is not None:
+        await scenario.provoke(service.local, service.contracts, number)
+    if number == 0:
+        await execution.update_feed(scenario.feed_updates_per_day)
+    gaps_s = scenario.alarm_gaps_s
+    await execution.finish(gaps_s[number % len(gaps_s)] if gaps_s else None)

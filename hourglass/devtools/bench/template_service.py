@@ -1,0 +1,367 @@
+"""Sends the transactions of a template's service on a local chain, in place of its aggregators and operators.
+
+The workflow, its handlers, the contracts and the schedule are those of a new project. No node runs, because a month of
+ticks would take a month: the benchmark signs only the ticks that reach the chain.
+"""
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
+from functools import partial
+from math import inf
+from pathlib import Path
+from typing import Any
+
+from hourglass.avs.config import FeesConfig
+from hourglass.bls.signatures import default_backend, sign
+from hourglass.certificate.certificates import Certificate, certify
+from hourglass.certificate.digests import phase_message_hash
+from hourglass.certificate.operator_table import OperatorTable
+from hourglass.certificate.slots import Slot
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.chain.calls import Call, CallContract, Receipt, SubmitPhaseResult
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.create2 import deploy_if_missing
+from hourglass.chain.fees import gas_deposits
+from hourglass.chain.fees.streams import StreamId, StreamMeter
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.port import Block, PhaseView
+from hourglass.chain.transactions.measured_gas import GasCost
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.devtools.bench.gas_meter import ETHER, FIRST_PHASE, ROUND_0, read_new_slots
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
+from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
+from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
+from hourglass.operations import claims
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.payer import Payer, ReportingSender
+from hourglass.operations.project.contracts import deploy_contracts
+from hourglass.operations.project.templates import write_project
+from hourglass.operations.registration import register
+from hourglass.operations.schedules.account import open_schedule_account
+from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules
+from hourglass.project.workflow_files import load_file, load_workflow
+from hourglass.testing.anvil import Anvil
+from hourglass.testing.chain_under_test import KEYS, SET, WEIGHTS
+from hourglass.testing.deployment import LOCAL_FEES, OperatorRegistration, deploy_local
+from hourglass.testing.handlers import context_for
+from hourglass.testing.story import LocalChain
+from hourglass.workflow.authored_phase import Phase
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.chain_reads import ChainReader, SeenEvent
+from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
+from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
+from hourglass.workflow.schedules import DAY_S
+from hourglass.workflow.series import TickSchedule, tick_schedule_of
+from hourglass.workflow.streams import StreamFormat, StreamValue
+from hourglass.workflow.value_codecs import INT
+
+FEES = FeesConfig(**LOCAL_FEES.model_dump(exclude={"stream_period_s", "stream_window_s"}))
+"""The prices of `hourglass dev --fees`, with the default settlement period and window."""
+DEPOSIT_WEI, MAX_GAS_PRICE_WEI = 100 * ETHER, 10**12
+MAX_UPDATE_GAS, MIN_UPDATE_INTERVAL_S = 1_000_000, 12
+PRICE, PRICE_STEP = 2_500 * 10**8, 15 * 10**8
+
+
+class Step(Enum):
+    """The kinds of a service's transactions."""
+
+    START = auto()
+    STREAM_RESULT = auto()
+    ACTION_RESULT = auto()
+    DELIVERY = auto()
+    FEED_UPDATE = auto()
+    SETTLEMENT = auto()
+    REFUND = auto()
+    CLAIM = auto()
+    """An operator's claim or withdrawal."""
+
+
+@dataclass(slots=True)
+class TemplateService:
+    """A deployed project whose first phase is a stream, and whose other phases act on the stream's alarm."""
+
+    anvil: Anvil
+    chain: EvmChain
+    workflow: Workflow
+    registered: RegisteredWorkflow
+    contracts: Mapping[str, Address]
+    schedules: EvmSchedules
+    schedule: Address
+    deliveries: EvmDeliveries
+    vault: FeeVault
+    meter: StreamMeter
+    aggregator: TransactionSender
+    operators: Sequence[Payer]
+    sent: dict[Step, list[GasCost]] = field(default_factory=lambda: {step: [] for step in Step})
+    ended: list["Execution"] = field(default_factory=list)
+
+    @property
+    def stream(self) -> PhaseDefinition:
+        """The first phase."""
+        return self.workflow.compile().phases[FIRST_PHASE]
+
+    @property
+    def local(self) -> LocalChain:
+        """The chain, for transactions that are not the service's."""
+        return LocalChain.from_anvil(self.anvil, lambda _: None)
+
+    async def send(self, step: Step, call: Call) -> Receipt:
+        """Send a transaction as the aggregator, and record its cost."""
+        receipt = await self.aggregator.send(call)
+        await self._record(step, receipt)
+        return receipt
+
+    async def _record(self, step: Step, receipt: Receipt) -> None:
+        self.sent[step].append(GasCost(receipt.gas_used, await read_new_slots(self.chain, receipt)))
+
+    async def advance_to(self, time: int) -> None:
+        """Mine a block at this time, unless the chain has passed it."""
+        if time > (await self.chain.head()).timestamp:
+            await self.anvil.mine_at(time)
+
+    async def start(self) -> "Execution":
+        """Start the schedule's next execution as soon as it is due."""
+        (overview,) = await self.schedules.list_timed_overviews()
+        assert overview.next_at is not None
+        await self.advance_to(overview.next_at)
+        ready = await self.schedules.prepare_start(
+            Occurrence(self.schedule, 0), self.aggregator.account.address
+        )
+        assert isinstance(ready, StartOccurrence), ready
+        events = (logged.event for logged in (await self.send(Step.START, ready)).events)
+        (execution,) = (event.execution_id for event in events if isinstance(event, WorkflowExecutionStarted))
+        view = await self.chain.phase(execution, FIRST_PHASE)
+        assert view is not None
+        table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
+        assert isinstance(table, OperatorTable)
+        ticks = tick_schedule_of(self.stream.metadata, view.started_at, view.deadline)
+        return Execution(self, execution, view, table, ticks)
+
+    async def refund_previous(self) -> None:
+        """Refund the deposit of the execution that ended last, if there is one."""
+        if self.ended:
+            await self.send(Step.REFUND, self.meter.build_close_call(self.ended[-1].id))
+
+    async def pay_out(self) -> None:
+        """Refund the last deposit. Then let each operator claim and withdraw everything that it has earned."""
+        await self.anvil.increase_time(FEES.stream_window_s)
+        await self.refund_previous()
+        for operator in self.operators:
+            owed = [call for execution in self.ended for call in execution.build_claims(operator.address)]
+            receipts = await claims.send_claims(operator, owed)
+            for receipt in (*receipts, await operator.send(self.vault.build_withdraw_call(None, None))):
+                await self._record(Step.CLAIM, receipt)
+
+
+@dataclass(slots=True)
+class Execution:
+    """An execution in which all operators sign every tick."""
+
+    service: TemplateService
+    id: ExecutionId
+    view: PhaseView
+    """The stream's phase."""
+    table: OperatorTable
+    ticks: TickSchedule
+    completed: list[PhaseIndex] = field(default_factory=list)
+
+    @property
+    def stream_id(self) -> StreamId:
+        """The stream's ID in the meter."""
+        return StreamId(self.id, FIRST_PHASE, self.view.attempt)
+
+    async def update_feed(self, updates: int) -> None:
+        """Send this many updates to the stream's feed within one day, each reimbursed by the gas deposit."""
+        service, creator = self.service, self.service.registered.creator
+        number = await service.deliveries.get_execution_number(self.id)
+        for update in range(1, updates + 1):
+            assert service.stream.consumer is not None
+            tick = Tick(update * DAY_S // updates // self.ticks.interval_s)
+            await service.advance_to(self.ticks.due_time(tick))
+            signed = self._tick_value(tick, INT.encode(PRICE + update % 2 * PRICE_STEP))
+            certificate = self._certify(FIRST_PHASE, self.view, signed.encode(), tick).encode()
+            proof = StreamProof(
+                1, number, service.schedule, self.view.attempt, tick, ROUND_0, signed, certificate
+            )
+            arguments = creator, service.stream.consumer.account, proof.encode()
+            call = gas_deposits.build_call(gas_deposits.GAS_DEPOSITS, "updateFeed", *arguments)
+            await service.send(Step.FEED_UPDATE, ReimbursedFeedUpdate(call.to, call.data))
+
+    async def finish(self, alarm_after_s: int | None) -> None:
+        """Run to the stream's last tick, or to an alarm after this many seconds, and act on the alarm."""
+        service, (stream, *actions) = self.service, self.service.workflow.phases
+        last = Tick(
+            self.ticks.tick_count if alarm_after_s is None else 1 + alarm_after_s // self.ticks.interval_s
+        )
+        await service.advance_to(self.ticks.due_time(last))
+        await service.refund_previous()
+        quiet = INT.encode(0 if self.ticks.until else PRICE)
+        value = await self._run_handler(stream, {}) if self.ticks.until else quiet
+        if (value != quiet) != (alarm_after_s is not None):
+            raise RuntimeError(
+                f"`{stream.name}` returned 0x{value.hex()}, which the scenario does not expect"
+            )
+
+        bill = await service.meter.bill(self.id)
+        assert bill is not None
+        settled, period = 0, bill.rate.period_ticks(self.ticks.interval_s)
+        while last - settled > period:
+            await self._settle(settled + 1, Tick(settled + period), quiet)
+            settled += period
+        signed = self.ticks.decode_certified_value(self._tick_value(last, value).encode())
+        result = self.ticks.encode_result({last: signed}, last)
+        await self._submit(Step.STREAM_RESULT, FIRST_PHASE, result)
+        for action in actions if alarm_after_s is not None else ():
+            await self._act(
+                action, await self._run_handler(action, {stream: stream.result_type.decode(result)})
+            )
+        await self._settle(settled + 1, last, value)
+        service.ended.append(self)
+
+    def build_claims(self, operator: Address) -> list[CallContract]:
+        """Build an operator's claims for the stream's ticks and for each result."""
+        service, index = self.service, self.table.index_of(operator)
+        assert index is not None
+        return [
+            service.meter.build_claim_call(self.stream_id, self.table, index),
+            *(service.vault.build_claim_call(self.id, phase, self.table, index) for phase in self.completed),
+        ]
+
+    async def _run_handler(self, phase: Phase[Any], results: Mapping[Phase[Any], Any]) -> bytes:
+        chain = self.service.chain
+        head = await chain.head()
+        reader = ChainReader(head.number, head.timestamp, _BlockReads(chain, head))
+        context = replace(context_for(phase, results=results), reader=reader)
+        return phase.value_type.encode(await phase.handler(context))
+
+    async def _act(self, phase: Phase[Any], result: bytes) -> None:
+        service = self.service
+        await self._submit(Step.ACTION_RESULT, phase.index, result)
+        number = await service.deliveries.get_execution_number(self.id)
+        arguments = DeliveryArguments(self.id, phase.index, number, result)
+        ready = await service.deliveries.prepare_delivery(arguments, service.aggregator.account.address)
+        assert isinstance(ready, DeliverResult), ready.error
+        await service.send(Step.DELIVERY, ready)
+
+    async def _submit(self, step: Step, phase: PhaseIndex, result: bytes) -> None:
+        view = await self.service.chain.phase(self.id, phase)
+        assert view is not None
+        certificate = self._certify(phase, view, result)
+        await self.service.send(step, SubmitPhaseResult(self.id, phase, ROUND_0, result, certificate))
+        self.completed.append(phase)
+
+    async def _settle(self, first: int, last: Tick, value: bytes) -> None:
+        signed = self._tick_value(last, value).encode()
+        tick = last, ROUND_0, signed, self._certify(FIRST_PHASE, self.view, signed, last).encode()
+        await self.service.send(
+            Step.SETTLEMENT, self.service.meter.build_settle_call(self.stream_id, first, tick, {})
+        )
+
+    def _tick_value(self, tick: Tick, value: bytes) -> StreamValue:
+        format = self.ticks.format
+        definition = b"" if format is StreamFormat.PLAIN else self.service.registered.definition_hash
+        return StreamValue(self.ticks.due_time(tick), tick, value, definition, format)
+
+    def _certify(self, phase: PhaseIndex, view: PhaseView, result: bytes, tick: int = 0) -> Certificate:
+        chain, backend = self.service.chain, default_backend()
+        slot = Slot(chain.chain_id, chain.state_machine, self.id, phase, view.attempt, Tick(tick), ROUND_0)
+        message = phase_message_hash(slot, view.operator_set, view.inputs_hash, result)
+        signatures = {
+            operator.address: sign(key, self.table.digest(message), backend)
+            for operator, key in zip(self.service.operators, KEYS, strict=True)
+        }
+        return certify(self.table, message, signatures, backend)
+
+
+@dataclass(frozen=True, slots=True)
+class _BlockReads:
+    """The chain reads of the templates' handlers, none of which reads events."""
+
+    chain: EvmChain
+    block: Block
+
+    async def call(self, to: Address, data: bytes) -> bytes:
+        return await self.chain.call_at_block(to, data, self.block)
+
+    async def balance(self, account: Address) -> int:
+        return await self.chain.balance_at(account, self.block)
+
+    async def logs(self, *_filter: object) -> tuple[SeenEvent, ...]:
+        raise NotImplementedError("the benchmark serves no events to handlers")
+
+    async def count_recent_blocks(self, _seconds: int) -> int:
+        raise NotImplementedError("the benchmark serves no events to handlers")
+
+
+@asynccontextmanager
+async def open_template_service(folder: Path, template: str) -> AsyncIterator[TemplateService]:
+    """Create a project in `folder`, and set up its contracts, schedule and deposits on a new chain."""
+    write_project(folder, template)
+    async with Anvil.start() as anvil:
+        aggregator, operators = anvil.accounts[1], anvil.accounts[-len(KEYS) :]
+        registrations = [
+            OperatorRegistration(account.address, key, {SET: (weight,)})
+            for account, key, weight in zip(operators, KEYS, WEIGHTS, strict=True)
+        ]
+        deployed = await deploy_local(anvil, registrations, [aggregator.address], with_fees=FEES)
+        config = ChainConfig(**deployed.settings(anvil.rpc_url, anvil.chain_id), poll_interval_s=0.05)
+        async with EvmChain.connect(config) as chain:
+            creator = ReportingSender.from_config(chain, deployed.admin, config)
+            contracts = await deploy_contracts(folder, chain, creator, deployed.deliveries)
+            if (prepare := getattr(load_file(folder / "story.py"), "prepare", None)) is not None:
+                await prepare(LocalChain.from_anvil(anvil, lambda _: None))
+            workflow = load_workflow(str(folder / "workflow.py"))
+            payer = Payer(NetworkConfig(chain=config), chain, creator, project=folder)
+            await register(payer, workflow.compile(), policy_timeout_s=inf)
+            registered = await chain.latest_workflow(payer.address, workflow.name)
+            vault = await FeeVault.find_or_raise(chain)
+            meter = await StreamMeter.of_vault(vault)
+            assert registered is not None
+            assert meter is not None
+            service = TemplateService(
+                anvil,
+                chain,
+                workflow,
+                registered,
+                {contract.name: contract.address for contract in contracts},
+                EvmSchedules(chain, deployed.schedules),
+                await _create_schedule(payer, workflow),
+                EvmDeliveries(chain, deployed.deliveries),
+                vault,
+                meter,
+                TransactionSender(chain, aggregator),
+                [
+                    Payer(payer.network, chain, ReportingSender.from_config(chain, account, config))
+                    for account in operators
+                ],
+            )
+            await payer.deploy(claims.CONTRACT, load_contract(claims.CONTRACT).bytecode)  # once per chain
+            await _reimburse_aggregator(payer, service)
+            yield service
+
+
+async def _create_schedule(payer: Payer, workflow: Workflow) -> Address:
+    account, limits = await open_schedule_account(payer), SpendingLimits(DEPOSIT_WEI // 10, MAX_GAS_PRICE_WEI)
+    creator = ScheduleCreator(account, payer.address, workflow.name, limits, DEPOSIT_WEI)
+    (created,) = (await creator.create(WorkflowStartRules.from_workflow(workflow))).schedules
+    return created.address
+
+
+async def _reimburse_aggregator(payer: Payer, service: TemplateService) -> None:
+    """Pay for deliveries and feed updates as the guides advise. The reimbursements take gas too."""
+    await payer.send(service.vault.build_deposit_call(DEPOSIT_WEI, payer.address))
+    await payer.send(service.vault.build_allow_call(service.deliveries.address, DEPOSIT_WEI))
+    if (feed := service.stream.consumer) is None:
+        return
+    await deploy_if_missing(payer.chain, payer.sender, load_contract(gas_deposits.CONTRACT).bytecode)
+    build = partial(gas_deposits.build_call, gas_deposits.GAS_DEPOSITS)
+    await payer.send(build("deposit", payer.address, value_wei=DEPOSIT_WEI))
+    await payer.send(build("setTerms", DEPOSIT_WEI, MAX_GAS_PRICE_WEI, [service.aggregator.account.address]))
+    await payer.send(build("setTarget", feed.account, MAX_UPDATE_GAS, MIN_UPDATE_INTERVAL_S))
