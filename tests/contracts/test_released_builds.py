@@ -55,6 +55,8 @@ def test_the_released_files_are_those_that_were_frozen(released_builds: ModuleTy
 def test_projects_get_the_builds_that_the_package_deploys(export_abi: ModuleType) -> None:
     """A project compiles its own copy of these contracts, and `doctor` must recognize it. So they cannot be kept."""
     shared = [path for path in export_abi.FOR_PROJECTS.rglob("*.json") if path.parent.name != "local"]
+    # No command deploys the keeper's forwarder, so only projects have it.
+    shared = [path for path in shared if path.stem != "GuardedUpkeep"]
     assert shared
     for path in shared:
         bytecode = json.loads(path.read_text("utf-8"))["bytecode"]["object"]

@@ -244,6 +244,8 @@ class Execution:
     async def _act(self, phase: Phase[Any], result: bytes) -> None:
         service = self.service
         await self._submit(Step.ACTION_RESULT, phase.index, result)
+        if phase.settings.consumer is None:
+            return
         number = await service.deliveries.get_execution_number(self.id)
         arguments = DeliveryArguments(self.id, phase.index, number, result)
         ready = await service.deliveries.prepare_delivery(arguments, service.aggregator.account.address)

@@ -1,6 +1,6 @@
 """A yield keeper: operators compare the yield of vaults and move a treasury's funds to the best one."""
 
-from hourglass import Consumer, Context, Workflow, contract_address, found
+from hourglass import Consumer, Context, Workflow, all_of, contract_address, delivered, found
 
 TREASURY = contract_address("Treasury")
 CHECKPOINT = "checkpoint()(uint256,uint256[])"  # the time and the share prices of the latest delivery
@@ -46,6 +46,17 @@ async def move(ctx: Context) -> list[int]:
     _, before = await ctx.chain.call(TREASURY, CHECKPOINT)
     prices = await ctx.chain.call(TREASURY, SHARE_PRICES)
     return [choose_vault(await ctx.chain.call(TREASURY, "main()(uint256)"), before, prices), *prices]
+
+
+@keeper.conditional(
+    operator_set=1, threshold="66.67%", after=[move], when=all_of(found(due), delivered(move)), timeout="6h"
+)
+async def confirm(ctx: Context) -> bool:
+    """End the execution once the treasury has accepted the move.
+
+    While a vault rejects the deposit, this phase delays the next attempt, which would cost gas again.
+    """
+    return True
 
 
 keeper.every("1m")  # start the next execution once the previous one has ended

@@ -1,5 +1,6 @@
 """`hourglass bench gas`: every transaction is mined, and costs what its storage does."""
 
+from dataclasses import replace
 from importlib import resources
 from pathlib import Path
 from statistics import fmean
@@ -53,8 +54,8 @@ async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(sce
     assert month.total().gas <= scenario.goal
 
     # The second execution creates no storage that later ones would reuse.
-    sent = month.sent
-    settlements = sent[Step.SETTLEMENT][len(sent[Step.SETTLEMENT]) // 2 :]
+    sent = {step: costs[len(costs) // 2 :] for step, costs in month.sent.items()}
+    settlements = sent[Step.SETTLEMENT]
     pairs = [
         (PAID_START, sent[Step.START][-1]),
         (REFUND, sent[Step.REFUND][-1]),
@@ -72,13 +73,13 @@ async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(sce
     assert estimate is not None
     assert estimate.action is not None
     # The estimate excludes the claims, and the consumers' share of deliveries.
-    measured_gas = month.total(*set(Step) - {Step.CLAIM, Step.DELIVERY}).gas
+    measured_gas = 2 * replace(month, sent=sent).total(*set(Step) - {Step.CLAIM, Step.DELIVERY}).gas
     if scenario.alarm_gaps_s:
         expected = MONTH_S / fmean(scenario.alarm_gaps_s) * (estimate.action.gas - DELIVER.gas)
     else:
         beyond_heartbeats = max(0, scenario.feed_updates_per_day - 24) * MONTH_DAYS
         expected = estimate.idle.gas + beyond_heartbeats * estimate.action.gas
-    assert expected == pytest.approx(measured_gas, rel=0.12)
+    assert expected == pytest.approx(measured_gas, rel=0.1)
 
 
 async def test_a_folder_without_the_contracts_is_refused(tmp_path: Path) -> None:

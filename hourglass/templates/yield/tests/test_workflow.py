@@ -7,7 +7,7 @@ from hourglass.testing.consumers import DeliveredResult
 from hourglass.testing.handlers import context_for
 from hourglass.testing.network import memory_network
 
-from workflow import CHECKPOINT, SHARE_PRICES, TREASURY, choose_vault, due, keeper, move
+from workflow import CHECKPOINT, SHARE_PRICES, TREASURY, choose_vault, confirm, due, keeper
 
 START, DAY_S = 10**24, 86_400
 GAIN = START // 10_000
@@ -23,7 +23,7 @@ async def test_funds_move_to_the_vault_with_the_highest_yield() -> None:
     calls, chain = list[DeliveredResult](), treasury(GAIN, 2 * GAIN)
     async with memory_network(keeper, consumers={TREASURY: calls.append}, chain=chain) as network:
         execution = await network.execute()
-        await network.delivered(execution, move)
+        assert await network.result(execution, confirm)
     assert [call.value for call in calls] == [[1, START + GAIN, START + 2 * GAIN]]
 
 
