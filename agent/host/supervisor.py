@@ -20,7 +20,8 @@ STARTS_PER_S, START_BURST = 0.2, 3
 """The average rate and the burst size of a host's starts, which do not count towards its CPU share."""
 BASE_MEMORY_MIB = 320
 """The memory for a host's code, for the requests that wait, and for RPC responses."""
-COPIES_PER_RESPONSE = 4
+COPIES_PER_RESPONSE = 5
+"""Scrubbing holds about four copies of a response. The fifth is a margin."""
 
 log = structlog.get_logger(__name__)
 

@@ -110,8 +110,8 @@ async def test_no_host_starts_for_code_that_declares_no_hosts(world: World) -> N
 
 def test_memory_limit_grows_with_the_allowed_traffic() -> None:
     large = EgressConfig(max_concurrent=64, max_response_bytes=2**24, cpu_share=0.01)
-    assert supervisor.host_limits(EgressConfig()).memory_mib == 580
-    assert (supervisor.host_limits(large).memory_mib, supervisor.host_limits(large).cpu) == (4_420, 0.01)
+    assert supervisor.host_limits(EgressConfig()).memory_mib == 644
+    assert (supervisor.host_limits(large).memory_mib, supervisor.host_limits(large).cpu) == (5_444, 0.01)
 
 
 async def test_cancelled_calls_do_not_pile_up_for_a_host_that_reads_nothing() -> None:
