@@ -574,8 +574,8 @@ MUTANTS = (
         "stream fees count absences in settled periods",
         "an operator loses fees twice for one missed tick",
         ATTENDANCE,
-        "if first <= tick <= last)",
-        "if tick <= last)",
+        "max(first - self._first, 0), min(",
+        "0, min(",
         test="tests/unit/extensions/stream_fees/test_attendance.py::test_only_a_periods_own_ticks_count",
     ),
     Mutant(

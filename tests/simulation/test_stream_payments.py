@@ -41,9 +41,13 @@ def test_the_command_counts_settlements_refunds_and_renewals() -> None:
 
 
 def test_an_honest_aggregator_corrects_a_byzantine_settlement() -> None:
-    outcome = simulate(replace(PLAN, faults=PLAN.faults | {FaultKind.AGGREGATOR_LIES}), 6)
-    assert outcome.ok, outcome.violations
-    assert outcome.counts.corrections > 0
+    # About one seed in six has a false settlement, and any change of the nodes' timing changes which.
+    for seed in range(9, 50):
+        outcome = simulate(replace(PLAN, faults=PLAN.faults | {FaultKind.AGGREGATOR_LIES}), seed)
+        assert outcome.ok, outcome.violations
+        if outcome.counts.corrections:
+            return
+    pytest.fail("no settlement was corrected")
 
 
 # ── Refunds and reorgs ────────────────────────────────────────────────────────────────────────────────
