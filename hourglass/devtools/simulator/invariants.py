@@ -15,11 +15,13 @@ from hourglass.chain.calls import Batch, SubmitPhaseResult, SubmitTaskResult
 from hourglass.devtools.simulator.adversary.moves import Mutation
 from hourglass.devtools.simulator.consumers import CRE_RECEIVER, REVERTING_CONSUMER
 from hourglass.devtools.simulator.crashes import Disk
+from hourglass.devtools.simulator.oracle.alarms import AlarmOracle
 from hourglass.devtools.simulator.oracle.causes import check_cause, is_authorized
 from hourglass.devtools.simulator.oracle.history import ChainHistory
 from hourglass.devtools.simulator.oracle.money import MoneyOracle
 from hourglass.devtools.simulator.oracle.signatures import Oracle, format_slot
 from hourglass.devtools.simulator.oracle.ticks import TickOracle
+from hourglass.devtools.simulator.oracle.values import has_until
 from hourglass.devtools.simulator.schedule_invariants import ScheduleChecker
 from hourglass.extensions.delivery.contracts.port import Delivered
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
@@ -372,6 +374,15 @@ class InvariantChecker:
         counts.settlements, counts.corrections = sum(map(len, books.periods.values())), books.corrections
         counts.refunds, counts.renewals = books.closes.total(), len(books.renewals)
 
+    def check_alarms(self, calm_since: float, is_faultless: bool) -> None:
+        """Check the keeper's executions. `is_faultless` is True if the plan injects no faults."""
+        is_faultless = is_faultless and self.byzantine_aggregators.isdisjoint(
+            self.ledger.latest_block.state.aggregators
+        )
+        oracle = AlarmOracle(self.ledger.latest_block.state, self.oracle.epoch, calm_since, is_faultless)
+        for violation in oracle.find_violations(self.counts.races):
+            self.report_violation(violation)
+
     def check_liveness(self, calm_since: float) -> None:
         """Check that the network works normally after the period of heavy faults.
 
@@ -385,8 +396,11 @@ class InvariantChecker:
                 state, execution
             ):
                 continue
-            if execution.status is ExecutionStatus.CANCELLED and execution_id in state.fees.bills:
-                continue  # The creator cancels some paid streams.
+            is_keeper = has_until(state.workflows[execution.workflow_id].definition.phases[0])
+            if execution.status is ExecutionStatus.CANCELLED and (
+                execution_id in state.fees.bills or is_keeper
+            ):
+                continue  # The creator cancels some paid streams, and a keeper at a handover.
             retried = any(phase.started and phase.started.attempt > 1 for phase in execution.phases.values())
             is_lost = retried or execution.status is not ExecutionStatus.COMPLETED
             if is_lost and check_cause(history, head, execution_id) is None:

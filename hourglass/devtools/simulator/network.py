@@ -52,6 +52,7 @@ from hourglass.devtools.simulator.destination_chain import (
 )
 from hourglass.devtools.simulator.economic_attackers import EconomicAttackers
 from hourglass.devtools.simulator.invariants import InvariantChecker
+from hourglass.devtools.simulator.keepers import KEEPER_PROBABILITY, Keeper
 from hourglass.devtools.simulator.node import CrashableChain, EndpointFaults, NodeRunner, SimulatedNode, Trace
 from hourglass.devtools.simulator.oracle.money import AggregatorRun
 from hourglass.devtools.simulator.paid_streams import PAID_STREAM_PROBABILITY, PaidStreams, Script
@@ -157,6 +158,7 @@ class SimulatedNetwork:
     workloads: Workloads | None = None
     paid_streams: PaidStreams | None = None
     """The paid streams, or None if this seed has no fee vault."""
+    keeper: Keeper | None = None
     agents: list[SimulatedNode] = field(default_factory=list)
     aggregators: list[SimulatedNode] = field(default_factory=list)
     consumers: Consumers = field(init=False)
@@ -236,6 +238,9 @@ class SimulatedNetwork:
                 script = Script.draw(seeded_random(seed, "paid streams"))
                 world.paid_streams = PaidStreams(ledger, script, ADMIN, third_party, checker.stream_fees)
                 world.paid_streams.set_up()
+            if has_keeper(seed):
+                world.keeper = Keeper(ledger, seeded_random(seed, "alarms"), ADMIN)
+                world.keeper.set_up()
             ledger.mine()
         world.final_block, world.started_at = ledger.head.number, ledger.head.timestamp
         checker.oracle.epoch = world.started_at
@@ -488,9 +493,10 @@ class SimulatedNetwork:
                 contracts = aggregator_node.Contracts(
                     mailbox=MemoryMailbox(chain), get_execution_number=deliveries.get_execution_number
                 )
+                if self.paid_streams is not None or self.keeper is not None:
+                    contracts = replace(contracts, initiators=MemoryInitiators(chain))
                 if self.paid_streams is not None:
-                    checks = self.paid_streams.table_checks(chain)
-                    contracts = replace(contracts, initiators=MemoryInitiators(chain), table_checks=checks)
+                    contracts = replace(contracts, table_checks=self.paid_streams.table_checks(chain))
                 config = _aggregator_config(tuple(AGGREGATOR_TIMING.items()))
                 try:
                     await aggregator_node.run(
@@ -554,6 +560,11 @@ class SimulatedNetwork:
 def has_paid_streams(seed: int) -> bool:
     """Return True if this seed's extra workloads include a fee vault and paid streams."""
     return seeded_random(seed, "fee vault").random() < PAID_STREAM_PROBABILITY
+
+
+def has_keeper(seed: int) -> bool:
+    """Return True if this seed's extra workloads include a keeper."""
+    return not has_paid_streams(seed) and seeded_random(seed, "keeper").random() < KEEPER_PROBABILITY
 
 
 def operator_sets() -> tuple[OperatorSetId, ...]:

@@ -17,6 +17,7 @@ from hourglass.devtools.simulator.faults import clear_faults, inject_fault
 from hourglass.devtools.simulator.invariants import EventCounts
 from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.plan import (
+    PERMANENT_FAULTS,
     FaultKind,
     InjectedFault,
     Plan,
@@ -172,6 +173,8 @@ async def _run(
         background_tasks.append(
             asyncio.create_task(world.paid_streams.run(lambda: world.on_chain_changed("table")))
         )
+    if world.keeper is not None:
+        background_tasks.append(asyncio.create_task(world.keeper.run()))
     async with asyncio.TaskGroup() as storm:
         for fault in faults:
             storm.create_task(_inject_when_due(world, fault))
@@ -212,6 +215,7 @@ async def _run(
         await _wait_while(lambda: _has_open_work(world), SCHEDULE_TIMEOUT_S)
     world.checker.check_final_state(must_complete)
     world.checker.check_liveness(calm_since)
+    world.checker.check_alarms(calm_since, is_faultless=world.plan.faults <= PERMANENT_FAULTS)
     if FaultKind.TICK_RACES in world.plan.faults:
         await run_tick_races(world)
 
@@ -264,7 +268,8 @@ async def wait_for_schedules(world: SimulatedNetwork) -> None:
     await asyncio.sleep(BLOCK_S)
 
     def is_busy() -> object:
-        is_early = world.services is not None and world.ledger.head.timestamp < world.services.ends_at
+        now = world.ledger.head.timestamp
+        is_early = any(owner is not None and now < owner.ends_at for owner in (world.services, world.keeper))
         return is_early or world.running_executions() or world.checker.schedules.pending_starts()
 
     await _wait_while(is_busy, SCHEDULE_TIMEOUT_S)

@@ -18,7 +18,7 @@ from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 from hourglass.workflow.reducers import stake_weighted_median
 from hourglass.workflow.series import Series
-from hourglass.workflow.triggers import delivered, price_above
+from hourglass.workflow.triggers import delivered, found, price_above
 
 TIMEOUT_S = 60
 INTERVAL_S = 8
@@ -31,6 +31,9 @@ MARKETS = ("BTC", "ETH", "SOL")
 MONITOR_INTERVAL_S, MONITOR_TICKS = 3, 5
 ALARM_TICKS = (2, 3)
 """The ticks at which the monitor's alarm can begin. Enough ticks follow to show that a stop came late."""
+KEEPER_INTERVAL_S, KEEPER_BACKOFF_S = 6, 20
+MAX_ALARM_LAG_S = 3
+"""The longest time by which an honest operator sees the keeper's alarms begin and end later than another."""
 OBSERVATION_SPREAD = 50
 """Upper bound on the difference between honest observations of the same value."""
 BASE = 1_000
@@ -59,6 +62,11 @@ def is_plausible_observation(value: int, payload: bytes) -> bool:
 def alarm_tick(phase_name: str, payload: bytes) -> int | None:
     """Return the tick from which every honest operator votes to stop a series, or None if none ever does."""
     return payload[0] if phase_name == "monitor" and payload[0] else None
+
+
+def alarm_periods(payload: bytes) -> list[tuple[int, int]]:
+    """Return the loop times at which the keeper's alarms begin and end. The payload has each start and length."""
+    return [(start, start + length) for start, length in zip(payload[::2], payload[1::2], strict=True)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,6 +203,26 @@ def monitor_workflow() -> CompiledWorkflow:
 
 
 @cache
+def keeper_workflow(version: int) -> CompiledWorkflow:
+    """Return a release of a workflow whose stream ends at an alarm, and whose second phase acts on the alarm."""
+    workflow = Workflow("keeper")
+
+    @workflow.continuous(interval=KEEPER_INTERVAL_S, until=True, max_backoff=KEEPER_BACKOFF_S, **ON_ECDSA)
+    async def due(ctx: Context) -> int:
+        seen_at = asyncio.get_running_loop().time() - ctx.operator[0] % (MAX_ALARM_LAG_S + 1)
+        is_due = any(start <= seen_at < end for start, end in alarm_periods(ctx.payload))
+        return noisy_observation(ctx.operator, ctx.payload) if is_due else 0
+
+    @workflow.conditional(
+        when=found(due), deliver_to=ACCEPTING_CONSUMER, metadata=bytes([version]), **ON_ECDSA
+    )
+    async def perform(ctx: Context) -> int:
+        return int(ctx.result(due).value) * 2
+
+    return _compile(workflow)
+
+
+@cache
 def event_triggered_workflow() -> CompiledWorkflow:
     """Return the workflow that an event triggers. Its second phase can be signed speculatively."""
     workflow = Workflow("reaction")
@@ -256,6 +284,8 @@ def all_workflows() -> tuple[CompiledWorkflow, ...]:
         downstream_workflow(),
         *racing_stream_workflows(),
         monitor_workflow(),
+        keeper_workflow(1),
+        keeper_workflow(2),
     )
 
 

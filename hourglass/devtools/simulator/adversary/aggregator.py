@@ -198,11 +198,13 @@ class ByzantineAggregator:
         ticks = tuple(filter(None, (coalition.certified_tick(by_tick[tick]) for tick in sorted(by_tick))))
         if ticks:
             yield TickCertificate(slot, *terms, ticks[-1])
-        kept = ticks[-1:] if schedule.keeps_latest else ticks
+        kept, length = ticks[-1:] if schedule.keeps_latest else ticks, schedule.tick_count
+        if schedule.until and ticks:
+            # Any certified value may pose as an alarm, or as the evidence that there was none.
+            kept = (self.random.choice(ticks),)
+            length = self.random.choice((kept[0].tick, length))
         yield coalition.re_sign_message(
-            SeriesProposal(
-                self._next_leader_slot(target), *terms, schedule.tick_count, kept, self.account.address, b""
-            )
+            SeriesProposal(self._next_leader_slot(target), *terms, length, kept, self.account.address, b"")
         )
 
     def _next_leader_slot(self, target: Target) -> Slot:

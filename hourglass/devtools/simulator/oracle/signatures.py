@@ -24,7 +24,9 @@ from hourglass.devtools.simulator.oracle.values import (
     TickTimetable,
     claimed_ticks,
     computed_result,
+    decode_alarm,
     decode_trailing_int,
+    has_until,
     is_keyed,
     stop_tick,
     tick_header,
@@ -68,6 +70,8 @@ SERIES_SKEW_S = 1.0
 """The number of seconds by which a series may be signed before its last tick is due. The margin allows for a leader
 with a fast clock.
 """
+IDLE_EVIDENCE_TICKS = 3
+"""An idle result needs a certificate for one of this many final ticks."""
 MAX_REPORT_LIFETIME_S = 3_600
 FINALITY_BLOCKS = 64
 """The depth of the simulated chain's finalized block."""
@@ -178,14 +182,17 @@ class Oracle:
         return _violation_unless_any_passes(check(signed, head) for head in heads)
 
     def _outdated_stream_heads(self, signed: Signed, now: float) -> Iterator[RecordedBlock]:
-        """Yield the older heads on which a stream's tick may be signed, though a cancellation or reorg came later."""
+        """Yield the older heads on which a stream's tick may be signed, though a reorg or an early end came later."""
         slot = signed.slot
         latest = self.history.ledger.latest_block.state.executions.get(slot.execution_id)
-        is_cancelled = latest is not None and latest.status is ExecutionStatus.CANCELLED
+        completed = None if latest is None else latest.phase(slot.phase_index).completed
+        has_ended_early = (latest is not None and latest.status is ExecutionStatus.CANCELLED) or (
+            completed is not None and decode_alarm(completed.result) is not None
+        )
         for head in self.history.heads_since(now - MAX_STREAM_STATE_AGE_S) if slot.tick else ():
             interval_s = _stream_interval_s(head.mined.state, slot)
             is_recent = interval_s and head.head_until >= now - STREAM_REREAD_S - interval_s
-            if is_recent and (is_cancelled or self.history.is_reorged(head)):
+            if is_recent and (has_ended_early or self.history.is_reorged(head)):
                 yield head
 
     # ── Conflicts ─────────────────────────────────────────────────────────────────────────────────────
@@ -270,6 +277,8 @@ class Oracle:
             return self._check_median(signed, state, execution, phase)
         if isinstance(signed, Observation) or signed.slot.round not in HANDLER_ROUNDS:
             return "the phase has neither observations nor rounds"
+        if has_until(phases[0]) and decode_alarm(matching.dependencies[phases[0].name] or b"") is None:
+            return "the stream has found no alarm"
         return self._check_deterministic_result(
             signed, computed_result(phase.name, execution.payload, matching.dependencies)
         )
@@ -372,7 +381,7 @@ class Oracle:
             number = decode_trailing_int(signed.observation.value)
             return (
                 None
-                if is_plausible_observation(number, execution.payload)
+                if is_plausible_observation(number, execution.payload) or (has_until(phase) and not number)
                 else f"no source reported {number}"
             )
         slot = signed.slot.observation_slot
@@ -423,6 +432,8 @@ class Oracle:
             return self._check_median(signed, state, execution, phase)
         if isinstance(signed, Observation):
             return "operators must not sign observations of a whole series"
+        if has_until(phase):
+            return self._check_alarm_result(signed, state, phase, terms, ticks)
         try:
             values = claimed_ticks(
                 phase, ticks, signed.result, state.workflows[execution.workflow_id].definition_hash
@@ -434,6 +445,30 @@ class Oracle:
                 state, signed.slot.observation_slot.at_tick(Tick(tick)), terms, phase
             ):
                 return f"no quorum has signed its tick {tick}"
+        return None
+
+    def _check_alarm_result(
+        self,
+        signed: Attestation,
+        state: ContractState,
+        phase: PhaseDefinition,
+        terms: AttemptParameters,
+        ticks: TickTimetable,
+    ) -> str | None:
+        """Check that an alarm is certified, and that an idle result rests on a final tick."""
+
+        def is_certified(tick: int, count: int, value: bytes) -> bool:
+            encoded = tick_header(phase, ticks, tick, False) + count.to_bytes(4, "big") + value
+            slot = signed.slot.observation_slot.at_tick(Tick(tick))
+            return encoded in self._certifiable_results(state, slot, terms, phase)
+
+        if (alarm := decode_alarm(signed.result)) is None:
+            final = range(max(1, ticks.total - IDLE_EVIDENCE_TICKS + 1), ticks.total + 1)
+            count = decode_trailing_int(signed.result)
+            is_idle = len(signed.result) == 32 and any(is_certified(tick, count, bytes(32)) for tick in final)
+            return None if is_idle else "it ends idle without a certified final tick that shows no alarm"
+        if not any(alarm.value) or not is_certified(ticks.tick_at(alarm.time), alarm.ticks, alarm.value):
+            return "no quorum has signed its alarm"
         return None
 
     def _check_tick_timing(self, signed: Signed, heads: list[RecordedBlock]) -> str | None:
@@ -451,6 +486,8 @@ class Oracle:
             return None
         stop = stop_tick(signed.result) if isinstance(signed, Attestation) else None
         due = min(ticks.timestamp(signed.slot.tick or stop or ticks.total) for ticks in timetables)
+        if isinstance(signed, Attestation) and (alarm := decode_alarm(signed.result)) is not None:
+            due = alarm.time
         # A block whose timestamp is ahead of the true time moves the chain's clock, which operators follow.
         if any(_stream_interval_s(head.mined.state, signed.slot) for head in heads):
             # Between two reads, a stream's ticks follow the clock of the last block that the operator has seen.

@@ -11,6 +11,15 @@ AWAITED_DELIVERIES = {"validate": "update"}
 """Maps the name of a phase to the name of the phase whose delivery it waits for."""
 SERIES_ABI = ("uint32", "uint32", "bool", "uint256", "bytes[]")
 LATEST_VALUE_ABI = ("uint32", "uint32", "uint64", "bytes")
+ALARM_ABI = ("uint32", "uint64", "bytes")
+
+
+class Alarm(NamedTuple):
+    """The result of a stream that ended at an alarm."""
+
+    ticks: int
+    time: int
+    value: bytes
 
 
 class TickTimetable(NamedTuple):
@@ -35,6 +44,10 @@ class TickTimetable(NamedTuple):
         """Return the Unix timestamp of a tick."""
         return self.first_at + (tick - 1) * self.interval_s
 
+    def tick_at(self, timestamp: int) -> int:
+        """Return the tick that has this timestamp."""
+        return (timestamp - self.first_at) // self.interval_s + 1
+
 
 def decode_trailing_int(value: bytes) -> int:
     """Return the integer at the end of a result or an observation."""
@@ -50,6 +63,8 @@ def computed_result(name: str, payload: bytes, dependencies: Mapping[str, bytes 
             number = true_value(payload) + 1
         case "act", {"agree": bytes(agreed)}:
             number = 2 * decode_trailing_int(agreed)
+        case "perform", {"due": bytes(due)} if (alarm := decode_alarm(due)) is not None:
+            number = 2 * decode_trailing_int(alarm.value)
         case "combine", {"act": bytes(acted), "follow": bytes(series)}:
             number = decode_trailing_int(acted) + abi.decode(SERIES_ABI, series)[1]
         case _:
@@ -70,6 +85,19 @@ def stream_value_count(value: bytes) -> int:
 def is_keyed(phase: PhaseDefinition) -> bool:
     """Return True if the phase is a keyed stream."""
     return b"values=keyed " in phase.metadata
+
+
+def has_until(phase: PhaseDefinition) -> bool:
+    """Return True if the phase is a stream that ends at an alarm."""
+    return b"until=alarm," in phase.metadata
+
+
+def decode_alarm(result: bytes) -> Alarm | None:
+    """Return the alarm in a stream's result, or None for any other result."""
+    try:
+        return Alarm(*abi.decode(ALARM_ABI, result))
+    except ValueError:
+        return None
 
 
 def tick_header(phase: PhaseDefinition, ticks: TickTimetable, tick: int, stop: bool) -> bytes:
@@ -93,7 +121,7 @@ def claimed_ticks(
         _require_total(ticks, total)
         tag, definition = (b"\4", definition_hash) if is_keyed(phase) else (b"\2", b"")
         signed = tag + timestamp.to_bytes(8, "big") + count.to_bytes(4, "big") + definition + value
-        return {(timestamp - ticks.first_at) // ticks.interval_s + 1: signed} if count else {}
+        return {ticks.tick_at(timestamp): signed} if count else {}
     total, count, stopped, bitmap, values = abi.decode(SERIES_ABI, result)
     numbers = [bit + 1 for bit in range(bitmap.bit_length()) if bitmap >> bit & 1]
     if count != len(numbers):
