@@ -20,10 +20,11 @@ from hourglass.chain.approvals import verified_approvals
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.errors import ChainError, DefinitionError
 from hourglass.reasons import Reason
+from hourglass.workflow.alarms import decode_found
 from hourglass.workflow.chain_reads import SeenEvent
 from hourglass.workflow.definition import MAX_STORED_RESULT_BYTES
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, Digest
-from hourglass.workflow.trigger_conditions import Condition, DynamicCondition
+from hourglass.workflow.trigger_conditions import Condition, DynamicCondition, alarm_phases_in
 from hourglass.workflow.trigger_description import describe_condition
 from hourglass.workflow.trigger_encoding import decode, encode_log
 from hourglass.workflow.trigger_rules import (
@@ -86,6 +87,8 @@ async def evaluate_condition(
             condition = await searched.load_condition(code.request.slot, start.at.block, load_condition)
     except DefinitionError as error:
         return Rejection(error.reason, error.detail)
+    if (rejection := _check_alarms(condition, code.request)) is not None:
+        return rejection
     if identity.deliveries is None and any(
         delivery.chain_id is None for delivery in awaited_deliveries(condition)
     ):
@@ -120,6 +123,22 @@ async def evaluate_condition(
     except TriggerDataError as error:
         return Rejection(Reason.CONDITION_UNMET, f"{waiting_text}: {error}.")
     return Rejection(Reason.CONDITION_UNMET, f"{waiting_text}. {_describe_value(condition, value)}".rstrip())
+
+
+def _check_alarms(condition: Condition, request: PhaseRequest) -> Rejection | None:
+    """Reject a stream's result that satisfies `found` without being an alarm.
+
+    Agents of release 0.6.0 and earlier would end a stream that they cannot run with the result of an ordinary stream.
+    """
+    results = dict(request.dependency_results)
+    for stream in alarm_phases_in(condition):
+        try:
+            decode_found(results.get(stream) or b"")
+        except ValueError:
+            return Rejection(
+                Reason.CONDITION_UNMET, f"The result of phase {stream} is neither an alarm nor idle."
+            )
+    return None
 
 
 def _describe_value(condition: Condition, value: bytes | None) -> str:

@@ -26,7 +26,7 @@ from hourglass.workflow.series import (
     tick_schedule_of,
 )
 from hourglass.workflow.streams import MAX_VALUES_PER_S
-from hourglass.workflow.trigger_conditions import Condition, Not, alarm_phase_of, leaves_of
+from hourglass.workflow.trigger_conditions import Condition, alarm_phases_in
 from hourglass.workflow.trigger_encoding import decode, decode_filtered_condition, encode_filtered_condition
 from hourglass.workflow.trigger_rules import awaited_deliveries, needs_offchain_data
 from hourglass.workflow.triggers import to_condition
@@ -137,9 +137,8 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
             f"phase {phase.name!r}: its condition has no value to compare: add a `watch`, or a phase "
             "in `after` whose result is the value."
         )
-    for leaf in leaves_of(condition):
-        stream = alarm_phase_of(Not(leaf))
-        if stream is not None and alarm_plan_of(definition.phases[stream]) is None:
+    for stream in alarm_phases_in(condition):
+        if alarm_plan_of(definition.phases[stream]) is None:
             raise DefinitionError(
                 f"phase {phase.name!r}: it waits for an alarm of {definition.phases[stream].name!r}, which has no "
                 "`until=True`: pass the stream's phase object to `found`."

@@ -22,6 +22,15 @@ from hourglass.workflow.triggers import TopicFilter, chain_event
 UNSIGNED = re.compile(r"uint\d*")
 
 
+class _Default(str):
+    """A default value that can be told apart from the same string passed by an author."""
+
+    __slots__ = ()
+
+
+DEFAULT_OVERLAP = _Default("skip")
+
+
 @dataclass(frozen=True, slots=True)
 class MinimumAmountEvent(ChainEvent):
     """An event filter that also requires the first word of the log's data to be at least `at_least`."""
@@ -68,7 +77,7 @@ class AutomaticStarts:
         when: Duration,
         *,
         payload: bytes = b"",
-        overlap: str | None = None,
+        overlap: str = DEFAULT_OVERLAP,
         catch_up: Duration = 0,
         starts: datetime | None = None,
         ends: datetime | None = None,
@@ -82,7 +91,7 @@ class AutomaticStarts:
             when: An interval such as "5m" or a timedelta, an alias such as "@daily", or a cron expression in UTC.
             payload: The payload of each execution.
             overlap: What to do if the previous execution is still running: "skip" the occurrence, "wait" for that
-                execution to end, or "start" anyway. Defaults to "skip", or to "wait" if a stream has `until=True`.
+                execution to end, or "start" anyway. If omitted, it is "wait" for a stream with `until=True`.
             catch_up: How late missed occurrences may still start after an outage, such as "6h". By default, only the
                 latest missed occurrence starts.
             starts: The timezone-aware time at which the schedule begins. Defaults to immediately.
@@ -101,8 +110,8 @@ class AutomaticStarts:
             workflow.every("0 8 * * 1-5", overlap="wait", catch_up="6h")
             ```
         """
-        if overlap is None:
-            overlap = "wait" if self._watches_for_alarms else "skip"
+        if overlap is DEFAULT_OVERLAP and self._watches_for_alarms:
+            overlap = "wait"
         new_schedule = build_schedule(
             when,
             payload=payload,

@@ -428,6 +428,12 @@ def alarm_phase_of(condition: Condition) -> PhaseIndex | None:
             return None
 
 
+def alarm_phases_in(condition: Condition) -> Iterator[PhaseIndex]:
+    """Yield the streams whose alarms a condition tree refers to."""
+    streams = (alarm_phase_of(Not(leaf)) for leaf in leaves_of(condition))
+    return (stream for stream in streams if stream is not None)
+
+
 def leaves_of(condition: Condition) -> Iterator[Condition]:
     """Yield the leaves of a condition tree, from left to right."""
     match condition:

@@ -24,6 +24,7 @@ from hourglass.cli.common.output import Format, Output, format_result, format_ro
 from hourglass.cli.common.progress import await_with_progress, update_progress
 from hourglass.errors import HourglassError
 from hourglass.settings.hex_text import parse_hex_option
+from hourglass.workflow.identifiers import WORD_BYTES
 
 # Each code path imports its own dependencies, to keep shell completion and the list view fast.
 if TYPE_CHECKING:
@@ -186,7 +187,13 @@ def _render_snapshot(title: str, state: str, rows: list[dict[str, Any]]) -> "Ren
 
     if not state:
         return Text.from_ansi(format_rows(title, rows))
-    return build_phase_tree(title, [{**row, "result": format_result(row["result"])} for row in rows])
+    return build_phase_tree(title, [{**row, "result": _format_row_result(row)} for row in rows])
+
+
+def _format_row_result(row: dict[str, Any]) -> str:
+    # Of all CONTINUOUS phases, only an idle stream with `until` has a result of one word.
+    is_idle = row["type"] == "CONTINUOUS" and len(row["result"]) == len("0x") + 2 * WORD_BYTES
+    return "no alarm" if is_idle else format_result(row["result"])
 
 
 async def poll_with_backoff(fetch: Callable[[], Awaitable[T]], snapshot: T) -> AsyncIterator[T]:

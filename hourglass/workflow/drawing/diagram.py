@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import decode_continuous_metadata, tick_schedule_of
+from hourglass.workflow.series import alarm_plan_of, decode_continuous_metadata, tick_schedule_of
 from hourglass.workflow.trigger_description import describe_condition
 from hourglass.workflow.trigger_encoding import decode
 
@@ -122,8 +122,9 @@ def _label_lines(phase: PhaseDefinition) -> Iterator[str]:
 
 def _ticks_label(phase: PhaseDefinition) -> str:
     interval_s = decode_continuous_metadata(phase.metadata).interval_s
+    ending = ", until an alarm" if alarm_plan_of(phase) else ""
     ticks = tick_schedule_of(phase.metadata, 0, phase.timeout_s).tick_count
-    return f"{ticks} tick{'s' if ticks != 1 else ''}, each {format_duration(interval_s)}"
+    return f"{ticks} tick{'s' if ticks != 1 else ''}, each {format_duration(interval_s)}{ending}"
 
 
 def _condition_labels(phase: PhaseDefinition) -> Iterator[str]:

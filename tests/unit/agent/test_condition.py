@@ -24,6 +24,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Block, Chain, ChainLog, PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
+from hourglass.workflow.alarms import Found, encode_found
 from hourglass.workflow.definition import (
     MAX_STORED_RESULT_BYTES,
     FailurePolicy,
@@ -33,6 +34,7 @@ from hourglass.workflow.definition import (
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ChainTime, PhaseIndex
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.streams import Latest, encode_stream_result
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import encode
 from hourglass.workflow.triggers import (
@@ -43,6 +45,7 @@ from hourglass.workflow.triggers import (
     chain_event,
     data_hash,
     delivered,
+    found,
     not_,
     price_above,
     result_above,
@@ -128,6 +131,14 @@ async def objection(
         Invocation(request, evidence, me.operator), chain, handlers, me, searched or SearchCache()
     )
     return None if isinstance(judged, ConditionMet) else judged
+
+
+async def test_the_result_of_an_ordinary_stream_is_no_alarm() -> None:
+    """Agents of earlier releases sign this result for a stream whose `until` they do not know."""
+    assert await verdict(found(FIRST), result=encode_found(Found(word(1), 1_790_000_000))) is None
+    assert (
+        await verdict(found(FIRST), result=encode_stream_result(Latest(7_195, 0))) is Reason.CONDITION_UNMET
+    )
 
 
 async def test_what_was_compared_is_told() -> None:
