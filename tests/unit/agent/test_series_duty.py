@@ -440,6 +440,21 @@ def test_what_was_certified_before_a_reorg_under_another_table_neither_counts_no
     assert len(operator.did("attest")) == 1
 
 
+def test_a_series_that_was_held_during_a_reorg_does_not_close_the_restarted_attempt() -> None:
+    operator = duty(read_signed_history=SIGNED, wait_for_leader=WAITS)
+    held = proposed(operator, whole(missing=(OTHERS,)))
+    later = ReferenceTimestamp(samples.TIMESTAMP + 60)
+    operator.outcomes["read_snapshot"] = replace(
+        evidence(reference_timestamp=later), table=replace(samples.TABLE, reference_timestamp=later)
+    )
+    shown(operator, whole()[OTHERS - 1])
+    held.ends(None)
+    shown(operator, whole()[OWN - 1])
+    proposed(operator, whole(missing=(OWN,)), round=len(samples.AGGREGATORS))
+    assert not operator.did("attest")
+    assert operator.published[-1].omitted == (whole()[OWN - 1],)
+
+
 def test_a_quorum_s_wish_to_stop_ends_the_series_at_once() -> None:
     operator = duty(after_s=samples.INTERVAL_S + 1)
     proposed(operator, [samples.certified_tick(1, 101), samples.certified_tick(2, 102, stop=True)], 2)
