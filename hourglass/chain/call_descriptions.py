@@ -18,7 +18,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import SELECTOR_BYTES, canonical_type
 from hourglass.chain.create2 import FACTORY, compute_create2_address
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.phase_guard import parse_phase_guard
+from hourglass.chain.phase_guard import PHASE_GUARD, parse_phase_guard
 from hourglass.chain.roles import role_name
 from hourglass.common.keccak import keccak
 from hourglass.workflow.abi import decode_leniently, encode
@@ -59,7 +59,7 @@ def _describe(call: CallContract, is_summary: bool, depth: int = 0) -> tuple[str
         machine, execution_id, phase = guarded
         text = f"revert unless phase {phase} of execution 0x{execution_id.hex()} on {machine} is still active"
         return (
-            "requireActivePhase",
+            PHASE_GUARD,
             f"{text} (a check that runs through the factory {to}, and changes nothing)",
         )
     if to == FACTORY:

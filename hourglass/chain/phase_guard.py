@@ -12,6 +12,8 @@ from hourglass.common.keccak import keccak
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, ExecutionId, PhaseIndex
 
+PHASE_GUARD = "requireActivePhase"
+"""The function name under which a batch lists a guard."""
 _SELECTOR = keccak(b"getPhaseStatus(bytes32,uint32)")[:4]
 # The offsets of the arguments in the code below.
 _EXECUTION_AT, _PHASE_AT, _MACHINE_AT = 9, 45, 58

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from hourglass.chain.codec import declare_functions
+from hourglass.chain.phase_guard import PHASE_GUARD
 from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address
 
@@ -25,6 +26,7 @@ MAX_BATCH_GAS = 15_000_000
 """The gas of one batch's calls. It leaves room for the Safe's own work below the limit of EIP-7825."""
 MAX_BATCH_BYTES = 120_000
 """The calldata of one batch's calls. Mempools reject transactions above 128 KiB."""
+_STARTS = "executeWorkflow", "startNow"
 _TRANSACTION = "address,uint256,bytes,uint8,uint256,uint256,uint256,address,address"
 SAFE = declare_functions(
     "getOwners()(address[])",
@@ -55,14 +57,30 @@ class SafeCall:
 def split_into_batches(calls: Sequence[SafeCall]) -> list[list[SafeCall]]:
     """Split calls, in order, into the fewest batches that each fit into one transaction."""
     batches: list[list[SafeCall]] = []
-    for call in calls:
-        joined = [*batches[-1], call] if batches else []
+    for group in _indivisible_groups(calls):
+        joined = [*batches[-1], *group] if batches else []
         gas, size = sum(each.gas for each in joined), sum(len(_pack(each)) for each in joined)
         if joined and gas <= MAX_BATCH_GAS and size <= MAX_BATCH_BYTES:
             batches[-1] = joined
         else:
-            batches.append([call])
+            batches.append(group)
     return batches
+
+
+def _indivisible_groups(calls: Sequence[SafeCall]) -> list[list[SafeCall]]:
+    """Group each restart, from its guards to its new start. Every other call is a group of its own.
+
+    A divided restart would leave nothing watching between two transactions, and the second would have no guard.
+    """
+    groups: list[list[SafeCall]] = []
+    for call in calls:
+        last = groups[-1] if groups else []
+        is_open = bool(last) and last[0].function == PHASE_GUARD and last[-1].function not in _STARTS
+        if is_open and (call.function != PHASE_GUARD or last[-1].function == PHASE_GUARD):
+            last.append(call)
+        else:
+            groups.append([call])
+    return groups
 
 
 def transaction_fields(calls: Sequence[SafeCall], multi_send: Address) -> tuple[Any, ...]:

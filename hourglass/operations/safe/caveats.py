@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from hourglass.chain.phase_guard import PHASE_GUARD
 from hourglass.chain.safe import SafeCall
 
 _CAVEATS = {
@@ -31,11 +32,11 @@ _CAVEATS = {
     (
         "setAggregators",
     ): "The batch replaces the whole list of aggregators, including changes made until then.",
-    ("requireActivePhase",): (
+    (PHASE_GUARD,): (
         "The batch reverts if an execution that it restarts has stopped waiting by then, so that no action is cut off "
         "or repeated. Run the command again in that case."
     ),
-    ("trigger", "cancelExecution", "deliver", "settle"): (
+    ("trigger", "cancel", "cancelExecution", "deliver", "settle"): (
         "The batch reverts if the execution has moved on by then, or if a deadline has passed."
     ),
     (
