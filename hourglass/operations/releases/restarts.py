@@ -10,6 +10,7 @@ from typing import Literal
 
 from hourglass.chain.calls import ExecuteWorkflow, Receipt
 from hourglass.chain.create2 import FACTORY
+from hourglass.chain.fees.tokens import balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.phase_guard import build_phase_guard
 from hourglass.chain.tables.operator_sets import require_valid_tables
@@ -23,6 +24,7 @@ from hourglass.operations.running_executions import is_running
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.starting import start
+from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ExecutionId
@@ -118,7 +120,15 @@ class Restarter:
         if plan.schedule is not None:
             call = EvmSchedules.build_owner_call(plan.schedule.address, "startNow")
             await chain.estimate_gas(call, self.payer.address)
-        elif price is None or price.token is None:  # A fee in tokens would need its approval first.
+        elif (
+            price is not None and price.token is not None
+        ):  # A simulation would need the fee's approval first.
+            if await balance_of(chain, price.token, self.payer.address) < price.amount:
+                fee = (await read_currency(chain, price.token)).format_amount(price.amount)
+                raise ConfigError(
+                    Reason.FEE_NOT_MET, f"{self.payer.address} holds less than the fee of {fee}."
+                )
+        else:
             execute = ExecuteWorkflow(latest.workflow_id, execution.payload, price.amount if price else 0)
             await chain.estimate_gas(execute, self.payer.address)
 

@@ -16,6 +16,7 @@ from hourglass.operations.safe_mode import is_for_safe
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.events import LoggedEvent, WorkflowCancelled, WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.starting_event import decode_event_payload, upstream_trust_of
 from hourglass.workflow.watching import is_watcher, starts_by_watching
 
 MAX_SHOWN = 10
@@ -140,6 +141,8 @@ async def _plan(
         if (await schedules.get_overview(initiator)).is_for_events:
             return keep("an event started it, and operators may reject a second start for that event")
         schedule = await schedules.view(initiator)
+    if (event := decode_event_payload(execution.payload)) and upstream_trust_of(event.topics):
+        return keep("a guarded result started it, and operators reject a late start for that result")
     if not starts_by_watching(version.definition):
         return keep("a restart would repeat a phase, or could lose an event or approvals")
     if not await is_waiting(payer, execution, version):

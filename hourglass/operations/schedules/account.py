@@ -5,7 +5,7 @@ from typing import Any
 
 from hourglass.chain.builds import find_earlier_deployments
 from hourglass.chain.calls import Receipt
-from hourglass.errors import ConfigError
+from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.operations.payer import Payer
@@ -33,10 +33,16 @@ class ScheduleAccount(Payer):
         starts = recent_starts(chain, await recent_versions(chain, latest), self.progress)
         cancelled = []
         for execution_id in [start.execution_id async for _, start in starts if start.initiator == schedule]:
-            if await is_running(chain, execution_id):
+            if not await is_running(chain, execution_id):
+                continue
+            try:
                 await self.send_owner_call(schedule, "cancel", execution_id)
-                self.progress.mark_rerun_safe()
-                cancelled.append(execution_id)
+            except RevertedError:
+                if await is_running(chain, execution_id):
+                    raise
+                continue  # It ended before the cancellation was mined.
+            self.progress.mark_rerun_safe()
+            cancelled.append(execution_id)
         return cancelled
 
     async def find_abandoned(self) -> list[ScheduleOverview]:

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 import yaml
-from fee_vaults import open_vault
+from fee_vaults import PRICES, open_vault, set_schedule
 from real_safe import RealSafe
 from shared_chain import SharedChain
 from typer.testing import CliRunner
@@ -39,12 +39,18 @@ from hourglass.operations.releases.publishing import load_workflows, publish_pro
 from hourglass.operations.releases.rollback import roll_back
 from hourglass.operations.releases.switching import Switch, SwitchOptions, switch_to
 from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
+from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.starting import start
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, PhaseIndex
 from hourglass.workflow.release import release_of, with_release
-from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
+from hourglass.workflow.starting_event import (
+    PHASE_COMPLETED_TOPIC,
+    StartingEvent,
+    UpstreamTrust,
+    encode_event_payload,
+)
 
 SOURCE = """
 from hourglass import Consumer, Context, Workflow, price_above
@@ -632,6 +638,55 @@ async def test_a_waiting_execution_restarts_unless_its_replacement_cannot_start(
         assert not switch.handovers
         assert switch_exit_code(switch, FORCED) is Exit.FAILED
         assert await running_guards(payer) == [(schedule, b"", 1), (payer.address, b"own", 2)]
+
+
+@pytest.mark.usefixtures("watching")
+async def test_an_execution_keeps_watching_if_its_creator_lacks_the_tokens_for_a_replacement(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        payer, token = author.payer, Address(b"\x70" * 20)
+        vault = await open_vault(payer.chain, payer.sender.account)
+        await author.publishing(1, "guard")()
+        await author.publishing(2, "guard")()
+        await start_guard(payer, b"own")
+        await author.anvil.request("anvil_setCode", str(token), "0x60206000f3")  # Every call returns zero.
+        await set_schedule(vault, payer.sender.account, replace(PRICES, token=token, workflow_fee=0))
+        assert [step.state for step in (await roll_back(payer, None, None, FORCED)).restarts] == ["failed"]
+        assert await running_guards(payer) == [(payer.address, b"own", 2)]
+
+
+@pytest.mark.usefixtures("watching")
+async def test_an_execution_for_a_guarded_result_is_kept_because_operators_would_refuse_a_late_start(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        payer = author.payer
+        topics = PHASE_COMPLETED_TOPIC, *[bytes(32)] * 5, *UpstreamTrust(SOURCE_ACCOUNT, None).topics
+        payload = encode_event_payload(StartingEvent(payer.chain.state_machine, bytes(32), 0, topics, b""))
+        await author.publishing(1, "guard")()
+        await start_guard(payer, payload)
+        assert [step.state for step in (await author.publishing(2, "guard")()).restarts] == ["kept"]
+        assert await running_guards(payer) == [(payer.address, payload, 1)]
+
+
+@pytest.mark.usefixtures("watching")
+async def test_an_execution_that_ends_by_itself_does_not_stop_the_cancellation_of_the_others(
+    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with author_on(shared_chain, tmp_path) as author:
+        payer = author.payer
+        schedule = (await author.publishing(1, "guard", deposit="1")()).schedules[0].address
+        first, second = await run_now(payer, schedule), await run_now(payer, schedule)
+
+        async def end_after_the_read(chain: Any, execution: ExecutionId) -> bool:
+            was_running = await is_running(chain, execution)
+            if was_running and execution == first:
+                await cancel(chain, payer.sender, first)
+            return was_running
+
+        monkeypatch.setattr("hourglass.operations.schedules.account.is_running", end_after_the_read)
+        assert await (await open_schedule_account(payer)).cancel_executions(schedule) == [second]
 
 
 @pytest.mark.usefixtures("watching")
