@@ -14,9 +14,10 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
-import nats
 import yaml
 
+from hourglass.bus.config import BusConfig
+from hourglass.bus.nats import NatsBus
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.quorum_limits import DAY_S
 from hourglass.cli.common.arguments import require_latest_workflow
@@ -45,6 +46,7 @@ BLOCK_GAS = 10**10
 """A block gas limit with room for the starts of thousands of monitors."""
 WARM_UP_TICKS = 1.9
 """A new stream's state is read for its first two ticks. The measurement begins just before the third."""
+BUS_TIMEOUT_S = 30.0
 MIB = 2**20
 
 
@@ -152,8 +154,9 @@ class _Bench:
         )
 
     async def _stored_bytes(self) -> int:
-        async with await nats.connect(self.network.nats.url) as client:
-            return sum([(await client.jetstream().stream_info(spec.name)).state.bytes for spec in STREAMS])
+        async with NatsBus.connect(BusConfig(url=self.network.nats.url)) as bus:
+            infos = [await bus.fetch_stream_info(spec.name, BUS_TIMEOUT_S) for spec in STREAMS]
+        return sum(info["state"]["bytes"] for info in infos if info is not None)
 
 
 def _nodes_by_role(network: LocalNetwork) -> dict[str, list[LocalNode]]:
