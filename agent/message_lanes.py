@@ -14,7 +14,7 @@ from collections import Counter, OrderedDict
 from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from enum import Enum, auto
+from enum import IntEnum, auto
 from typing import NamedTuple
 
 from agent.checks import ChainSnapshot, Rejection
@@ -39,8 +39,8 @@ MAX_EXECUTIONS = 4_096
 """Maximum number of executions whose creator is remembered. Matches the node's limit on duties."""
 
 
-class Origin(Enum):
-    """The kind of code that a message is for."""
+class Origin(IntEnum):
+    """The kind of code that a message is for. Each message hashes it often, which a plain `Enum` does in Python."""
 
     UNKNOWN = auto()
     LOCAL = auto()

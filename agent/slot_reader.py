@@ -68,6 +68,8 @@ class SlotReader:
         default_factory=lambda: BoundedCache(MAX_EXECUTIONS)
     )
     """The start times of the latest executions with speculative phases."""
+    _digests: BoundedCache[bytes, bytes | None] = field(default_factory=lambda: BoundedCache(MAX_EXECUTIONS))
+    """The release digest in each recent definition, by the definition's hash. Finding it decodes every phase."""
 
     def __post_init__(self) -> None:
         self._changes = StateChanges(self.chain, self.streams.apply)
@@ -104,10 +106,11 @@ class SlotReader:
         snapshot = self._known_stream_snapshot(slot, follows_tick) if slot.tick or follows_tick else None
         if snapshot is None:
             reading = await self._confirm_for_tick(slot) if slot.tick else None
-            reading = reading or await self._read_state(slot)
-            snapshot = reading.snapshot
+            began, head = loop_time(), self.scanned_head
+            read = self._read_task if slot.kind is ContractKind.TASK else self._read_phase
+            snapshot = reading.snapshot if reading else await read(slot)
             if self._is_running_stream(slot, snapshot):
-                self.streams.put(slot, reading)
+                self.streams.put(slot, reading or Reading(snapshot, began, head))
             else:
                 self.streams.drop(slot)
             clock = self.tick_clock.now(self.chain.clock(), snapshot.view.as_of)
@@ -130,8 +133,8 @@ class SlotReader:
         try:
             reading = await self._confirm_stream(slot, began - REFRESH_S)
             if reading is None:
-                reading = await self._read_state(slot)
-                reading = reading._replace(snapshot=known.keep_cause(reading.snapshot))
+                began, head = loop.time(), self.scanned_head
+                reading = Reading(known.keep_cause(await self._read_phase(slot)), began, head)
             snapshot = reading.snapshot
             self.tick_clock.now(self.chain.clock(), snapshot.view.as_of)
             if not self._is_running_stream(slot, snapshot):
@@ -142,11 +145,6 @@ class SlotReader:
                 self.streams.put(slot, reading)
         finally:
             known.is_refreshing = False
-
-    async def _read_state(self, slot: ObservationSlot) -> Reading:
-        began, head = loop_time(), self.scanned_head
-        read = self._read_task if slot.kind is ContractKind.TASK else self._read_phase
-        return Reading(await read(slot), began, head)
 
     async def _confirm_for_tick(self, slot: ObservationSlot) -> Reading | None:
         """Return a known stream's state at a head that was requested after the tick became due, or None."""
@@ -265,7 +263,9 @@ class SlotReader:
         phase = workflow.definition.phases[slot.phase_index]
         if phase.options.trigger_mode is TriggerMode.SOURCE:
             view = replace(view, started_block=self._trigger_block(slot, view))
-        digest = release_of(workflow.definition)
+        if workflow.definition_hash not in self._digests:
+            self._digests[workflow.definition_hash] = release_of(workflow.definition)
+        digest = self._digests[workflow.definition_hash]
         release = None if digest is None else ReleaseId(workflow.creator, digest)
         return ChainSnapshot(view, table, phase, release=release, creator=workflow.creator)
 

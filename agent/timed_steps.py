@@ -8,6 +8,7 @@ from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
 from agent.checks import Rejection
 from agent.metrics import AgentMetrics
 from agent.tracing import AgentSpans
+from hourglass.monitoring.tracing import NOOP_TRACER
 
 
 class Instrumented(Protocol):
@@ -33,7 +34,10 @@ def timed_step(name: str) -> Callable[[Step[S, P, T]], Step[S, P, T]]:
             began = clock()
             outcome = await method(self, *args, **options)
             self.metrics.record_step(name, clock() - began)
-            self.spans.record_step(name, began, outcome.reason if isinstance(outcome, Rejection) else None)
+            if self.spans.tracer is not NOOP_TRACER:
+                self.spans.record_step(
+                    name, began, outcome.reason if isinstance(outcome, Rejection) else None
+                )
             return outcome
 
         return timed

@@ -329,11 +329,9 @@ class Journal:
                 if found is None:
                     new.append(queued.entry)
         if new:
-            keys = [_slot_key(entry.attestation.slot) for entry in new]
-            self._write(
-                (f"INSERT INTO {ATTESTATION_VALUES}", self._attestation_rows(new)),
-                prune_old_ticks("attestations", keys),
-            )
+            keys = [_slot_key(entry.attestation.slot) for entry in new if entry.attestation.slot.tick]
+            pruning = [prune_old_ticks("attestations", keys)] if keys else []
+            self._write((f"INSERT INTO {ATTESTATION_VALUES}", self._attestation_rows(new)), *pruning)
         for queued in waiting:
             queued.recorded = stored[queued.entry.attestation.slot]
             self._queued.remove(queued)

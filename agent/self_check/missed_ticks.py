@@ -137,7 +137,7 @@ class MissedTicks:
 
     def record_response(self, response: Observation | Attestation | Refusal) -> None:
         """Record a response that the bus has accepted."""
-        if isinstance(response, Refusal):
+        if not response.slot.tick or isinstance(response, Refusal):
             return
         slot = response.slot.observation_slot
         if (stream := self._find(slot)) is not None:

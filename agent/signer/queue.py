@@ -6,8 +6,8 @@ own thread.
 """
 
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, TypeVar, TypeVarTuple
@@ -28,24 +28,31 @@ _SignerCall = tuple[Callable[..., Any], tuple[Any, ...], asyncio.Future[Any]]
 
 
 @dataclass(slots=True)
+class _ExpectedCalls:
+    """Counts the in-flight phases that are expected to call the signer soon."""
+
+    count: int = 0
+
+    def __enter__(self) -> None:
+        self.count += 1
+
+    def __exit__(self, *_: object) -> None:
+        self.count -= 1
+
+
+@dataclass(slots=True)
 class SigningQueue:
     """Batches an agent's calls to its signer. Must be used only from the event loop."""
 
-    _expected_calls: int = 0
-    """The number of in-flight phases that are expected to call the signer soon."""
+    _expected: _ExpectedCalls = field(default_factory=_ExpectedCalls)
     _waiting: list[_SignerCall] = field(default_factory=list)
     _is_busy: bool = False
     _batch_timer: asyncio.TimerHandle | None = None
     """The timer that starts the next batch."""
 
-    @contextmanager
-    def expect_signing_call(self) -> Iterator[None]:
+    def expect_signing_call(self) -> AbstractContextManager[None]:
         """Mark a phase as about to call the signer, so that the next batch waits briefly for it."""
-        self._expected_calls += 1
-        try:
-            yield
-        finally:
-            self._expected_calls -= 1
+        return self._expected
 
     async def submit(self, signer: OperatorSigner, call: Callable[[*Ts], T], *arguments: *Ts) -> T:
         """Run a signer method in a thread and return its result. Exceptions are propagated."""
@@ -59,11 +66,11 @@ class SigningQueue:
 
     def _schedule_batch(self, signer: OperatorSigner) -> None:
         if self._batch_timer is not None:
-            if self._expected_calls:
+            if self._expected.count:
                 return
             self._batch_timer.cancel()
         # Start no earlier than the next loop iteration, so that other calls from this iteration join the batch.
-        delay_s = BATCH_WINDOW_S if self._expected_calls else 0.0
+        delay_s = BATCH_WINDOW_S if self._expected.count else 0.0
         self._batch_timer = asyncio.get_running_loop().call_later(delay_s, self._start_batch, signer)
 
     def _start_batch(self, signer: OperatorSigner) -> None:

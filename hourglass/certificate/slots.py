@@ -100,7 +100,7 @@ class ObservationSlot(NamedTuple):
 
     def at_tick(self, tick: Tick) -> "ObservationSlot":
         """Return the slot of another tick in the same phase attempt. Tick 0 represents the whole phase."""
-        return self if tick == self.tick else self._replace(tick=tick)
+        return self if tick == self.tick else ObservationSlot(*self[:5], tick, self.kind)
 
     def in_round(self, round: Round) -> "Slot":
         """Return the signing slot for the given round."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import fields
-from functools import lru_cache
+from functools import cache, lru_cache
 from typing import Any, get_args
 
 from hourglass.chain.codec import Contract
@@ -212,16 +212,20 @@ def decode_phase_mask(bits: int, count: int) -> frozenset[PhaseIndex]:
     return frozenset(PhaseIndex(index) for index in range(count) if bits >> index & 1)
 
 
+# Calling an enum class runs two Python functions. A failed call is not cached, so the members bound these caches.
+_execution_status, _phase_type, _phase_status = cache(ExecutionStatus), cache(PhaseType), cache(PhaseStatus)
+
+
 def decode_phase(view: tuple[Any, ...]) -> PhaseView:
     """Decode the contract's `PhaseView` struct, whose fields are in the same order as the Python class's."""
     as_of, execution_status, workflow_id, hash_, kind, status, attempt, avs, number, *others, _curve = view
     return PhaseView(
         as_of,
-        ExecutionStatus(execution_status),
+        _execution_status(execution_status),
         workflow_id,
         hash_,
-        PhaseType(kind),
-        PhaseStatus(status),
+        _phase_type(kind),
+        _phase_status(status),
         attempt,
         OperatorSetId(avs, number),
         *others,

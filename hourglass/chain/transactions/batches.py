@@ -5,7 +5,6 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
-from itertools import accumulate
 
 from hourglass.certificate.certificates import CACHED_OPERATOR_INFO, Certificate
 from hourglass.chain.calls import Batch, Call, Receipt, SubmitPhaseResult
@@ -104,7 +103,7 @@ def receipt_for_call(receipt: Receipt, sent: Call | None, call: Call) -> Receipt
     index = sent.calls.index(call)
     failed = {reverted_call.index for reverted_call in receipt.reverted}
     succeeded = receipt.succeeded and index not in failed
-    before = sum(other not in failed for other in range(index))
+    before = index - sum(other < index for other in failed)
     return replace(
         receipt,
         succeeded=succeeded,
@@ -129,8 +128,9 @@ def _submission_events(events: Sequence[LoggedEvent], number: int) -> tuple[Logg
 
 def _proportional_share(total: int, batch: Batch, index: int) -> int:
     """Return one call's share of a total, in proportion to its gas limit. The shares sum exactly to the total."""
-    sums = (0, *accumulate(batch.gas_limits))
-    return total * sums[index + 1] // sums[-1] - total * sums[index] // sums[-1]
+    limits = batch.gas_limits
+    before, whole = sum(limits[:index]), sum(limits)
+    return total * (before + limits[index]) // whole - total * before // whole
 
 
 def _base_gas(calldata: Sequence[bytes]) -> int:
