@@ -245,6 +245,7 @@ def _month_as_json(month: MonthlyCosts | None, has_fees: bool) -> dict[str, Any]
     return {
         "executions": month.executions,
         "idle gas": month.idle.gas,
+        "settlement gas": month.settlement_gas,
         "idle fees": str(month.idle.fee) if has_fees else None,
         "gas per action": None if month.action is None else month.action.gas,
         "fees per action": str(month.action.fee) if has_fees and month.action is not None else None,
@@ -383,6 +384,10 @@ def _print_month(month: MonthlyCosts, currency: Currency | None) -> None:
 
     runs = f"{month.executions:,} scheduled execution{'' if month.executions == 1 else 's'}"
     out.print(f"{'A' if month.action is None else 'An idle'} month of {runs} costs {describe(month.idle)}")
+    if 2 * month.settlement_gas > month.idle.gas:
+        out.print(
+            "Most of that gas settles streams, as often as the AVS's `stream_period_s` demands.", style="dim"
+        )
     if month.action is not None:
         out.print(f"Each action adds {describe(month.action)}")
 

@@ -71,6 +71,8 @@ class MonthlyCosts:
     idle: Cost
     action: Cost | None
     """The extra cost of an execution that skips no phase, or of a feed update. None if all executions cost the same."""
+    settlement_gas: int
+    """The part of the idle gas that settles and refunds streams."""
 
 
 def estimate_month(
@@ -100,7 +102,9 @@ def estimate_month(
             action += update
             if rule := decode_continuous_metadata(stream.metadata).deliver_when:
                 idle += update.times(len(schedules) * MONTH_S / rule.heartbeat_s)
-    return MonthlyCosts(round(executions), idle, action if action.gas else None)
+    return MonthlyCosts(
+        round(executions), idle, action if action.gas else None, ticking.times(executions).gas
+    )
 
 
 def warn_about_idle_runs(workflow: Workflow, month: MonthlyCosts | None) -> Iterable[Finding]:

@@ -7,6 +7,7 @@ import pytest
 from hourglass import Context, Workflow, found, price_above
 from hourglass.chain.fees.streams import StreamRate
 from hourglass.chain.transactions.storage_costs import AMSTERDAM
+from hourglass.extensions.stream_fees.measured_gas import SETTLEMENT
 from hourglass.operations.project.templates import TEMPLATES, templates
 from hourglass.operations.review.monthly_costs import (
     ASSUMED_TARIFF,
@@ -100,6 +101,18 @@ def test_fees_cover_the_phases_that_run_and_the_ticks() -> None:
     assert month.idle.fee == pytest.approx(30 * (10**6 + 86_400), abs=30 * 60)
     assert month.action is not None
     assert month.action.fee == 2 * 10**6, "the action, and the stream of the execution that starts early"
+
+
+def test_a_short_settlement_period_shows_as_settlement_gas() -> None:
+    (workflow := streaming()).every("1m")
+    daily, hourly = (
+        month_of(workflow, Tariff(stream_rate=StreamRate(1, 0, period_s))) for period_s in (86_400, 3_600)
+    )
+    assert (
+        hourly.settlement_gas - daily.settlement_gas
+        == hourly.idle.gas - daily.idle.gas
+        == 30 * 23 * SETTLEMENT.gas
+    )
 
 
 def test_gas_follows_the_networks_fees_and_storage_prices() -> None:
