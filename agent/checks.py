@@ -41,6 +41,7 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.observation_limits import observation_limit
+from hourglass.workflow.phase_tolerance import find_deviation, has_tolerance
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickSchedule, tick_schedule_of
 from hourglass.workflow.speculation import (
@@ -71,6 +72,7 @@ PUBLIC_DETAIL_REASONS = frozenset(
         Reason.CONDITION_UNMET,
         Reason.DELIVERIES_UNKNOWN,
         Reason.HANDLER_WRONG_TYPE,
+        Reason.OUTSIDE_TOLERANCE,
         Reason.RESULT_TOO_LARGE,
         Reason.SECRET_IN_RESULT,
     }
@@ -397,6 +399,16 @@ def check_proposal(proposal: Proposal, snapshot: ChainSnapshot, identity: Identi
     )
 
 
+def check_tolerance(phase: PhaseDefinition, observed: bytes | None, result: bytes) -> Rejection | None:
+    """Check that a reduced result is within the phase's tolerance of this operator's own observation."""
+    if not has_tolerance(phase):
+        return None
+    deviation = "it has no observation" if observed is None else find_deviation(phase, observed, result)
+    if deviation is None:
+        return None
+    return Rejection(Reason.OUTSIDE_TOLERANCE, f"{deviation[0].upper()}{deviation[1:]}.")
+
+
 def check_round(slot: Slot, snapshot: ChainSnapshot) -> Rejection | None:
     """Reject a proposal whose round is too far ahead of the current round.
 
@@ -464,14 +476,14 @@ def _check_observation(
         return Rejection(Reason.NOT_A_MEMBER, operator)
     return reject_unless(
         is_observation_authentic(
-            observation, _observation_slot_of(proposal.slot), proposal.operator_set, proposal.inputs_hash
+            observation, observation_slot_of(proposal.slot), proposal.operator_set, proposal.inputs_hash
         ),
         Reason.FORGED_OBSERVATION,
         operator,
     )
 
 
-def _observation_slot_of(slot: Slot) -> ObservationSlot:
+def observation_slot_of(slot: Slot) -> ObservationSlot:
     """Return the slot in which a proposal's observations must have been signed."""
     observed = slot.observation_slot
     return (

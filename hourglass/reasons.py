@@ -256,6 +256,15 @@ class Reason(Enum):
 ),
         "See the agent's log for the traceback, and test the reducer with the recorded observations.",
     )
+    OUTSIDE_TOLERANCE = (
+        "outside_tolerance", Fault.AUTHOR,
+        "The proposed value is too far from the operator's own observation.",
+        "The operators' data sources differ by more than the phase's tolerance, or some operators report false values.",
+        (
+            "Compare the observations with `hourglass why`. If one operator deviates, it should check its data source. "
+            "If honest operators spread this far, widen the phase's `tolerance`."
+        ),
+    )
     REDUCER_UNKNOWN = (
         "reducer_unknown", Fault.AUTHOR,
         "The agent does not have the phase's reducer.",

@@ -30,6 +30,7 @@ from hourglass.workflow.reducers import (
     trimmed_mean,
 )
 from hourglass.workflow.series import decode_continuous_metadata, decode_observations
+from hourglass.workflow.tolerance import split_tolerance
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.value_codecs import BYTES, INT, TEXT, ValueType
 from hourglass.workflow.votes import weighted_vote
@@ -120,4 +121,4 @@ def _reducer_name(phase: PhaseDefinition) -> str:
         raise HandlerError(
             Reason.REDUCER_UNKNOWN, f"The metadata of phase {phase.name!r} does not name a reducer."[:200]
         ) from error
-    return str(name).removeprefix(LARGE_PREFIX)
+    return split_tolerance(str(name).removeprefix(LARGE_PREFIX))[1]

@@ -25,6 +25,7 @@ from agent.checks import (
     check_proposal,
     check_report,
     check_request,
+    check_tolerance,
     speculative_round,
 )
 from agent.releases.port import ReleaseId
@@ -40,6 +41,7 @@ from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ContractKi
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import ConfinedText
+from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     BlockNumber,
@@ -144,10 +146,14 @@ class SigningPermit(Generic[E]):
     _signing: SigningIO
     _attestation: UnsignedAttestation | None = None
     _observation: UnsignedObservation | None = None
+    _reduced_phase: PhaseDefinition | None = None
+    """Set if the result is reduced from a proposal's observations, so that the phase's tolerance applies."""
 
-    async def attest(self, result: bytes) -> Attestation | Rejection:
-        """Sign the slot's result."""
+    async def attest(self, result: bytes, observed: bytes | None = None) -> Attestation | Rejection:
+        """Sign the slot's result. In a phase with a tolerance, it must be near `observed`, the operator's own value."""
         assert self._attestation is not None, "the message does not call for a result"
+        if self._reduced_phase and (rejection := check_tolerance(self._reduced_phase, observed, result)):
+            return rejection
         return await self._signing.attest(replace(self._attestation, result=result))
 
     async def observe(self, value: bytes) -> Observation | Rejection:
@@ -267,8 +273,12 @@ def _issue_signing_permit(
     """
     view, plan, tick = snapshot.view, PLANS[snapshot.view.phase_type], message.slot.tick
     match message:
-        case Proposal() | SeriesProposal():
-            return SigningPermit(snapshot, signing, _unsigned_result(message.slot, snapshot, not plan.ticks))
+        case Proposal():
+            reduced = _unsigned_result(message.slot, snapshot, not plan.ticks)
+            return SigningPermit(snapshot, signing, reduced, _reduced_phase=snapshot.phase)
+        case SeriesProposal():
+            # Each tick has its own certificate, so an operator signs a series even with a tick that it rejected.
+            return SigningPermit(snapshot, signing, _unsigned_result(message.slot, snapshot, False))
         case PhaseRequest() if not plan.observes:
             slot = message.slot.in_round(speculative_round(message) if snapshot.is_speculative else Round(0))
             can_speculate = can_run_speculatively(snapshot.phase, message.dependency_results)

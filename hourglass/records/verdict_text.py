@@ -12,6 +12,7 @@ from hourglass.records.stream_health import describe_problems, describe_state
 from hourglass.records.verdict import UncountedOperator, Verdict
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.phase_tolerance import describe_spread
 
 MAX_REASONS = 4
 """Maximum number of reasons in the summary sentence. The detail rows list all reasons."""
@@ -67,10 +68,20 @@ class VerdictText:
         """Return the full explanation: the summary sentence, plus sentences about ticks for a CONTINUOUS phase."""
         if self.verdict.stream is not None:
             problems = describe_problems(self.verdict.stream, self.names)
-            return " ".join(
-                [self.summary_sentence(), *(found.text for found in problems), *self._describe_ticks()[:1]]
-            )
-        return " ".join([self.summary_sentence(), *self._describe_ticks()])
+            sentences = [*(found.text for found in problems), *self._describe_ticks()[:1]]
+        else:
+            sentences = self._describe_ticks()
+        return " ".join([self.summary_sentence(), *sentences, *self._describe_spread()])
+
+    def _describe_spread(self) -> list[str]:
+        """Describe the observations of the attempt, or of its latest tick, in which operators found a value too far."""
+        for verdict in (self.verdict, *reversed(self.verdict.ticks)):
+            if Reason.OUTSIDE_TOLERANCE.code in verdict.misses_by_code:
+                attempt, answers = verdict.attempt, verdict.answers.by_operator
+                observed = (answers[operator].observed for operator in attempt.filter_members(answers))
+                if spread := describe_spread(attempt.phase, filter(None, observed)):
+                    return [spread]
+        return []
 
     def summary_sentence(self) -> str:
         """Return the summary sentence, which states what happened and why."""

@@ -25,9 +25,11 @@ from hourglass.bls.signatures import COEFFICIENT_BYTES
 from hourglass.certificate.certification import Entropy
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.certificate.slots import ObservationSlot, Slot
+from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.certificate.ticks import CertifiedTick, TickScope, has_quorum, verify_tick_signatures
 from hourglass.chain.port import PhaseView
 from hourglass.errors import RefusedError
+from hourglass.reasons import Reason
 from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, certified_ticks
 from hourglass.replay.past_chain import HistoricalChain, resolve_hashed_payload
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -40,6 +42,7 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
     Tick,
 )
+from hourglass.workflow.phase_tolerance import describe_spread, find_deviation
 from hourglass.workflow.series import tick_schedule_of
 from messages.types import (
     Attestation,
@@ -139,7 +142,11 @@ async def _run_duty(
 ) -> bytes:
     terms = attempt.terms
     slot = message.slot.observation_slot
-    identity = Identity(terms.table.operators[0].address, slot.chain_id, slot.state_machine)
+    # In a phase with a tolerance, only an operator with an observation reduces a proposal.
+    observers = [each.operator for each in message.observations] if isinstance(message, Proposal) else []
+    members = attempt.terms.table.members
+    operator = next((each for each in observers if each in members), terms.table.operators[0].address)
+    identity = Identity(operator, slot.chain_id, slot.state_machine)
     decided_at = _plausible_signing_time(attempt, slot.tick)
     evidence = replace(_reconstruct_chain_state(attempt, tools.workflow, decided_at), open_for_s=known_s)
     if isinstance(message, PhaseRequest):
@@ -148,7 +155,19 @@ async def _run_duty(
     await Duty(identity, io, slot).handle(message)
     if io.result is None:
         raise AssertionError("the replayed duty ended without a result or a refusal")
+    if isinstance(message, Proposal):
+        _require_quorum_within_tolerance(message, evidence, io.result)
     return io.result
+
+
+def _require_quorum_within_tolerance(proposal: Proposal, snapshot: ChainSnapshot, result: bytes) -> None:
+    """Raise `RefusedError` if so many of the proposal's observations are far from the result that no quorum signs."""
+    table, phase = snapshot.table, snapshot.phase
+    distant = {each.operator for each in proposal.observations if find_deviation(phase, each.value, result)}
+    willing = table.weight_of(table.members - distant)
+    if distant and not quorum_reached(willing, table.total_weights, phase.consensus_threshold):
+        spread = describe_spread(phase, (each.value for each in proposal.observations))
+        raise RefusedError(Reason.OUTSIDE_TOLERANCE, spread)
 
 
 @dataclass(slots=True)
@@ -160,7 +179,7 @@ class ReplayIO:
     ended_at: ChainTime
     tools: ReplayTools
     result: bytes | None = None
-    """The result for which the duty requested a signature."""
+    """The result that the duty reduced, or for which it requested a signature."""
 
     async def read_signed_history(self, slot: ObservationSlot) -> SigningHistory:
         """Report that nothing was signed before, because a replay has no journal."""
@@ -222,7 +241,8 @@ class ReplayIO:
 
     async def reduce(self, proposal: Proposal, evidence: ChainSnapshot) -> bytes:
         """Run the reducer on the proposal's observations. Raises `HandlerError`."""
-        return await self.tools.handlers.reduce(proposal, evidence)
+        self.result = await self.tools.handlers.reduce(proposal, evidence)
+        return self.result
 
     async def verify_tick_signatures(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
         """Return True if the signatures of the tick certificates are valid."""
@@ -249,8 +269,9 @@ class ReplayIO:
         """Discard the response, because a replay has no bus."""
 
     def log_rejection(self, slot: ObservationSlot, objection: Rejection) -> None:
-        """Raise the duty's rejection as a `RefusedError`."""
-        raise RefusedError(objection.reason, objection.detail)
+        """Raise the duty's rejection as a `RefusedError`, unless it depends on which operator is replayed."""
+        if objection.reason is not Reason.OUTSIDE_TOLERANCE:
+            raise RefusedError(objection.reason, objection.detail)
 
 
 def _plausible_signing_time(attempt: RecordedAttempt, tick: Tick) -> ChainTime:

@@ -9,6 +9,7 @@ from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.testing.contract_answers import ContractSpec, StubChain, build_mock_contracts
 from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
 from hourglass.workflow import abi_signatures
+from hourglass.workflow.alarms import Found, is_alarm
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent
 from hourglass.workflow.context import Context
@@ -138,7 +139,7 @@ def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:
         The value on which the operators would agree.
 
     Raises:
-        ValueError: The phase has no reducer.
+        ValueError: The phase has no reducer, or the operators within its `tolerance` of the value are no quorum.
         HandlerError: A value cannot be signed, such as a float (`HANDLER_WRONG_TYPE`).
     """
     if phase.reducer is None:
@@ -149,7 +150,9 @@ def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:
         for value, stake in observations
     ]
     if value_type is not KEYED:
-        return value_type.decode(value_type.encode(phase.reducer.reduce(weighted)))
+        result = value_type.encode(phase.reducer.reduce(weighted))
+        _require_quorum_within_tolerance(phase, weighted, result)
+        return value_type.decode(result)
     total, agreed = StakeWeight(sum(one.weight for one in weighted)), {}
     for key in dict.fromkeys(key for one in weighted for key in one.value):
         reported = [Weighed(one.value[key], one.weight) for one in weighted if key in one.value]
@@ -158,3 +161,21 @@ def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:
         ):
             agreed[key] = phase.reducer.reduce(reported)
     return agreed
+
+
+def _require_quorum_within_tolerance(
+    phase: Phase[Any], observations: list[Weighed[Any]], result: bytes
+) -> None:
+    if phase.tolerance is None:
+        return
+    has_alarms = phase.result_type.python_type is Found
+    total, signing = sum(each.weight for each in observations), 0
+    for each in observations:
+        observed = phase.value_type.encode(each.value)
+        if not (has_alarms and is_alarm(observed) != is_alarm(result)):
+            signing += 0 if phase.tolerance.find_deviation(observed, result) else each.weight
+    if not quorum_reached([StakeWeight(signing)], [StakeWeight(total)], phase.settings.threshold):
+        raise ValueError(
+            f"no quorum signs {phase.value_type.decode(result)!r}: only {signing} of {total} stake observed a value "
+            f"within the tolerance of phase {phase.name!r}"
+        )

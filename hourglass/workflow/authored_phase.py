@@ -19,6 +19,7 @@ from hourglass.workflow.phase_arguments import Duration
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.reducers import Reducer
 from hourglass.workflow.schedules import parse_uint32_seconds
+from hourglass.workflow.tolerance import ValueTolerance
 from hourglass.workflow.trigger_conditions import Condition, FilteredEvent, leaves_of
 from hourglass.workflow.value_codecs import ValueType
 
@@ -56,6 +57,7 @@ class Phase(PhaseReference[T]):
         handler: The decorated async function.
         settings: The options common to all phase types, such as the operator set, threshold and timeout.
         reducer: The reducer that combines observations or results, or None if the phase has no reducer.
+        tolerance: How far a result may be from the observation of an operator that signs it, or None for any distance.
         watch: The function that supplies the value or approvals for the trigger condition, or None.
         metadata: The metadata stored in the phase's on-chain definition.
         trigger_condition: The encoded trigger condition. Empty unless the phase is CONDITIONAL.
@@ -69,6 +71,7 @@ class Phase(PhaseReference[T]):
     """The codec for the type that the handler returns, which is also the reducer's input and output type."""
     settings: PhaseSettings
     reducer: Reducer[Any] | None = None
+    tolerance: ValueTolerance | None = None
     watch: Watch | None = None
     metadata: bytes = b""
     trigger_condition: bytes = b""

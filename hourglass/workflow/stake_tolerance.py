@@ -7,9 +7,11 @@ from typing import Any
 
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.definition import is_stream_metadata
+from hourglass.workflow.field_reducers import leaf_reducers
 from hourglass.workflow.identifiers import BasisPoints
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.reducers import ALL_BPS, Reducer, stake_weighted_median
+from hourglass.workflow.reducers import ALL_BPS, Reducer, identical, stake_weighted_median
+from hourglass.workflow.tolerance import ValueTolerance
 
 
 class ManipulationMethod(Enum):
@@ -34,6 +36,8 @@ class StakeTolerance:
     text: str
     bps: int | None = None
     """The tolerated Byzantine stake in basis points of total stake, rounded down. None if it cannot be quantified."""
+    halting_bps: int | None = None
+    """The stake that can prevent a result, in basis points of total stake, rounded down. None if it is unknown."""
 
 
 def stake_tolerance(phase: Phase[Any]) -> StakeTolerance | None:
@@ -41,9 +45,45 @@ def stake_tolerance(phase: Phase[Any]) -> StakeTolerance | None:
     if phase.reducer is None:
         return None
     tolerance, threshold = _result_tolerance(phase, phase.reducer), phase.settings.threshold
+    tolerance = replace(tolerance, halting_bps=_halting_bps(phase, phase.reducer))
+    if phase.tolerance is not None:
+        return _with_own_observations(tolerance, phase.tolerance, threshold)
     if not threshold or not PLANS[phase.phase_type].ticks or is_stream_metadata(phase.metadata):
         return tolerance
     return replace(tolerance, text=f"{tolerance.text} {_describe_stops(phase.reducer, threshold)}")
+
+
+def describe_halting(tolerance: StakeTolerance) -> str:
+    """Return a sentence about the stake that can prevent a result."""
+    if tolerance.halting_bps is None:
+        return "The stake that can halt the phase depends on its reducer."
+    stake = f"{tolerance.halting_bps / 100:g}% of all stake" if tolerance.halting_bps else "any stake"
+    return f"Halting the phase takes {stake}."
+
+
+def _halting_bps(phase: Phase[Any], reducer: Reducer[Any]) -> int | None:
+    """Return the least stake that can withhold a quorum, make the reducer fail, or move it out of the tolerance."""
+    threshold = phase.settings.threshold
+    if not PLANS[phase.phase_type].observes:
+        return ALL_BPS - threshold
+    if identical in leaf_reducers(reducer):
+        return 0
+    if reducer.tolerance is None or (phase.tolerance is None and not reducer.tolerance.share):
+        return None
+    return min(ALL_BPS - threshold, int(reducer.tolerance.share_of_total_stake(threshold) * ALL_BPS))
+
+
+def _with_own_observations(
+    reduced: StakeTolerance, limit: ValueTolerance, threshold: BasisPoints
+) -> StakeTolerance:
+    """Return what a phase withstands if its operators compare the result with their own observations."""
+    text = (
+        f"Forging a result that no honest operator is near takes {threshold / 100:g}% of all stake, because operators "
+        f"sign only within the tolerance ({limit.describe()})."
+    )
+    if limit.ignores_fields:
+        return replace(reduced, text=f'{text} That excludes the fields marked "any". {reduced.text}')
+    return replace(reduced, moved_by=ManipulationMethod.SHARE, text=text, bps=threshold)
 
 
 def _describe_stops(reducer: Reducer[Any], threshold: BasisPoints) -> str:

@@ -41,6 +41,15 @@ BYZANTINE = (
         test="tests/unit/agent/test_pipeline.py::test_message_fails_verification_if_its_starting_event_is_rejected",
     ),
     Mutant(
+        "operators sign a value outside their tolerance",
+        "a third of the stake gets a false median certified",
+        "agent/verification/pipeline.py",
+        "(rejection := check_tolerance(self._reduced_phase, observed, result))",
+        "(rejection := None)",
+        symptom="outside the tolerance of its own observations",
+        test="tests/simulation/test_tolerances.py::test_byzantine_stake_below_the_threshold_certifies_no_false_value",
+    ),
+    Mutant(
         "unverified certificates are remembered",
         "a certificate without a quorum makes operators reject all honest proposals of an attempt",
         DUTY,

@@ -17,6 +17,7 @@ from hourglass.common.keccak import keccak
 from hourglass.common.timestamps import format_timestamp
 from hourglass.operations.policies.causes import require_safe_starters
 from hourglass.operations.policies.intervals import objection_to_intervals
+from hourglass.operations.policies.tolerances import objection_to_tolerances
 from hourglass.operations.timelocked import send_as_owner
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
@@ -113,11 +114,13 @@ async def propose(
     elif not state.rules.delay_s:
         raise invalid_config_error(f"Policy {policy} takes no proposal: {state.obstacle_for(payer.address)}.")
     else:
-        if not allow_interval_change:
-            creators = context.address(creator), state.proposer
-            if objection := await objection_to_intervals(await context.chain(), creators, policy, definition):
-                raise invalid_config_error(f"The definition was not proposed to {policy}: {objection}.")
+        source, creators = await context.chain(), (context.address(creator), state.proposer)
         sender = state.owner if state.obstacle_for(payer.address) else payer.address
+        objection = await objection_to_tolerances(source, creators, state, sender, definition)
+        if not objection and not allow_interval_change:
+            objection = await objection_to_intervals(source, creators, policy, definition)
+        if objection:
+            raise invalid_config_error(f"The definition was not proposed to {policy}: {objection}.")
         step = await send_as_owner(payer, sender, [policy.build_propose_call(definition)])
         if not step.is_done:
             show_record(output, fields | step.fields())

@@ -44,7 +44,12 @@ from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.drawing.diagram import HASH_ONLY
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.stake_tolerance import ManipulationMethod, StakeTolerance, stake_tolerance
+from hourglass.workflow.stake_tolerance import (
+    ManipulationMethod,
+    StakeTolerance,
+    describe_halting,
+    stake_tolerance,
+)
 from hourglass.workflow.value_codecs import ValueType
 
 
@@ -284,6 +289,7 @@ def _tolerance_as_json(tolerance: StakeTolerance | None) -> dict[str, Any] | Non
         "name": tolerance.reducer,
         "moved by": tolerance.moved_by.value,
         "tolerated stake bps": tolerance.bps,
+        "halting stake bps": tolerance.halting_bps,
         "text": tolerance.text,
     }
 
@@ -345,7 +351,7 @@ def print_review(report: WorkflowReview) -> None:
         tolerance = report.tolerances.get(index)
         # ANY_STAKE is already reported as a warning
         if tolerance is not None and tolerance.moved_by is not ManipulationMethod.ANY_STAKE:
-            cell += f"\n{escape(tolerance.text)}"
+            cell += f"\n{escape(tolerance.text)} {describe_halting(tolerance)}"
         if (solidity := report.solidity_type(index)) is not None:
             data = "each value" if PLANS[phase.phase_type].ticks else "its result"
             cell += f"\nA contract reads {data} with {escape(f'abi.decode(data, ({solidity}))')}."

@@ -17,6 +17,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import PolicyState
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.finding import FoundPolicy, consumers_in, open_policies
 from hourglass.operations.policies.intervals import objection_to_intervals
+from hourglass.operations.policies.tolerances import objection_to_tolerances
 from hourglass.operations.review.network_checks import PlannedRegistration
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.reasons import Reason
@@ -62,6 +63,10 @@ class Proposal:
             raise self._refusal(obstacle)
         if objection := await objection_to_intervals(
             creator.chain, [creator.address], policy, self.definition
+        ):
+            raise self._refusal(objection)
+        if objection := await objection_to_tolerances(
+            creator.chain, [creator.address], state, account, self.definition
         ):
             raise self._refusal(objection)
         try:

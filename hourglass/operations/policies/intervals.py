@@ -25,7 +25,7 @@ async def objection_to_intervals(
         return ""
     hashes = {await policy.read_one("current"), await policy.read_one("firstDefinition")}
     for creator in dict.fromkeys(creators):
-        trusted = await _find_registered(source, creator, definition.name, hashes)
+        trusted = await find_registered(source, creator, definition.name, hashes)
         for index, before_s in ({} if trusted is None else _keyed_intervals(trusted)).items():
             if intervals.get(index, before_s) != before_s:
                 return (
@@ -43,7 +43,7 @@ def _keyed_intervals(definition: WorkflowDefinition) -> dict[int, int]:
     return {index: plan.interval_s for index, plan in plans if plan is not None}
 
 
-async def _find_registered(
+async def find_registered(
     chain: EvmChain, creator: Address, name: str, hashes: set[bytes]
 ) -> WorkflowDefinition | None:
     """Return the definition of the newest version that has one of these hashes."""

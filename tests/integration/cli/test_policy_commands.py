@@ -40,6 +40,16 @@ watch = Workflow("watch")
 async def prices(ctx: Context) -> dict[str, int]:
     return dict(a=1)
 """
+TOLERANT_SOURCE = """
+from hourglass import Context, Workflow, stake_weighted_median
+
+watch = Workflow("watch")
+
+
+@watch.coordination(operator_set=1, threshold="100%", timeout=60, reduce=stake_weighted_median, tolerance={})
+async def price(ctx: Context) -> int:
+    return 1
+"""
 PROJECT = """
 policies:
   Policy: {{workflow: watch, operator_sets: [1], threshold: {threshold}}}
@@ -141,6 +151,32 @@ async def test_an_upgrade_cannot_change_a_keyed_interval_by_accident(
             await team.as_creator(*propose, write(interval))
     assert (await team.as_creator(*propose, write(5, 601)))["state"] == "pending"
     assert (await team.as_creator(*propose, write(1), "--allow-interval-change"))["state"] == "pending"
+
+
+async def test_only_a_policy_s_owner_proposes_a_weaker_tolerance(
+    team: Team, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def write(tolerance: int | None) -> str:
+        file = team.user.folder / f"tolerant_{tolerance}.py"
+        file.write_text(TOLERANT_SOURCE.format(tolerance))
+        return str(file)
+
+    register = "workflow", "register", "--without-release"
+    await team.as_creator(*register, write(5))
+    policy = await team.deploy_policy()
+    monkeypatch.setattr(
+        "hourglass.operations.policies.finding.project_policies", lambda *_: {"Policy": Address.parse(policy)}
+    )
+    with pytest.raises(ConfigError, match="'price' has no tolerance"):
+        await team.as_creator(*register, write(None))
+    with pytest.raises(ConfigError, match="changes the tolerance"):
+        await team.as_creator("policy", "propose", policy, write(6))
+    stricter = await team.as_creator("policy", "propose", policy, write(4))
+    await team.as_owner("policy", "propose", policy, write(6))
+    assert (await team.user.ask("policy", "show", policy))["pending definition"] not in (
+        "",
+        stricter["definition"],
+    )
 
 
 async def test_a_destination_consumer_needs_a_policy_that_allows_the_reporting_quorum(team: Team) -> None:

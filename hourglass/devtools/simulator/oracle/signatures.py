@@ -22,6 +22,7 @@ from hourglass.devtools.simulator.oracle.keyed import HEADER_BYTES, check_keyed_
 from hourglass.devtools.simulator.oracle.values import (
     AWAITED_DELIVERIES,
     TickTimetable,
+    allowed_distance,
     claimed_ticks,
     computed_result,
     decode_alarm,
@@ -408,7 +409,7 @@ class Oracle:
         numbers = [decode_trailing_int(observation.observation.value) for observation in observed]
         if not min(numbers) <= decode_trailing_int(signed.result) <= max(numbers):
             return f"{decode_trailing_int(signed.result)} is outside the range of honest observations"
-        return None
+        return _check_tolerance(signed, observed, phase)
 
     def _check_continuous(
         self,
@@ -574,6 +575,21 @@ def _violation_unless_any_passes(problems: Iterable[str | None]) -> str | None:
             return None
         first = first or problem
     return first
+
+
+def _check_tolerance(
+    signed: Attestation, observed: Iterable[Observation], phase: PhaseDefinition
+) -> str | None:
+    """Check that the signer observed a value near the result. After losing its journal it may have observed twice."""
+    if allowed_distance(phase, 0) is None:
+        return None
+    number = decode_trailing_int(signed.result)
+    own = [
+        decode_trailing_int(each.observation.value) for each in observed if each.operator == signed.operator
+    ]
+    if any(abs(number - value) <= (allowed_distance(phase, value) or 0) for value in own):
+        return None
+    return f"{number} is outside the tolerance of its own observations {own}"
 
 
 def _is_speculative(signed: Signed) -> bool:

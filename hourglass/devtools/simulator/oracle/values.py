@@ -1,6 +1,8 @@
 """The correct values of the simulated workflows, computed without their handlers."""
 
+import re
 from collections.abc import Mapping
+from fractions import Fraction
 from typing import NamedTuple
 
 from hourglass.devtools.simulator.workflows import true_value
@@ -98,6 +100,15 @@ def decode_alarm(result: bytes) -> Alarm | None:
         return Alarm(*abi.decode(ALARM_ABI, result))
     except ValueError:
         return None
+
+
+def allowed_distance(phase: PhaseDefinition, observed: int) -> Fraction | None:
+    """Return how far from its own observation an operator may sign an integer, or None without a tolerance."""
+    if b"tolerance=exact " in phase.metadata:
+        return Fraction(0)
+    if (stated := re.search(rb"tolerance=int256:([0-9.]+)%/([0-9]+) ", phase.metadata)) is None:
+        return None
+    return max(abs(observed) * Fraction(stated[1].decode()) / 100, Fraction(int(stated[2])))
 
 
 def tick_header(phase: PhaseDefinition, ticks: TickTimetable, tick: int, stop: bool) -> bytes:

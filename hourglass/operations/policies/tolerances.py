@@ -1,0 +1,55 @@
+"""Detects a definition that drops or widens a tolerance of the definition that a policy trusts.
+
+The contract reads no tolerance, so this check binds only a proposer that uses these commands. A consumer that must
+not rely on that pins its policy, or leaves proposals to the policy's owner.
+"""
+
+from collections.abc import Iterable
+
+from hourglass.chain.client import EvmChain
+from hourglass.extensions.delivery.contracts.trust_policy import PolicyState
+from hourglass.operations.policies.intervals import find_registered
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.phase_tolerance import signers_vouch_for_value, tolerance_of
+
+
+async def objection_to_tolerances(
+    source: EvmChain,
+    creators: Iterable[Address],
+    state: PolicyState,
+    proposer: Address,
+    definition: WorkflowDefinition,
+) -> str:
+    """Return the reason why only the policy's owner may propose the definition, or "". Raises ChainError.
+
+    The comparison is with the policy's current definition, as one of `creators` has registered it.
+    """
+    if proposer == state.owner or state.current is None:
+        return ""
+    for creator in dict.fromkeys(creators):
+        trusted = await find_registered(source, creator, definition.name, {state.current})
+        if trusted is not None and (weakening := describe_weakening(trusted, definition)):
+            return (
+                f"{weakening}. Keep the tolerance, or let the policy's owner {state.owner} run "
+                "`hourglass policy propose`"
+            )
+    return ""
+
+
+def describe_weakening(trusted: WorkflowDefinition, proposed: WorkflowDefinition) -> str:
+    """Return how the proposed definition weakens the tolerances of the trusted one, or "".
+
+    Phases are matched by name. A new or renamed phase that observes needs a tolerance if any trusted phase has one.
+    """
+    before = {phase.name: phase for phase in trusted.phases}
+    if not any(map(tolerance_of, trusted.phases)):
+        return ""
+    for phase in proposed.phases:
+        earlier = before.get(phase.name)
+        if not signers_vouch_for_value(phase) and (earlier is None or signers_vouch_for_value(earlier)):
+            return f"phase {phase.name!r} has no tolerance, unlike the trusted definition"
+        old, new = None if earlier is None else tolerance_of(earlier), tolerance_of(phase)
+        if old is not None and new is not None and not new.is_as_strict_as(old):
+            return f"it changes the tolerance of phase {phase.name!r} from {old} to {new}"
+    return ""

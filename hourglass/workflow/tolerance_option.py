@@ -1,0 +1,142 @@
+"""Compiles the `tolerance` option of a phase, and checks it against the handler's type and the reducer."""
+
+from collections.abc import Mapping
+from decimal import Decimal
+from typing import Any, TypeAlias
+
+from hourglass.errors import DefinitionError
+from hourglass.workflow.authored_phase import Phase
+from hourglass.workflow.field_reducers import CompositeReducer
+from hourglass.workflow.keyed.observations import KEYED
+from hourglass.workflow.merkle import merkle_root
+from hourglass.workflow.phase_arguments import BASIS_POINTS_PER_PERCENT, PERCENT
+from hourglass.workflow.reducers import ALL_BPS, Reducer, concatenation, intersection, total, union
+from hourglass.workflow.struct_layout import Layout
+from hourglass.workflow.tolerance import (
+    TOLERANCE_PREFIX,
+    Distance,
+    Fields,
+    Items,
+    Match,
+    Rule,
+    ValueTolerance,
+    parse_tolerance,
+)
+from hourglass.workflow.value_codecs import fits_int256
+
+ToleranceOption: TypeAlias = str | int | tuple[str, int] | Mapping[str, Any]
+ACCUMULATING_REDUCERS = (total.name, concatenation.name, merkle_root.name, "vote_counts")
+"""The built-in reducers whose result differs from the observations even if those are all equal."""
+
+
+def compile_tolerance(
+    option: ToleranceOption | None, phase: Phase[Any], reducer: Reducer[Any]
+) -> ValueTolerance | None:
+    """Return the phase's tolerance, or None if the option is not set. Raises DefinitionError."""
+    where, layout = f"phase {phase.name!r}", phase.value_type.shape
+    if reducer.name.startswith(TOLERANCE_PREFIX):
+        raise DefinitionError(f"{where}: a reducer's name can't begin with {TOLERANCE_PREFIX!r}.")
+    if option is None:
+        return None
+    if phase.value_type is KEYED or layout is None:
+        raise DefinitionError(
+            f"{where}: a keyed stream can't have a `tolerance`, because one disputed key would stop every key: "
+            "remove it, or give the value a stream of its own."
+        )
+    if not phase.settings.threshold:
+        raise DefinitionError(
+            f'{where}: with the threshold "none", one operator certifies any value despite the `tolerance`: set a '
+            'threshold such as "66.67%".'
+        )
+    rule = _compile_rule(option, layout, reducer, f"{where}: `tolerance`")
+    if rule is Match.ANY:
+        raise DefinitionError(f'{where}: its `tolerance` compares nothing: use "any" only for some fields.')
+    tolerance = ValueTolerance() if rule is Match.EXACT else ValueTolerance(rule, layout.abi)
+    try:
+        return parse_tolerance(str(tolerance))
+    except ValueError as error:
+        raise DefinitionError(f'{where}: its `tolerance` can only be "exact", because {error}.') from error
+
+
+def _compile_rule(option: object, layout: Layout, reducer: Reducer[Any], where: str) -> Rule:
+    if option == Match.ANY.value:
+        return Match.ANY
+    parts = reducer.parts if isinstance(reducer, CompositeReducer) else {}
+    if (
+        not parts
+        and reducer.name.partition("(")[0] in ACCUMULATING_REDUCERS
+        and reducer.tolerance is not None
+    ):
+        raise DefinitionError(
+            f"{where} compares the result with one observation, but {reducer.name!r} accumulates them all: remove it."
+        )
+    if layout.fields:
+        return _compile_fields(option, layout, parts, reducer, where)
+    if layout.item is not None:
+        return _compile_items(option, layout.item, parts.get("", reducer), _sorts_items(reducer), where)
+    if option == Match.EXACT.value:
+        return Match.EXACT
+    if layout.kind is not int:
+        raise DefinitionError(
+            f'{where} is {option!r}, but a {layout.solidity} has no distance: write "exact".'
+        )
+    distance = _parse_distance(option, where)
+    return distance if distance.bps or distance.absolute else Match.EXACT
+
+
+def _compile_fields(
+    option: object, layout: Layout, parts: Mapping[str, Reducer[Any]], reducer: Reducer[Any], where: str
+) -> Rule:
+    given = {} if option == Match.EXACT.value else option
+    names = [name for name, _ in layout.fields]
+    if not isinstance(given, Mapping) or any(name not in names for name in given):
+        raise DefinitionError(
+            f'{where} is {option!r}; for {layout.solidity}, write "exact", or a dict with some of the keys '
+            f"{', '.join(names)}. The other fields must be equal."
+        )
+    rules = tuple(
+        _compile_rule(
+            given.get(name, Match.EXACT.value), part, parts.get(name, reducer), f"{where} of `{name}`"
+        )
+        for name, part in layout.fields
+    )
+    return rules[0] if set(rules) in ({Match.EXACT}, {Match.ANY}) else Fields(rules)
+
+
+def _compile_items(option: object, item: Layout, reducer: Reducer[Any], is_set: bool, where: str) -> Rule:
+    rule = _compile_rule(option, item, reducer, where)
+    if is_set and rule is not Match.EXACT:
+        raise DefinitionError(
+            f'{where} is {option!r}, but {reducer.name!r} compares whole items: write "exact".'
+        )
+    if rule is Match.SET:
+        raise DefinitionError(
+            f"{where} can't compare lists of unordered lists: wrap the inner list in a dataclass."
+        )
+    return Match.SET if is_set else rule if isinstance(rule, Match) else Items(rule)
+
+
+def _sorts_items(reducer: Reducer[Any]) -> bool:
+    """Return True if the reducer sorts a list and removes its duplicates."""
+    return reducer in (union, intersection) or (
+        isinstance(reducer, CompositeReducer) and reducer.counts_stake
+    )
+
+
+def _parse_distance(option: object, where: str) -> Distance:
+    match option:
+        case (share, absolute):
+            pass
+        case str():
+            share, absolute = option, 0
+        case _:
+            share, absolute = "0%", option
+    percent = PERCENT.fullmatch(share) if isinstance(share, str) else None
+    bps = Decimal(percent[1]) * BASIS_POINTS_PER_PERCENT if percent else Decimal(-1)
+    is_absolute_valid = type(absolute) is int and absolute >= 0 and fits_int256(absolute)
+    if not (is_absolute_valid and 0 <= bps < ALL_BPS and bps == int(bps)):
+        raise DefinitionError(
+            f'{where} is {option!r}; write a share from "0.01%" to "99.99%", a distance such as 5, both as '
+            '("1%", 5), or "exact".'
+        )
+    return Distance(int(bps), absolute)
