@@ -123,7 +123,7 @@ def _sorts_items(reducer: Reducer[Any]) -> bool:
     )
 
 
-def _parse_distance(option: object, where: str) -> Distance:
+def _parse_distance(option: Any, where: str) -> Distance:
     match option:
         case (share, absolute):
             pass

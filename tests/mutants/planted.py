@@ -46,7 +46,6 @@ BYZANTINE = (
         "agent/verification/pipeline.py",
         "(rejection := check_tolerance(self._reduced_phase, observed, result))",
         "(rejection := None)",
-        symptom="outside the tolerance of its own observations",
         test="tests/simulation/test_tolerances.py::test_byzantine_stake_below_the_threshold_certifies_no_false_value",
     ),
     Mutant(

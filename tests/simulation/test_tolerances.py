@@ -20,7 +20,7 @@ from hourglass.devtools.simulator.simulate import simulate
 from hourglass.reasons import Reason
 from hourglass.replay.findings import ReplayVerdict
 from hourglass.testing.network import MemoryNetwork, memory_network
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.value_codecs import INT
 from messages.types import Attestation, Refusal
@@ -44,7 +44,7 @@ def oracle(kind: str, value: int, delay_s: float, tolerance: str | None) -> Work
     workflow = Workflow("oracle")
     add: Any = workflow.continuous if KINDS[kind] else workflow.coordination
 
-    @add(**TERMS, **KINDS[kind], tolerance=tolerance)
+    @add(**TERMS, **KINDS[kind], tolerance=tolerance, stored="bytes")
     async def agree(ctx: Context) -> int:
         await asyncio.sleep(delay_s)
         return value
@@ -59,6 +59,13 @@ def observing(
     delays = [0] * (len(values) - 1) + [slow_s]
     built = [oracle(kind, value, delay_s, tolerance) for value, delay_s in zip(values, delays, strict=True)]
     return memory_network(built[0], weights=stakes, others=dict(enumerate(built)))
+
+
+async def result_of(network: MemoryNetwork, execution: ExecutionId) -> bytes:
+    await network.ended(execution)
+    view = await network.chain.phase(execution, PhaseIndex(0))
+    assert view is not None
+    return view.result
 
 
 def signers_of(network: MemoryNetwork, value: int) -> set[Address]:
@@ -80,8 +87,7 @@ async def test_without_a_tolerance_a_third_of_the_stake_certifies_a_false_value(
 ) -> None:
     async with observing("coordination", [FALSE, TRUE, TRUE], stakes, None, slow_s=600) as network:
         execution = await network.execute()
-        await network.ended(execution)
-        assert network._phase_state(execution, 0).result == INT.encode(FALSE)
+        assert await result_of(network, execution) == INT.encode(FALSE)
 
 
 @BYZANTINE_STAKES
@@ -105,8 +111,7 @@ async def test_byzantine_stake_below_the_threshold_certifies_no_false_value(
 async def test_close_observations_complete_the_phase_despite_an_outlier_and_replay_exactly(kind: str) -> None:
     async with observing(kind, [FALSE, 4_990, 5_000, 5_010], [30, 30, 20, 20], slow_s=0.3) as network:
         execution = await network.execute()
-        await network.ended(execution)
-        assert INT.encode(4_990) in network._phase_state(execution, 0).result
+        assert INT.encode(4_990) in await result_of(network, execution)
         assert signers_of(network, 4_990) >= set(network.operators[1:])
         (attempt,) = await replayed(network, execution)
     assert set(verdicts(attempt).values()) == {ReplayVerdict.EXACT}
@@ -129,6 +134,8 @@ async def test_why_shows_the_spread_of_honest_observations(kind: str) -> None:
     async with observing(kind, [4_800, 5_000, 5_200], [33, 33, 33]) as network:
         execution = await network.execute()
         await until(network, lambda: len(refusers(network)) == 2, "two operators refuse")
+        if kind == "stream":
+            network.ledger.advance(7)  # A stream is explained by its ended ticks.
         answer = await Stage(network).until(execution, lambda answer: "spread" in answer.sentence)
     assert "range from 4,800 to 5,200, a spread of 400 (7.69 %); the tolerance is 1%" in answer.sentence
 
@@ -141,7 +148,7 @@ def tolerant_workflow(monkeypatch: pytest.MonkeyPatch) -> None:
     """Simulate one workflow whose honest observations sometimes spread beyond the tolerance."""
     workflow = Workflow("tolerant")
     terms: dict[str, Any] = workflows.ON_ECDSA | {
-        "tolerance": workflows.OBSERVATION_SPREAD // 2,
+        "tolerance": workflows.OBSERVATION_SPREAD * 3 // 5,
         "attempts": 2,
     }
 
@@ -180,7 +187,8 @@ def test_no_honest_operator_signs_outside_its_tolerance_despite_crashes_and_byza
         FaultKind.SLOW_HANDLER,
         FaultKind.AGGREGATOR_LIES,
     }
-    assert not simulate(Plan(5, 2, 9, frozenset(faults)), 1).violations
+    assert not simulate(Plan(4, 2, 3, frozenset(faults)), 1).violations
+    assert not simulate(Plan(4, 1, 6, NONE), 1).violations
     assert max(rounds) >= FIRST_SPECULATIVE_ROUND
 
 

@@ -288,6 +288,14 @@ def test_a_series_waits_for_the_certificate_of_a_tick_in_the_journal(journal: ob
     assert operator.published[-1].omitted == (whole()[OTHERS - 1],)
 
 
+def test_a_series_is_not_signed_if_the_phase_ends_during_the_wait() -> None:
+    operator = duty(read_signed_history=SIGNED, wait_for_leader=WAITS)
+    held = proposed(operator, whole(missing=(OTHERS,)))
+    operator.outcomes["read_snapshot"] = Rejection(Reason.PHASE_NOT_OPEN)
+    held.ends(None)
+    assert (operator.did("attest"), operator.reason) == ([], Reason.PHASE_NOT_OPEN)
+
+
 def test_a_proposer_cannot_end_the_wait_with_a_series_that_is_refused() -> None:
     operator = duty(read_signed_history=SIGNED, wait_for_leader=WAITS)
     shown(operator, whole()[OWN - 1])

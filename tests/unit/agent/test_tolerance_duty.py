@@ -18,7 +18,7 @@ from messages.types import Attestation, Observation
 
 METADATA = encode_coordination("tolerance=int256:0%/1 stake_weighted_median", is_large=False)
 SNAPSHOT = ChainSnapshot(
-    samples.view(PhaseType.COORDINATION),
+    samples.view(PhaseType.COORDINATION, consensus_threshold=6_000),
     samples.TABLE,
     replace(samples.phase(PhaseType.COORDINATION), metadata=METADATA),
 )
