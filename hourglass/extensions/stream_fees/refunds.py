@@ -11,6 +11,7 @@ from typing import Any
 from aggregator.leader_rotation import RetryPolicy, RetryState, retry_forever
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
+from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.fees.streams import Bill, Meter
 from hourglass.chain.port import Chain
 from hourglass.errors import ChainError
@@ -64,6 +65,10 @@ class RefundWork(Work[OpenBill]):
     _searched_to: BlockNumber | None = None
     """The last block that has been searched for changes of the vault."""
     _searching: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _meter_reads: CoalescedReads[str, None] = field(
+        default_factory=lambda: CoalescedReads(requires_fresh=True)
+    )
+    """Streams that start in one block look for their bills at the same time, and share these reads."""
     _bills_searched_to: BlockNumber | None = None
     _latest_end: BlockNumber = BlockNumber(0)
     """The block in which an execution last ended."""
@@ -71,10 +76,10 @@ class RefundWork(Work[OpenBill]):
 
     async def find_bill(self, execution: ExecutionId) -> tuple[Meter, Bill] | None:
         """Return an execution's open bill and its meter, and close that bill later. Raises ChainError."""
-        await self._add_current_meter()
+        await self._meter_reads.read("current", self._add_current_meter)
         if (found := await self._find_in_known_meters(execution)) is not None:
             return found
-        await self._add_past_meters()
+        await self._meter_reads.read("past", self._add_past_meters)
         return await self._find_in_known_meters(execution)
 
     def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
