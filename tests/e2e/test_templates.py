@@ -52,7 +52,7 @@ def test_a_new_project_does_on_the_chain_what_it_is_for(
             for line in process.stdout:
                 said += line
                 missing = {one for one in missing if one not in line}
-                if not missing:
+                if not missing or "The project's story failed" in line:
                     break
         finally:
             process.send_signal(signal.SIGINT)

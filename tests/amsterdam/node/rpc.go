@@ -187,6 +187,9 @@ func (c *chain) steer(r *request) (any, error) {
 	case "evm_setNextBlockTimestamp":
 		c.nextTime = r.number(0)
 		return nil, nil
+	case "evm_increaseTime":
+		c.ahead += int64(r.number(0))
+		return c.ahead, nil
 	case "anvil_mine":
 		for range max(r.number(0), 1) {
 			c.mine()
