@@ -25,6 +25,10 @@ from hourglass.workflow.permissions import Permissions
 
 TIMEOUT_GRACE_S = 1.0
 """Extra time for a host to report a timeout itself. Its report names the server."""
+RPC_ITEM_COST_S = 1.5e-6
+"""CPU seconds charged for each item of an RPC result. The caller converts the items, and may not be metered. Decoding
+10,000 events with 90,000 items takes about 0.12 s.
+"""
 
 
 class Host:
@@ -59,8 +63,8 @@ class Host:
         self._histories = {} if histories is None else histories
         self.secrets = bind_secrets(egress.secrets, known, self._histories)
         refresh_secrets(self.secrets.values())
-        account = account or Quota(event_loop=CpuBudget(egress.cpu_share))
-        self.supervisor = Supervisor(name, self._describe, host_limits(egress), account, self._remember)
+        self._account = account or Quota(event_loop=CpuBudget(egress.cpu_share))
+        self.supervisor = Supervisor(name, self._describe, host_limits(egress), self._account, self._remember)
         self._handles = count()
 
     def _describe(self) -> HostStart:
@@ -103,7 +107,9 @@ class Host:
         """Send a JSON-RPC request within the creator's budget. Raises the same errors as `RpcConnection.request`."""
         try:
             async with self.supervisor.use() as host:
-                return json.loads(await host.call("rpc", method, json.dumps(parameters)))
+                result: str = await host.call("rpc", method, json.dumps(parameters))
+            self._account.event_loop.charge(RPC_ITEM_COST_S * result.count(","))
+            return json.loads(result)
         except RefusedError as error:
             raise ChainError(Reason.CHAIN_UNREACHABLE, error.detail) from None
         except (TimeoutError, RecursionError) as error:

@@ -116,9 +116,13 @@ class HostProcess:
         """Enforce the limits until the host has ended or must be killed, and return the cause."""
 
         async def enforce() -> str:
-            # Without /proc, as on macOS, the quota returns at once and the host runs without limits.
-            excess = await limits.supervise(self.process, free_cpu_s=self._ready.result())
-            return excess or await asyncio.Future[str]()
+            if excess := await limits.supervise(self.process, free_cpu_s=self._ready.result()):
+                return excess
+            if not _is_in_proc(self.process.pid):
+                # The host has ended. Or there is no /proc, as on macOS, and the host runs without limits.
+                await asyncio.Future()
+            # Measuring fails while the agent has no free descriptor. The host must not go on without limits.
+            return await self._describe_exit() or "The agent cannot measure the process."
 
         async def ping() -> str:
             with suppress(TimeoutError, RefusedError):
@@ -219,6 +223,10 @@ async def _spawn(stack: AsyncExitStack, account: Quota, on_secret: Callable[[str
     host._reading = asyncio.create_task(read())
     stack.push_async_callback(host._stop)
     return host
+
+
+def _is_in_proc(pid: int) -> bool:
+    return os.path.exists(f"/proc/{pid}/stat")
 
 
 def _environment() -> dict[str, str]:

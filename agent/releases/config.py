@@ -77,7 +77,9 @@ class ReleasesConfig(StrictModel):
     poll_interval_s: float = Field(default=3.0, gt=0)
     """Interval between checks for announcements and approvals. Each check costs one RPC request per creator."""
     idle_s: float = Field(default=300.0, gt=0)
-    """Stop a release's process or a creator's host after this long without a call. The next call starts it again."""
+    """Stop a release's process after this long without a call. The next call starts it again. A creator's host process
+    stops once it is idle too, and none of the creator's releases runs.
+    """
 
     @field_validator("index")
     @classmethod

@@ -115,7 +115,9 @@ class CreatorReleases:
 
     def _stop_jobs(self) -> None:
         idle_since = asyncio.get_running_loop().time() - self._state.shared.idle_s
-        self._state.runtime.host.supervisor.stop_if_idle(idle_since)
+        # A running release may use the network only at an alarm or a new execution, whose tick cannot wait for a start.
+        if not self.process_count:
+            self._state.runtime.host.supervisor.stop_if_idle(idle_since)
         for job in self._state.jobs:
             is_idle = job.code is not None and (job.last_call or job.started_at) < idle_since
             if not self._state.is_allowed(job) or (not job.calls and (is_idle or job.is_outdated)):

@@ -1,6 +1,8 @@
 """Host processes, against servers on loopback."""
 
 import asyncio
+import errno
+import os
 import signal
 import ssl
 from collections.abc import AsyncIterator, Callable
@@ -126,6 +128,18 @@ async def test_cancelled_calls_do_not_pile_up_for_a_host_that_reads_nothing() ->
         await asyncio.wait([call])
     assert WRITABLE_BYTES < len(written) < 2 * WRITABLE_BYTES
     assert not host._pending
+
+
+async def test_host_that_can_no_longer_be_measured_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(process, "EXIT_WAIT_S", 0)
+    monkeypatch.setattr(quota, "read_usage", Mock(side_effect=[quota.Usage(), OSError(errno.EMFILE, "")]))
+    ready = asyncio.Future[float]()
+    ready.set_result(0.0)
+    running = Mock(pid=os.getpid(), returncode=None, wait=asyncio.Event().wait)
+    host = HostProcess(running, Mock(), Mock(), ready)
+    host._reading = asyncio.Future()
+    async with asyncio.timeout(2 * PATIENCE):
+        assert "cannot measure" in await host.supervise(quota.Quota())
 
 
 @pytest.mark.slow

@@ -26,6 +26,7 @@ from wheel_samples import locked, write_wheel
 
 from agent.checks import Rejection
 from agent.host.client import Host
+from agent.host.supervisor import Supervisor
 from agent.metrics import release_families
 from agent.releases import following, installer, policy
 from agent.releases.config import ReleasesConfig
@@ -612,6 +613,17 @@ async def test_failures_are_retried_and_delay_no_other_release(world: World) -> 
         assert await world.call(needs_wheel) == b"tiny"
         statuses = [state.status for state in world.manager.states()[BOB].values()]
         assert statuses == [ReleaseStatus.INSTALLING] * 2 + [ReleaseStatus.ANNOUNCED] * 62
+
+
+async def test_host_stays_as_long_as_a_release_runs(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    world.publish(ONE)
+    async with world.agent():
+        assert await world.call(ONE) == b"one"
+        monkeypatch.setattr(Supervisor, "stop_if_idle", stop_if_idle := Mock())
+        await world.polls()
+        stop_if_idle.assert_not_called()
+        await world.manager.configure(world.config(idle_s=0.01))
+        await until(lambda: stop_if_idle.called)
 
 
 async def test_corruption_is_repaired_and_a_wiped_bus_stops_nothing(world: World) -> None:

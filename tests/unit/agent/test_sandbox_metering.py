@@ -1,6 +1,7 @@
 """The agent's work on a confined process's bytes is bounded, and charged to the author."""
 
 import asyncio
+import json
 import os
 from contextlib import nullcontext
 from unittest.mock import AsyncMock, Mock
@@ -63,12 +64,21 @@ async def test_decoding_a_handlers_rpc_response_is_charged(monkeypatch: pytest.M
 
     monkeypatch.setattr("agent.host.client.json", Mock(loads=decode))
     host = Host(HostSettings())
-    host.supervisor = Mock(use=lambda: nullcontext(AsyncMock()))
+    host.supervisor = Mock(use=lambda: nullcontext(Mock(call=AsyncMock(return_value="{}"))))
     server = CallServer(Mock(), AsyncMock(), {}, quota)
     with server.serving(1, {"chain": host.request_rpc}) as calls:
         server.begin(Call(1, 0, "chain", "eth_call"), 1)
         await asyncio.gather(*calls.tasks)
     assert sum(charge.args[0] for charge in quota.charge_cpu.call_args_list) == 3
+
+
+async def test_rpc_response_is_charged_whichever_code_requested_it() -> None:
+    account = Quota(event_loop=CpuBudget(1e-6))
+    host = Host(HostSettings(), account=account)
+    logs = [{"topics": ["0x01"], "data": "0x"}] * 10_000
+    host.supervisor = Mock(use=lambda: nullcontext(Mock(call=AsyncMock(return_value=json.dumps(logs)))))
+    assert await host.request_rpc("eth_getLogs") == logs
+    assert account.event_loop.wait_s
 
 
 async def test_search_inside_a_metered_step_is_charged_once(monkeypatch: pytest.MonkeyPatch) -> None:
