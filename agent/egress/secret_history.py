@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from itertools import islice
 from urllib.parse import quote
 
 from hourglass.secrets.known import KnownSecrets, Secret
@@ -73,17 +74,21 @@ class SecretHistory:
         return forms
 
     def snapshot(self) -> HistorySnapshot:
-        """Return the history in a form that another process can `restore`."""
+        """Return the history in a form that another process can `merge`."""
         return tuple(self.hosts), tuple((value, tuple(tokens)) for value, tokens in self.values.items())
 
-    @classmethod
-    def restore(cls, name: str, snapshot: HistorySnapshot) -> "SecretHistory":
-        """Rebuild a history from its snapshot."""
+    def merge(self, snapshot: HistorySnapshot) -> None:
+        """Add the hosts and values of another process's history. The latest value of this one stays the latest."""
         hosts, values = snapshot
-        searches = {
-            value: {token: _build_search(name, token, value) for token in tokens} for value, tokens in values
-        }
-        return cls(name, set(hosts), searches)
+        merged = {value: dict(searches) for value, searches in self.values.items()}
+        for value, tokens in values:
+            searches = merged.setdefault(value, {})
+            searches |= {
+                text: _build_search(self.name, text, value) for text in tokens if text not in searches
+            }
+        order = dict.fromkeys([*islice(self.values, 1), *(value for value, _ in values), *self.values])
+        self.values = {value: merged[value] for value in islice(order, VALUES_KEPT)}
+        self.hosts.update(hosts)
 
     def searches(self) -> list[KnownSecrets]:
         """Return the search patterns that find the secret's recent values in a response."""

@@ -4,13 +4,14 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
 from typing import Any
+from weakref import WeakSet
 
 from agent.egress.requests import Response
-from agent.egress.secret_history import SecretHistory
+from agent.egress.secret_history import HistorySnapshot, SecretHistory
 from agent.egress.secrets import bind_secrets, refresh_secrets
 from agent.host.messages import HostSettings, HostStart
 from agent.host.supervisor import Supervisor, host_limits
@@ -31,6 +32,22 @@ RPC_ITEM_COST_S = 1.5e-6
 """
 
 
+@dataclass(slots=True, eq=False)
+class SharedHistories:
+    """The histories of one author's secrets, and the hosts that use them.
+
+    After a change of settings, the earlier host finishes its calls beside the new one. A server may repeat to either
+    what the other has sent.
+    """
+
+    by_name: dict[str, SecretHistory] = field(default_factory=dict)
+    supervisors: WeakSet[Supervisor] = field(default_factory=WeakSet)
+
+    def snapshot(self) -> dict[str, HistorySnapshot]:
+        """Return the histories in a form that a host can merge."""
+        return {name: history.snapshot() for name, history in self.by_name.items()}
+
+
 class Host:
     """One author's HTTP gateway, RPC connection and downloads. Call `aclose` to stop its process.
 
@@ -42,7 +59,7 @@ class Host:
         name: Identifies the author in the log.
         account: Pays for the agent's work on the host's replies. Default: a new one with `egress.cpu_share`.
         known: The registry against which the author's results and errors are checked. The secrets are added to it.
-        histories: The histories of the author's secrets by name, shared with the hosts of earlier settings.
+        histories: The histories of the author's secrets, shared with the hosts of earlier settings.
 
     Raises:
         ConfigError: `egress.ca_file` is unusable.
@@ -54,17 +71,19 @@ class Host:
         name: str = "local workflows",
         account: Quota | None = None,
         known: KnownSecrets = KNOWN,
-        histories: dict[str, SecretHistory] | None = None,
+        histories: SharedHistories | None = None,
     ) -> None:
         egress = settings.egress
         if egress.ca_file is not None:
             build_client_tls_context(egress.ca_file, None, None)
         self._settings, self.known = settings, known
-        self._histories = {} if histories is None else histories
-        self.secrets = bind_secrets(egress.secrets, known, self._histories)
-        refresh_secrets(self.secrets.values())
+        self._histories = histories or SharedHistories()
         self._account = account or Quota(event_loop=CpuBudget(egress.cpu_share))
         self.supervisor = Supervisor(name, self._describe, host_limits(egress), self._account, self._remember)
+        self._histories.supervisors.add(self.supervisor)
+        self.secrets = bind_secrets(egress.secrets, known, self._histories.by_name, self._share_secrets)
+        refresh_secrets(self.secrets.values())
+        self._share_secrets()  # an unchanged value may have new hosts or encodings
         self._handles = count()
 
     def _describe(self) -> HostStart:
@@ -72,7 +91,7 @@ class Host:
         headers = [] if chain is None else [endpoint.headers for endpoint in chain.endpoints]
         return HostStart(
             settings=self._settings,
-            histories={name: history.snapshot() for name, history in self._histories.items()},
+            histories=self._histories.snapshot(),
             variables={
                 source.env: read_secret_variable(source.env) for source in headers if source and source.env
             },
@@ -80,6 +99,11 @@ class Host:
 
     def _remember(self, name: str, value: str) -> None:
         self.secrets[name].admit(value)
+
+    def _share_secrets(self, *_: str) -> None:
+        for other in self._histories.supervisors:
+            if other is not self.supervisor:
+                other.notify("learn_secrets", self._histories.snapshot())
 
     def prepare(self) -> None:
         """Start the process in the background, so that the first request need not wait for it."""

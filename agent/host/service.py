@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from agent.egress.gateway import Gateway
-from agent.egress.secret_history import SecretHistory
+from agent.egress.secret_history import HistorySnapshot, SecretHistory
 from agent.host.chain_budget import BudgetedRpc, open_budgeted_rpc
 from agent.host.messages import READ_BYTES, HostStart, create_unpacker, encode_error, pack
 from hourglass.bus.mirrors import create_mirror_guard, download_from_mirror
@@ -33,7 +33,8 @@ class Service:
 
     def __init__(self, start: HostStart, send: Callable[..., None]) -> None:
         self._settings, self._send = start.settings, send
-        self._histories = {name: SecretHistory.restore(name, old) for name, old in start.histories.items()}
+        self._histories: dict[str, SecretHistory] = {}
+        self._merge(start.histories)
         self._endpoints = AsyncExitStack()
         self._rpc: BudgetedRpc | None = None
         self._index_stacks: dict[int, AsyncExitStack] = {}
@@ -55,6 +56,14 @@ class Service:
 
     def _report_secret(self, name: str, value: str) -> None:
         self._send("secret", name, value)
+
+    def _merge(self, histories: dict[str, HistorySnapshot]) -> None:
+        for name, snapshot in histories.items():
+            self._histories.setdefault(name, SecretHistory(name)).merge(snapshot)
+
+    async def learn_secrets(self, histories: dict[str, HistorySnapshot]) -> None:
+        """Also remove the values that another of the author's hosts may send."""
+        self._merge(histories)
 
     async def ping(self) -> None:
         """Show that the host still responds."""

@@ -101,6 +101,16 @@ class Supervisor:
             self._users -= 1
             self._last_used = asyncio.get_running_loop().time()
 
+    def notify(self, operation: str, *arguments: object) -> None:
+        """Send a notification to the host that is running or starting. Start none."""
+
+        def send(started: asyncio.Future[HostProcess | RefusedError]) -> None:
+            if isinstance(host := started.result(), HostProcess):
+                host.notify(operation, *arguments)
+
+        if self._started is not None:
+            self._started.add_done_callback(send)
+
     def stop_if_idle(self, since: float) -> None:
         """Stop the host if it has not been used since this event loop time. The next use starts another."""
         if not self._users and self._last_used < since:

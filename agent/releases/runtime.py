@@ -7,8 +7,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from agent.egress.egress import Egress
-from agent.egress.secret_history import SecretHistory
-from agent.host.client import Host
+from agent.host.client import Host, SharedHistories
 from agent.host.messages import HostSettings
 from agent.performers.python import PythonPerformer
 from agent.releases.config import CreatorConfig
@@ -80,7 +79,7 @@ class ConfinedRuntime(Downloader):
         environment: Mapping[str, str],
         protected: tuple[Path, ...],
         chain_slots: SharedSlots,
-        histories: dict[str, SecretHistory] | None = None,
+        histories: SharedHistories | None = None,
         chain: ConnectionConfig | None = None,
     ) -> None:
         self._environment = {**environment, **config.environment}
@@ -167,11 +166,11 @@ class ConfinedRuntimes:
     ) -> None:
         self._chain = chain
         self._shared = store, environment, protected, chain_slots
-        self._histories: dict[str, dict[str, SecretHistory]] = {}
+        self._histories: dict[str, SharedHistories] = {}
 
     def __call__(self, config: CreatorConfig) -> ConfinedRuntime:
         """Create a runtime for the creator. It also redacts the secrets from the creator's earlier settings. Raises
         ConfigError.
         """
-        histories = self._histories.setdefault(config.address.lower(), {})
+        histories = self._histories.setdefault(config.address.lower(), SharedHistories())
         return ConfinedRuntime(config, *self._shared, histories, self._chain)

@@ -22,7 +22,7 @@ from structlog.testing import capture_logs
 from agent.egress.config import EgressConfig
 from agent.egress.egress import Egress
 from agent.host import process, supervisor
-from agent.host.client import Host
+from agent.host.client import Host, SharedHistories
 from agent.host.messages import HostSettings
 from agent.host.process import HostProcess
 from agent.performers.python_process import WRITABLE_BYTES
@@ -57,14 +57,14 @@ class World:
         self.keys.add(request.headers["X-API-Key"])
         return web.Response(text=" ".join(self.keys))
 
-    def host(self, **policy: Any) -> Host:
+    def host(self, histories: SharedHistories | None = None, **policy: Any) -> Host:
         egress = {
             "secrets": {"KEY": {"file": self.file, "hosts": ["127.0.0.1"]}},
             "private_hosts": ["127.0.0.1"],
             "ca_file": TLS / "localhost.pem",
         }
         settings = HostSettings.model_validate({"egress": egress | policy, "private_mirrors": ["127.0.0.1"]})
-        host = Host(settings, known=KnownSecrets())
+        host = Host(settings, known=KnownSecrets(), histories=histories)
         self.stack.push_async_callback(host.aclose)
         return host
 
@@ -229,6 +229,21 @@ async def test_host_that_ends_costs_only_its_calls_in_flight(
         idle = await process_of(other)
         other.supervisor.stop_if_idle(inf)
         assert await idle.wait() == -signal.SIGKILL
+
+
+@pytest.mark.slow
+async def test_hosts_of_earlier_and_new_settings_scrub_each_others_secrets(world: World) -> None:
+    histories, other_file = SharedHistories(), world.file.with_name("other")
+    other_file.write_text("sk-other-7Gh3Kd92Lp")
+    async with asyncio.timeout(30 * PATIENCE):
+        earlier = world.host(histories)
+        await get(earlier, world.url)
+        new = world.host(histories, secrets={"KEY": {"file": other_file, "hosts": ["127.0.0.1"]}})
+        for host in (new, earlier):
+            assert await get(host, world.url) == f"{KEY} {KEY}".encode()
+        world.file.write_text(NEW)
+        for host in (earlier, new):
+            assert await get(host, world.url) == f"{KEY} {KEY} {KEY}".encode()
 
 
 async def assert_downloads_work(host: Host, world: World) -> None:
