@@ -138,7 +138,7 @@ async def _run(project: LocalProject, network: "LocalNetwork") -> None:
         for name in sorted(outvoted):
             message = "signed another value than the quorum; the phases completed without it."
             out.print(parse_markup(f"\n[red]{escape(name)}[/red] {message}"))
-        # In a stream, a faulty operator signs the agreed value too, so no signature shows its fault.
+        # In a stream, a faulty operator signs the agreed value or nothing, so no signature shows its fault.
         if workflow.compile().has_only_streams:
             message = "observed wrong values, which the stake-weighted median ignored."
             out.print(parse_markup(f"\n[red]{escape(network.agents[-1].name)}[/red] {message}"))

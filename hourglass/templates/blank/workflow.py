@@ -5,7 +5,9 @@ from hourglass import Context, Workflow, stake_weighted_median
 service = Workflow("service-name", hosts=[])  # list the hosts that handlers reach through ctx.http
 
 
-@service.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
+@service.coordination(
+    operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median, tolerance="1%"
+)
 async def agree(ctx: Context) -> int:
     """Return this operator's observation. The result is the stake-weighted median.
 

@@ -23,7 +23,9 @@ MAX_OTHER_PERCENT = 20  # funds from all other sources may be at most this share
 desk = Workflow("service-name")
 
 
-@desk.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
+@desk.coordination(
+    operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median, tolerance="exact"
+)
 async def investigate(ctx: Context) -> int:
     """Return the funds from accounts other than the sender's largest sources, in percent of the transfer."""
     sender, _, amount = ctx.event.args(TRANSFER)

@@ -6,7 +6,9 @@ TARGET, FORWARDER = contract_address("Target"), contract_address("Forwarder")
 keeper = Workflow("service-name")
 
 
-@keeper.continuous(operator_set=1, threshold="66.67%", interval="1m", timeout="2d", until=True)
+@keeper.continuous(
+    operator_set=1, threshold="66.67%", interval="1m", timeout="2d", until=True, tolerance="exact"
+)
 async def due(ctx: Context) -> bool:
     """Check every minute, without gas. True ends the stream."""
     is_needed, _ = await ctx.chain.call(TARGET, "checkUpkeep(bytes)(bool,bytes)", b"")

@@ -36,6 +36,7 @@ async def my_price(ctx: Context, pair: str = "ETH-USD") -> Decimal:
 @oracle.continuous(
     operator_set=1,
     threshold="66.67%",
+    tolerance="1%",  # an operator signs only a price this near its own
     interval="6s",
     keep="latest",
     timeout="1d2m",  # overlaps with the next daily execution, so that the stream has no gap
@@ -47,7 +48,7 @@ async def price(ctx: Context) -> int:
     """Return this operator's price.
 
     Each value of the stream is the stake-weighted median, which stays within the range of honest prices as
-    long as less than a third of the stake is faulty.
+    long as less than a third of the stake is faulty. Moving it beyond the tolerance takes two thirds.
     """
     return int(await my_price(ctx) * 10**DECIMALS)
 

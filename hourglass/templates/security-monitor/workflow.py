@@ -11,7 +11,9 @@ guard = Workflow("service-name")
 
 # Two checks per block let the pause land in the block after a theft. Each execution costs gas, so it runs
 # for five days, which still fits within the lifetime of EigenLayer's weekly operator tables.
-@guard.continuous(operator_set=1, threshold="66.67%", interval="6s", timeout="5d", until=True)
+@guard.continuous(
+    operator_set=1, threshold="66.67%", interval="6s", timeout="5d", until=True, tolerance="exact"
+)
 async def is_short(ctx: Context) -> bool:
     """Return True if the vault is running and holds less than it owes. True ends the stream."""
     if await ctx.chain.call(VAULT, "paused()(bool)"):

@@ -24,7 +24,9 @@ def choose_vault(current: int, before: list[int], after: list[int]) -> int:
     return best if is_better else current
 
 
-@keeper.continuous(operator_set=1, threshold="66.67%", interval="1h", timeout="5d", until=True)
+@keeper.continuous(
+    operator_set=1, threshold="66.67%", interval="1h", timeout="5d", until=True, tolerance="exact"
+)
 async def due(ctx: Context) -> bool:
     """Return True if another vault earns more, or if the checkpoint is too old. True ends the stream."""
     time, before = await ctx.chain.call(TREASURY, CHECKPOINT)

@@ -1,5 +1,6 @@
 """Test the workflow on an in-memory network that simulates the operators, the chain and the message bus."""
 
+import pytest
 from hourglass.testing.consumers import DeliveredResult
 from hourglass.testing.handlers import agreed
 from hourglass.testing.network import memory_network
@@ -26,4 +27,6 @@ async def test_no_alarm_is_raised_while_nothing_is_due() -> None:
 
 def test_a_minority_can_neither_forge_nor_suppress_an_upkeep() -> None:
     for truth in (True, False):
-        assert agreed(due, [(not truth, 33), (truth, 34)]) is truth
+        assert agreed(due, [(not truth, 33), (truth, 67)]) is truth
+        with pytest.raises(ValueError, match="no quorum"):  # even 60% can only halt the stream
+            agreed(due, [(not truth, 60), (truth, 40)])
