@@ -43,6 +43,8 @@ class _PastAlarm:
     value: bytes
     work: object
     """Equal for two executions that found the same alarm and acted in the same way."""
+    is_first_value: bool
+    """True if the stream had no value before the alarm, so the alarm was never seen to clear."""
 
 
 def find_alarm_backoff(
@@ -59,11 +61,13 @@ def find_alarm_backoff(
 
 
 def _wait_after(alarms: list[_PastAlarm], plan: ContinuousPlan) -> int:
-    """Double the wait for each alarm that came back as soon as its own wait allowed, and caused the same work."""
+    """Double the wait for each alarm that came back as soon as it could, and caused the same work."""
     wait_s = first_s = min(FIRST_BACKOFF_S, plan.max_backoff_s)
     for earlier, later in pairwise(alarms):
         late_s = later.time - earlier.time - wait_s
-        is_repeated = later.work == earlier.work and 0 <= late_s <= plan.interval_s + REPEAT_SLACK_S
+        # An action that outlasts the wait delays the next execution, whose first value then repeats the alarm.
+        is_prompt = later.is_first_value or late_s <= plan.interval_s + REPEAT_SLACK_S
+        is_repeated = later.work == earlier.work and late_s >= 0 and is_prompt
         wait_s = min(2 * wait_s, plan.max_backoff_s) if is_repeated else first_s
     return wait_s
 
@@ -94,7 +98,7 @@ def _recent_alarms(history: History, current: ExecutionState, index: PhaseIndex)
         if not found:
             return
         subjects = {number: _subject(result) for number, result in (results | {index: found.value}).items()}
-        yield _PastAlarm(found.time, found.value, (other.workflow_id, subjects))
+        yield _PastAlarm(found.time, found.value, (other.workflow_id, subjects), found.count == 1)
         if other.workflow_id != current.workflow_id:
             return
 

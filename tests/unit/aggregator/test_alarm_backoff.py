@@ -23,9 +23,10 @@ def ended(
     action: bytes = TRUE,
     initiator: bytes = SCHEDULE,
     version: bytes = V2,
+    ticks: int = 9,
 ) -> ExecutionState:
     """Build an execution whose stream ended with this value, or without a result if it is None."""
-    results = () if value is None else (encode_found(Found(value, 1_000 + time)), action)
+    results = () if value is None else (encode_found(Found(value, 1_000 + time, ticks)), action)
     phases = {index: PhaseState(completed=completion(result)) for index, result in enumerate(results)}
     return ExecutionState(time.to_bytes(32, "big"), version, initiator, b"", phases=phases)
 
@@ -64,6 +65,7 @@ def test_the_wait_doubles_up_to_its_limit_and_stays_there() -> None:
         pytest.param(
             [ended(0, action=INTS.encode([1])), ended(60, action=INTS.encode([2]))], 60, id="progress"
         ),
+        pytest.param([ended(run * 900, ticks=1) for run in range(5)], 960, id="slow action"),
         pytest.param([ended(0, INT.encode(5)), ended(60, INT.encode(6))], 120, id="drifting number"),
     ],
 )
