@@ -16,6 +16,7 @@ from agent.stream_values import (
     decode_stream_observations,
     encode_signed_value,
     encode_stream_observation,
+    require_alarm_kept,
     value_count_after_tick,
 )
 from hourglass.errors import HandlerError
@@ -205,6 +206,8 @@ class Handlers:
         if tick == 0:
             return value
         if streamed is not None:
+            if snapshot.schedule.until:
+                require_alarm_kept(value, streamed, sum(weight for _, weight in observations))
             count = value_count_after_tick(streamed, tick)
             return encode_signed_value(snapshot.schedule, tick, count, value, view.definition_hash)
         return TickValue(has_stop_majority(observations), value).encode()

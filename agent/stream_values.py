@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
+from hourglass.workflow.alarms import is_alarm
 from hourglass.workflow.identifiers import ChainTime, StakeWeight, Tick
 from hourglass.workflow.reducers import Weighed, stake_weighted_median
 from hourglass.workflow.series import TickSchedule, TickValue
@@ -106,6 +107,22 @@ def as_tick_observations(
     ticks = [(TickValue(False, value.value).encode(), weight) for value, weight in streamed]
     skipped = StakeWeight(proposed_stake - sum(weight for _, weight in streamed))
     return [*ticks, (b"", skipped)] if skipped else ticks
+
+
+def require_alarm_kept(
+    reduced: bytes, streamed: Sequence[tuple[StreamValue, StakeWeight]], proposed_stake: int
+) -> None:
+    """Raise HandlerError if most of the stake observed alarms that reduce to none, such as lists with no common item.
+
+    The tick would otherwise certify that there is no alarm. A missed tick raises an alert instead.
+    """
+    alarmed = sum(weight for observed, weight in streamed if is_alarm(observed.value))
+    if 2 * alarmed > proposed_stake and not is_alarm(reduced):
+        raise HandlerError(
+            Reason.REDUCER_FAILED,
+            "Most operators observed an alarm, but their values reduce to an empty one. Return a bool, or items that "
+            "are the same for all operators.",
+        )
 
 
 def value_count_after_tick(observations: Sequence[tuple[StreamValue, StakeWeight]], tick: Tick) -> int:

@@ -136,6 +136,13 @@ def test_a_stream_that_cannot_watch_raises_an_alert_and_fails(observe: Callable[
     assert run.statuses == ["FAILED", "TIMED_OUT", "PENDING"]
 
 
+def test_different_alarms_of_all_operators_stall_the_stream_and_never_count_as_no_alarm() -> None:
+    served = [keeper(lambda own=own: unhealthy() and [own], timeout="80s") for own in range(5)]
+    run = simulate(served, 125, lambda run: run.record_alerts(80))
+    assert run.statuses == ["FAILED", "TIMED_OUT", "PENDING"]
+    assert STALLED in run.alerts
+
+
 def test_an_alarm_that_cannot_be_signed_raises_an_alert_and_the_stream_resumes_when_it_expires() -> None:
     async def cut_off(run: Run) -> None:
         await run.first_alarm()
