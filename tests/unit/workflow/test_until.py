@@ -154,6 +154,14 @@ def test_a_schedule_must_neither_overlap_nor_leave_gaps_nor_pay_for_skips() -> N
         workflow.compile()
 
 
+@pytest.mark.parametrize("until", [True, False])
+def test_a_second_stream_that_keeps_the_execution_running_after_an_alarm_is_pointed_out(until: bool) -> None:
+    workflow = Workflow("keeper")
+    action(workflow, found(stream(workflow)))
+    stream(workflow, int, name="other", until=until, keep="latest", timeout="1d")
+    assert rules(workflow) == ["several_streams"]
+
+
 def test_an_action_on_another_chain_needs_a_phase_that_waits_for_the_delivery() -> None:
     workflow = Workflow("keeper")
     due = stream(workflow)
