@@ -24,7 +24,7 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.keyed.keys import MAX_KEY_BYTES, MAX_KEYS
 from hourglass.workflow.observation_limits import allows_large_observations, keys_that_fit, observation_limit
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import keyed_plan_of, tick_schedule_of
+from hourglass.workflow.series import alarm_plan_of, keyed_plan_of, tick_schedule_of
 from hourglass.workflow.trigger_conditions import TimeThreshold
 from hourglass.workflow.trigger_encoding import decode
 
@@ -234,7 +234,7 @@ def _check_table_renewal(phase: PhaseDefinition, state: OperatorSetState) -> Ite
     """Report a problem if operator tables expire too soon for the phase to start at any time.
 
     A table must stay valid until the phase's timeout. Shortly before EigenLayer publishes a new table, the old table
-    may have too little time left.
+    may have too little time left. For a stream with `until`, that is an error: anyone can predict when nothing watches.
     """
     lasts_s, every_s = state.lifetime_s, state.renewed_every_s
     left_s = lasts_s - phase.timeout_s
@@ -246,13 +246,15 @@ def _check_table_renewal(phase: PhaseDefinition, state: OperatorSetState) -> Ite
         if lasts_s == state.max_table_age_s
         else f"ask the set's owner to raise the maximum staleness to {_format_hours(every_s + phase.timeout_s)}"
     )
+    watches, shorter = alarm_plan_of(phase) is not None, "Allow several shorter `attempts`"
+    if watches and lasts_s > every_s:
+        shorter = f"Nothing would watch then. Set a `timeout` below {_format_hours(lasts_s - every_s)}"
     yield Finding(
-        Severity.WARNING if left_s else Severity.ERROR,
+        Severity.WARNING if left_s and not watches else Severity.ERROR,
         "table_too_short",
         f"The phase can't start {when}: it may take {_format_hours(phase.timeout_s)}, tables of its operator set last "
         f"{_format_hours(lasts_s)}, and EigenLayer publishes new ones every {_format_hours(every_s)}. "
-        "Allow several shorter "
-        f"`attempts`, or {remedy}.",
+        f"{shorter}, or {remedy}.",
     )
 
 

@@ -37,6 +37,7 @@ operator_sets:
     curve: bn254
     strategies: ["{strategy}"]
     min_stake: 100 ether # the least total stake, in shares
+    max_staleness_s: 13d # a stream can then run for five days on a weekly table that is a day late
 operators: {operators} # the accounts that may register
 aggregators: {aggregators}
 creators: ["{owner}"] # the accounts that may register workflows

@@ -115,7 +115,7 @@ def warn_about_idle_runs(workflow: Workflow, month: MonthlyCosts | None) -> Iter
     if month is None or not acts_rarely or month.executions <= MAX_IDLE_RUNS_PER_DAY * MONTH_DAYS:
         return
     if any(map(alarm_plan_of, definition.phases)):
-        remedy = 'Give the stream a longer `timeout`, such as "5d".'
+        remedy = 'Give the stream a longer `timeout`, such as "2d".'
     else:
         remedy = (
             "Check off-chain instead, in a stream with `until=True`, and act in a phase with `when=found(…)`, as the "

@@ -7,10 +7,12 @@ from typing import Any
 
 import pytest
 import samples
+import yaml
 from ecdsa_cases import ecdsa_table_of
 from hypothesis import given
 from hypothesis import strategies as st
 
+from hourglass.avs.config import OperatorSetConfig
 from hourglass.bls.curve import G1Point
 from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.certificate.operator_set_checks import (
@@ -21,6 +23,10 @@ from hourglass.certificate.operator_set_checks import (
 )
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS as FULL_BPS
+from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
+from hourglass.cli.avs.init import TEMPLATE as AVS_FILE
+from hourglass.operations.project.templates import TEMPLATES, templates
+from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.chain_under_test import MAIN_SET_ID, operator_rows
 from hourglass.testing.chain_under_test import build_phase_definition as phase_of
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, WorkflowDefinition
@@ -296,6 +302,24 @@ def test_a_phase_needs_tables_that_outlast_it_also_before_the_next_one(
     weekly = replace(state(staleness_s=lasts_days * DAY_S), renewed_every_s=7 * DAY_S)
     found = {rule: how for how, _, rule in said(phase("vote", timeout_s=takes_days * DAY_S), of=weekly)}
     assert found.get("table_too_short") == severity
+
+
+@pytest.mark.parametrize("template", templates())
+def test_a_template_can_start_at_any_time_on_a_new_avs_if_tables_are_half_a_day_late(template: str) -> None:
+    (entry,) = yaml.safe_load(AVS_FILE.partition("\noperator_sets:")[2].partition("\noperators:")[0])
+    lasts_s = OperatorSetConfig(**entry | {"strategies": ["0x" + "11" * 20]}).max_staleness_s
+    late = replace(
+        state(), max_staleness_s=lasts_s, max_table_age_s=MAX_TABLE_AGE_S, renewed_every_s=15 * DAY_S // 2
+    )
+    phases = load_workflow(str(TEMPLATES / template / "workflow.py")).compile().phases
+    assert "table_too_short" not in {rule for _, _, rule in said(*phases, of=late)}
+
+
+def test_a_monitor_that_could_not_watch_before_each_new_table_is_an_error() -> None:
+    stream = load_workflow(str(TEMPLATES / "security-monitor/workflow.py")).compile().phases[0]
+    weekly = replace(state(staleness_s=DEFAULT_TABLE_AGE_S), renewed_every_s=7 * DAY_S)
+    assert ("error", 0, "table_too_short") in said(stream, of=weekly)
+    assert "`timeout` below 72 h" in text("table_too_short", stream, weekly)
 
 
 def test_a_phase_with_large_observations_shows_its_limit() -> None:
