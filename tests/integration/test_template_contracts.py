@@ -42,3 +42,15 @@ async def test_a_broken_vault_has_no_price_and_a_move_renews_the_checkpoint(tmp_
             await service.anvil.request("anvil_setCode", str(service.contracts["Steady"]), code)
             broken, working = await chain.call(treasury, SHARE_PRICES)
             assert (broken, working >= after[1]) == (0, True), fault
+
+
+async def test_after_ignore_earlier_only_a_new_execution_can_pause_the_vault(tmp_path: Path) -> None:
+    async with open_template_service(tmp_path / "service", "security-monitor") as service:
+        chain, vault = service.local, service.contracts["Vault"]
+        waiting = await service.start()
+        await chain.send(service.contracts["Guard"], "ignoreEarlier()")
+        await chain.send(vault, "withdraw(uint256)", 10**18, sender=2)
+        with pytest.raises(AssertionError, match="StartedTooEarly"):
+            await waiting.finish(60)
+        await (await service.start()).finish(6)
+        assert await chain.call(vault, "paused()(bool)")

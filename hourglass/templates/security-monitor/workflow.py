@@ -10,7 +10,7 @@ guard = Workflow("service-name")
 
 
 # Two checks per block let the pause land in the block after a theft. Each execution costs gas, so it runs
-# for five days, which still fits within the lifetime of EigenLayer's weekly operator tables.
+# for five days. Weekly operator tables must then last over twelve days: see README.md.
 @guard.continuous(
     operator_set=1, threshold="66.67%", interval="6s", timeout="5d", until=True, tolerance="exact"
 )
