@@ -151,8 +151,13 @@ def constructors() -> tuple[str, ...]:
         if name in hourglass.__all__
         and inspect.isfunction(value)
         and value.__module__ == triggers.__name__
-        and typing.get_type_hints(value).get("return") == Condition
+        and _may_return_condition(value)
     )
+
+
+def _may_return_condition(function: object) -> bool:
+    returned = typing.get_type_hints(function).get("return")
+    return returned in (Condition, Condition | triggers.NonEmptyResult)
 
 
 def _type_rows() -> Iterator[tuple[object, ...]]:
