@@ -170,10 +170,16 @@ class TrackedFeed:
         if waiting is None or waiting.id not in due or stored.get(waiting.id, NO_PRICE) != waiting.stored:
             waiting = self.waiting = WaitingUpdate(due[0], stored.get(due[0], NO_PRICE), self.offer.paid_at)
         is_passed_over = waiting.paid_at != self.offer.paid_at
-        if self.offer.has_second_call and (
-            is_passed_over or self._is_urgent(due[0], self.prices[due[0]], stored)
-        ):
+        if self.offer.has_second_call and (is_passed_over or self._has_urgent(due)):
             self.offer, self.paid_from = replace(self.offer, wait_s=0), now
+
+    def can_halt_early(self, now: float) -> bool:
+        """Return True if this node waits for the deposit's interval, although a halt could take its second call."""
+        is_waiting = self.offer.wait_s > 0 and now < self.paid_from
+        return is_waiting and self.offer.has_second_call and self._has_urgent(self.sendable_keys())
+
+    def _has_urgent(self, due: list[bytes]) -> bool:
+        return bool(due) and self._is_urgent(due[0], self.prices[due[0]], self.stored or {})
 
     def sendable_keys(self) -> list[bytes]:
         """Return the due IDs whose update would change the feed, the oldest first."""
@@ -263,7 +269,9 @@ class StreamFeedWork(Work[TrackedFeed]):
             key, TrackedFeed(key, value, now, RetryState(now, FEED_RETRY_POLICY))
         )
         tracked.advance(value, now)
-        if not tracked.is_due:
+        if tracked.can_halt_early(now):
+            tracked.is_due, tracked.paid_from, tracked.progress.since = True, now, now
+        elif not tracked.is_due:
             if tracked.can_wait_for_deposit(now) and tracked.needs_update:
                 tracked.is_due, tracked.progress.since = True, max(now, tracked.paid_from)
             elif now >= tracked.read_at + FEED_REFRESH_INTERVAL_S:

@@ -350,6 +350,22 @@ def test_a_relayer_that_opens_every_interval_starves_no_update(
     assert scene.updates == updates
 
 
+@pytest.mark.parametrize("interval_s", [30, 60])
+def test_a_halt_takes_the_second_call_while_a_routine_update_waits(interval_s: int) -> None:
+    scene = Contested(rejected_at={})
+
+    async def story() -> None:
+        await scene.stream(CALM, 60)
+        scene.updates.clear()
+        scene.deposit_interval_s = interval_s
+        await scene.stream(CALM | {"b": 1_020}, 10)
+        assert not scene.updates
+        await scene.stream(CALM | {"a": 2 * HIGHEST_PRICE, "b": 1_020}, 2)
+
+    scene.play(story)
+    assert scene.updates == [(0, "ab")]
+
+
 def push_many_feeds(scene: Scene, creators: list[Address], seconds: int) -> list[tuple[int, int]]:
     """Run one always-due feed for each creator, with 4 s blocks. Return the block and the feed of each update."""
     del scene.works[1:]
