@@ -36,15 +36,25 @@ async def read_claims(
     shares: PhaseShares, phases: Iterable[PhaseIndex], bill: StreamBill | None
 ) -> list[Claim]:
     """Return the operator's share of each phase, followed by its shares of that phase's ticks."""
-    execution, claims = shares.execution, []
-    definition = (await fetch_execution_workflow(shares.vault.chain, execution)).definition
+    return await _add_names(shares, await _read_unnamed(shares, phases, bill))
+
+
+async def _read_unnamed(
+    shares: PhaseShares, phases: Iterable[PhaseIndex], bill: StreamBill | None
+) -> list[Claim]:
+    claims = []
     for index in phases:
         found = [await shares.read(index)]
         if bill is not None:
             streams = (stream for stream in bill.streams if stream.id.phase == index)
             found += [await bill.read_share(stream, shares.operator) for stream in streams]
-        claims += [Claim(execution, index, definition.phases[index].name, share) for share in found]
+        claims += [Claim(shares.execution, index, "", share) for share in found]
     return claims
+
+
+async def _add_names(shares: PhaseShares, claims: Iterable[Claim]) -> list[Claim]:
+    definition = (await fetch_execution_workflow(shares.vault.chain, shares.execution)).definition
+    return [replace(claim, name=definition.phases[claim.phase].name) for claim in claims]
 
 
 async def find_unclaimed(vault: FeeVault, operator: Address, first: BlockNumber) -> list[Claim]:
@@ -63,7 +73,10 @@ async def find_unclaimed(vault: FeeVault, operator: Address, first: BlockNumber)
                 raise
             claims.append(Claim(execution, indices[0], "", Share("").declined(error)))
             bill = None
-        claims += await read_claims(PhaseShares(vault, execution, operator), indices, bill)
+        shares = PhaseShares(vault, execution, operator)
+        found = await _read_unnamed(shares, indices, bill)
+        # Anyone can settle a phase of a workflow that cannot be decoded, but this operator has not signed it.
+        claims += await _add_names(shares, found) if any(claim.share.call for claim in found) else found
     return [claim for claim in claims if claim.share.call or claim.share.is_declined]
 
 

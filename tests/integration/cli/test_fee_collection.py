@@ -19,7 +19,7 @@ from hourglass.avs.config import FeesConfig
 from hourglass.avs.steps.fees import _set_stream_rate
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
-from hourglass.certificate.digests import certificate_digest, phase_message_hash
+from hourglass.certificate.digests import certificate_digest, phase_definition_tuple, phase_message_hash
 from hourglass.certificate.slots import Slot
 from hourglass.chain.builds import Build
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
@@ -163,6 +163,22 @@ async def test_phases_and_streams_are_claimed_in_one_transaction_for_less_gas(ma
     assert first_gas / 10 < single_gas
     absent, _ = await market.claim(0)
     assert [row["name"] for row in absent] == ["price", "price"], "the operator signed no phase"
+
+
+async def test_an_unreadable_workflow_that_others_signed_blocks_no_claim(market: Market) -> None:
+    await market.install()
+    world, chain = market.world, evm(market.world)
+    phases = [phase_definition_tuple(phase) for phase in TWO_PHASES.phases]
+    # The contract accepts a name that is not UTF-8, and anyone can certify a phase with an operator set of their own.
+    data = chain.machine.encode_call("registerWorkflow", "NAME", phases, []).replace(b"NAME", b"\xff" * 4)
+    registered: Any = await world.send(CallContract(chain.state_machine, data, 3 * 10**15))
+    started: Any = await world.send(ExecuteWorkflow(registered.events[0].event.workflow_id, b"", ETHER // 10))
+    execution = started.events[0].event.execution_id
+    await world.send(await world.build_result_submission(execution, FIRST, bytes(32), signers=[0, 2, 3, 4]))
+    await market.complete_phase()
+
+    rows, _ = await market.claim(1)
+    assert [(row["name"], row["claimed"]) for row in rows] == [("agree", True)]
 
 
 async def test_shares_in_a_released_vault_are_claimed_with_those_in_its_successor(market: Market) -> None:
