@@ -328,7 +328,8 @@ def test_a_series_closes_although_operators_signed_ticks_that_have_no_certificat
         return rank(duty) >= earlier_agents and await consult(duty, *arguments)
 
     async def split(network: DistantNetwork, me: Account) -> None:
-        attackers.append(me.address)
+        ranks.clear()  # `close` may have discarded a network with other accounts
+        attackers[:] = [me.address]
         await propose_first(network, me, {4: {}, 5: {}}.get)
 
     attackers: list[Address] = []
