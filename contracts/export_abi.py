@@ -76,6 +76,7 @@ EXPORTED = (
     "LocalCrossChainRegistry",
     "TransportedTables",
     "EquivocationJudge",
+    "AllocationManagerSlasher",
 )
 """The bundled contracts. The catalogue, and with it every description of a call or an error, follows from this list."""
 CONTRACTS_FOR_PROJECTS = (

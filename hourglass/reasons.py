@@ -519,7 +519,7 @@ class Reason(Enum):
     )
     EVIDENCE_VOID = (
         "evidence_void", Fault.PEER,
-        "The evidence does not prove that an operator double-signed.",
+        "The evidence does not prove that an operator double-signed, or cannot support a ruling.",
         (
 "A field was altered, a key is wrong, the statements do not conflict, or the operator had not committed to "
             "the `EquivocationJudge` contract."

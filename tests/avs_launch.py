@@ -22,7 +22,7 @@ from hourglass.cli.avs.files import load_avs
 from hourglass.cli.avs.rehearse import ACCOUNTS, write_rehearsal_files
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import SETUP_GAS, DeploymentScript
-from hourglass.testing.rehearsal import STRATEGY, Rehearsal, start_rehearsal
+from hourglass.testing.rehearsal import ARBITER, STRATEGY, Rehearsal, start_rehearsal
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, OperatorSetId
 
 
@@ -36,7 +36,7 @@ class Launch:
         return self.rehearsal.chains[0]
 
     def account(self, name: str) -> Account:
-        return self.source.accounts[1 + ACCOUNTS.index(name)]
+        return ARBITER if name == "arbiter" else self.source.accounts[1 + ACCOUNTS.index(name)]
 
     def address(self, name: str) -> str:
         return str(self.account(name).address)
@@ -120,8 +120,10 @@ async def join(launch: Launch, name: str, avs: Address, number: int = 1, is_ecds
         OperatorSetId(avs, number),
     )
     manager, operator = addresses.allocation_manager, account.address
-    if not await launch.view(MANAGER, manager, "isOperator", operator):
-        await launch.send(account, MANAGER, manager, "registerAsOperator", ZERO_ADDRESS, 0, "")
+    if not await launch.view(MANAGER, addresses.delegation_manager, "isOperator", operator):
+        await launch.send(
+            account, MANAGER, addresses.delegation_manager, "registerAsOperator", ZERO_ADDRESS, 0, ""
+        )
     if is_ecdsa:
         data = bytes(operator)
         asked = "getECDSAKeyRegistrationMessageHash", operator, operator_set, operator

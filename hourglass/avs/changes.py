@@ -6,7 +6,7 @@ from typing import Any
 
 from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.chain.calls import CallContract
-from hourglass.chain.codec import load_contract
+from hourglass.chain.codec import Contract, load_contract
 from hourglass.workflow.identifiers import Address
 
 
@@ -28,7 +28,8 @@ class Note:
 
     chain_id: int
     text: str
-    is_wait: bool = False
+    waits_for: str | None = None
+    """The subject of a wait, such as "table"."""
 
 
 Findings = AsyncIterator[Change | Note]
@@ -44,11 +45,16 @@ class Target:
     contract: str
     address: Address
 
+    @property
+    def abi(self) -> Contract:
+        """The contract's ABI."""
+        return load_contract(self.contract)
+
     async def read(self, function: str, *arguments: Any, default: Any = None) -> Any:
         """Return a view function's first result, or `default`, which describes a newly deployed contract."""
         return await self.site.read(self.contract, self.address, function, *arguments, default=default)
 
     def change(self, description: str, function: str, *arguments: Any, by: Address | None = None) -> Change:
         """Describe a call by the timelock, or by the account `by`."""
-        call = CallContract(self.address, load_contract(self.contract).encode_call(function, *arguments))
+        call = CallContract(self.address, self.abi.encode_call(function, *arguments))
         return Change(self.site.chain_id, description, call, by or self.site.timelock)

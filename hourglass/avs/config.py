@@ -16,6 +16,12 @@ MAX_OPERATORS = 100
 """The longest allowlist whose storage fits into the launch transaction."""
 MAX_AGGREGATORS = 32
 MAX_FEE = 2**96 - 1
+SLASHABLE_S = 14 * DAY_S
+"""EigenLayer's deallocation delay on Ethereum. Stake that began to leave this long ago cannot be slashed."""
+EXECUTION_S = 3_600
+"""The time that is kept free for executing a slash after its veto window."""
+NATIVE_ETHER = "0xbeaC0eeEeeeeEEeEeEEEEeeEEeEeeeEeeEEBEaC0"
+"""The strategy of natively restaked ether."""
 CORE_NAMES = (
     "allocation_manager",
     "delegation_manager",
@@ -48,6 +54,10 @@ class Contracts(StrictModel):
     """The `Releases` contract."""
     gas_deposits: NonZeroAddress | None = None
     """The `GasDeposits` contract, which reimburses feed updates and destination-chain deliveries."""
+    slasher: NonZeroAddress | None = None
+    """The `AllocationManagerSlasher`, on the stake chain. Only one that `apply` deployed can be adopted."""
+    judge: NonZeroAddress | None = None
+    """The slasher's `EquivocationJudge`."""
 
 
 class AvsChain(TransactionsConfig, ConnectionConfig):
@@ -113,6 +123,35 @@ class OperatorSetConfig(StrictModel):
     """
     table_calculator: NonZeroAddress | None = None
     """A custom table calculator. Default: EigenLayer's calculator for the curve."""
+    recipient: NonZeroAddress | None = None
+    """The account that receives slashed stake, usually a Safe that compensates victims. It needs `slashing`, and is
+    fixed when the set is created. Default: slashed stake is burned.
+    """
+
+    @model_validator(mode="after")
+    def _check_recipient(self) -> Self:
+        if self.recipient and NATIVE_ETHER.lower() in map(str.lower, self.strategies):
+            raise ValueError(
+                "EigenLayer cannot redistribute native ether: remove its strategy, or `recipient`"
+            )
+        return self
+
+
+class SlashingConfig(StrictModel):
+    """The terms on which operators are slashed. Changing them replaces the slasher, after EigenLayer's delay."""
+
+    vetoer: NonZeroAddress
+    """The account on the stake chain that can veto a slash, usually a Safe."""
+    arbiter: NonZeroAddress | None = None
+    """The Safe on the stake chain that may rule that a certified result was false. Default: only double-signing is
+    slashed.
+    """
+    penalty: Threshold = 5_000
+    """The share of an operator's allocated stake that one offence costs, such as "50%"."""
+    veto_window_s: int = Field(default=2 * DAY_S, gt=0)
+    """The time for which a slash waits for a veto. It is also the least time between two slashes of one operator."""
+    ruling_s: int = Field(default=DAY_S, gt=0)
+    """The time that you allow for noticing an offence, and for submitting the evidence or the ruling."""
 
 
 class FeesConfig(StrictModel):
@@ -208,6 +247,8 @@ class AvsConfig(StrictModel):
     """The accounts that may pause and unpause the state machine without the timelock's delay."""
     fees: FeesConfig | None = None
     """The fee schedule. Default: no fees."""
+    slashing: SlashingConfig | None = None
+    """The slashing terms of every operator set. Default: no offence is slashed, and the owner can slash at will."""
     bus: AvsBusConfig | None = None
     """The message bus."""
 
@@ -272,6 +313,55 @@ class AvsConfig(StrictModel):
                 "put the state machine on the stake chain, or remove `fees`"
             )
         return self
+
+    @model_validator(mode="after")
+    def _check_slashing(self) -> Self:
+        if (slashing := self.slashing) is None:
+            if any(entry.recipient for entry in self.operator_sets):
+                raise ValueError(
+                    "a `recipient` needs `slashing`, because the owner could otherwise take all stake"
+                )
+            return self
+        if not self.operator_sets:
+            raise ValueError("`slashing` needs `operator_sets`: add them, or remove `slashing`")
+        if not slashing.arbiter and self.core_chain is not self.chain:
+            raise ValueError(
+                "double-signing can be proven only if the state machine is on the stake chain: move it there, set "
+                "`slashing.arbiter`, or remove `slashing`"
+            )
+        for entry in self.operator_sets:
+            _require_time_to_slash(slashing, entry)
+        if slashing.arbiter:
+            self._require_independence(slashing.arbiter, slashing.vetoer)
+        return self
+
+    def _require_independence(self, arbiter: str, vetoer: str) -> None:
+        interested = dict.fromkeys(self.creators, "a creator") | {
+            self.core_chain.owner or self.owner: "the owner"
+        }
+        interested |= {entry.recipient: "a recipient" for entry in self.operator_sets if entry.recipient}
+        for role, account in (("arbiter", arbiter), ("vetoer", vetoer)):
+            if account in interested:
+                raise ValueError(
+                    f"the {role} {account} is also {interested[account]}, and could profit from slashing honest "
+                    "operators: choose an independent account"
+                )
+            interested[account] = f"the {role}"
+
+
+def _require_time_to_slash(slashing: SlashingConfig, entry: OperatorSetConfig) -> None:
+    """Reject timings with which an operator could start to leave, sign under the old table, and keep its stake."""
+    age_s = entry.max_staleness_s
+    if not age_s:
+        raise ValueError(
+            f"with `slashing`, the tables of operator set {entry.id} must expire: set max_staleness_s"
+        )
+    if (excess_s := age_s + slashing.ruling_s + slashing.veto_window_s + EXECUTION_S - SLASHABLE_S) > 0:
+        raise ValueError(
+            f"stake can leave in 14 days, but operator set {entry.id} needs {excess_s:,} s more to slash it: shorten "
+            f"max_staleness_s ({age_s:,}), ruling_s ({slashing.ruling_s:,}) or veto_window_s "
+            f"({slashing.veto_window_s:,}), which must leave an hour for the execution"
+        )
 
 
 def _require_addresses(chain: AvsChain, *names: str) -> None:

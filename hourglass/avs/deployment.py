@@ -13,6 +13,8 @@ from typing import Any
 from hourglass.avs.config import AvsChain, AvsConfig, Contracts, DestinationChain
 from hourglass.avs.history import Grants, History
 from hourglass.avs.record import ChainRecord, Record
+from hourglass.avs.slasher import SlashingScope
+from hourglass.avs.slashing_contracts import place_slashing
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import SALT, compute_create2_address
@@ -37,6 +39,8 @@ class Creation:
     code: bytes
     salt: bytes
     address: Address
+    is_deferred: bool = False
+    """True if the timelock must deploy the contract, after the calls on which its constructor depends."""
 
 
 @dataclass(slots=True)
@@ -136,6 +140,18 @@ class AvsDeployment:
         """The destination chains."""
         return tuple(self.sites[chain.chain_id] for chain in self.config.chains)
 
+    @property
+    def slashing_scope(self) -> SlashingScope:
+        """The contracts to which the AVS's slashers and judges are bound. It needs operator sets."""
+        site = self.stake
+        return SlashingScope(
+            site.history,
+            site.eigenlayer("allocation_manager"),
+            site.eigenlayer("key_registrar"),
+            site.addresses["state_machine"] if site is self.source else None,
+            site.record.first_block or 0,
+        )
+
     async def first_block(self) -> int:
         """Return a block of the stake chain before which nobody acted as the AVS. Raises ChainError."""
         if self.avs != self.stake.timelock:
@@ -173,6 +189,8 @@ async def find_deployment(
     await _place_on_source(deployment)
     if config.operator_sets:
         await _place_registrar(deployment)
+    if config.slashing:
+        await place_slashing(deployment, config.slashing)
     for destination in config.chains:
         _place_on_destination(deployment, destination)
     return deployment

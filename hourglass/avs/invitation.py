@@ -77,6 +77,8 @@ def build_invitation(deployment: AvsDeployment, ca_certificate: str | None = Non
 
 
 def _describe(site: Site) -> InvitedChain:
+    # Operators read the slasher and the judge from EigenLayer, which the AVS cannot misquote.
+    contracts = site.contracts.model_copy(update={"slasher": None, "judge": None})
     return InvitedChain(
-        chain_id=site.chain_id, contracts=site.contracts, eigenlayer=site.config.eigenlayer_addresses
+        chain_id=site.chain_id, contracts=contracts, eigenlayer=site.config.eigenlayer_addresses
     )

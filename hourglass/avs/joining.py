@@ -3,7 +3,7 @@
 The invitation is untrusted. It names the AVS, and everything that puts stake at risk is read from EigenLayer.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from fractions import Fraction
 from functools import partial
@@ -11,13 +11,15 @@ from typing import Any
 
 from hourglass.avs.config import CORE_NAMES, OperatorSetConfig
 from hourglass.avs.deployment import KEYS, MANAGER, PERMISSIONS
+from hourglass.avs.exposure import Exposure
 from hourglass.avs.invitation import Invitation
 from hourglass.avs.networks import BUILT_IN, STAKE_CHAIN_OF
 from hourglass.avs.values import CURVE_TYPES, format_shares
 from hourglass.certificate.key_registration import KeyRegistration
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import SELECTOR_BYTES, declare_functions, load_contract
+from hourglass.chain.codec import SELECTOR_BYTES, load_contract
+from hourglass.chain.equivocation_judge import Judge
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
@@ -31,17 +33,11 @@ CONTRACTS = {
     "permission_controller": PERMISSIONS,
 }
 """The ABIs of the contracts that an operator calls, by their fields in `EigenLayerAddresses`."""
-SLASHING_VIEWS = declare_functions(
-    "getSlasher((address,uint32))(address)",
-    "isRedistributingOperatorSet((address,uint32))(bool)",
-    "getRedistributionRecipient((address,uint32))(address)",
-)
-"""Views that older versions of EigenLayer's `AllocationManager` lack."""
 
 
 @dataclass(frozen=True, slots=True)
 class JoinCall:
-    """A transaction to one of EigenLayer's core contracts."""
+    """A transaction to one of EigenLayer's core contracts, or to the AVS's judge."""
 
     contract: str
     description: str
@@ -143,6 +139,12 @@ class Core:
             )
 
 
+def list_judges(exposures: Mapping[int, Sequence[Exposure]]) -> list[Address]:
+    """Return the judges of these sets' current and pending slashers."""
+    powers = [each.powers for of_set in exposures.values() for each in of_set if each.powers]
+    return list(dict.fromkeys(judge for each in powers for judge in each.judges))
+
+
 @dataclass(frozen=True, slots=True)
 class Joining:
     """One operator's way into an AVS."""
@@ -155,6 +157,10 @@ class Joining:
     key_data: Mapping[int, bytes]
     """The operator's public keys, by the numbers of the sets to join."""
     prove: Callable[[OperatorSetId], Awaitable[KeyRegistration]]
+    exposures: Mapping[int, Sequence[Exposure]]
+    """The current and the pending slasher of each set to join."""
+    may_commit: bool
+    """True if the agent's settings have `committed_to_judge`, without which an honest operator could be slashed."""
 
     async def next_steps(self) -> tuple[list[JoinCall], list[Wait]]:
         """Return the calls that are possible now, in order, and the waits. Raises ChainError or ConfigError.
@@ -172,7 +178,29 @@ class Joining:
                 steps = [
                     Wait("admin", f"{text} Run this command with --safe, or pass --admin to invite a Safe.")
                 ]
+        # The commitment comes first, so that it covers the operator's first table.
+        steps = [*[step async for step in self._commit()], *steps]
         return [s for s in steps if isinstance(s, JoinCall)], [s for s in steps if isinstance(s, Wait)]
+
+    async def _commit(self) -> AsyncIterator[JoinCall | Wait]:
+        for address in list_judges(self.exposures):
+            judge = Judge(self.core.chain, address)
+            if await judge.committed_at(self.operator):
+                continue
+            if not self.may_commit:
+                remedy = "Upgrade all your agents and signers, set `committed_to_judge: true`, and restart the agents."
+                yield Wait("commitment", f"The operator has not committed to the judge {address}. {remedy}")
+            elif self.sender != self.operator:
+                remedy = "Run this command without --safe."
+                yield Wait(
+                    "commitment", f"Only the operator itself can commit to the judge {address}. {remedy}"
+                )
+            else:
+                description = (
+                    "accept, permanently, that two different results across rounds count as double-signing. Every "
+                    "agent of this operator in this AVS must run with `committed_to_judge`"
+                )
+                yield JoinCall("judge", description, judge.build_commit_call())
 
     async def _may_send(self, call: CallContract) -> bool:
         asked = self.operator, self.sender, call.to, call.data[:SELECTOR_BYTES]
@@ -306,7 +334,7 @@ class Joining:
                 description = (
                     f"allocate {wanted / maximum:.2%} of strategy {strategy} to {name}: "
                     f"{format_shares(amount * wanted // maximum)} now, and that part of later delegations. "
-                    f"{await self._slashing_terms(key)}"
+                    f"{self.describe_slashing(entry.id).removesuffix('.')}"
                 )
                 change = [(key, [strategy], [wanted])]
                 yield core.call("allocation_manager", description, "modifyAllocations", operator, change)
@@ -317,10 +345,7 @@ class Joining:
             advice = "To let the AVS slash a part of it, pass --allocate, such as `--allocate 10%`."
             yield Wait("allocation", f"Nothing is allocated to {name}. The operator has {listing}. {advice}")
 
-    async def _slashing_terms(self, key: OperatorSetId) -> str:
-        read = partial(self.core.chain.view_or_none, SLASHING_VIEWS, self.core.address("allocation_manager"))
-        slasher = await read("getSlasher", key)
-        terms = f"{slasher if slasher and any(slasher) else key.avs} can slash all of it"
-        if await read("isRedistributingOperatorSet", key):
-            terms += f", and slashed stake is paid to {await read('getRedistributionRecipient', key)}"
-        return terms
+    def describe_slashing(self, number: int) -> str:
+        """Return who can slash the stake that is allocated to a set, for what, and how much."""
+        terms = " ".join(exposure.describe() for exposure in self.exposures[number])
+        return f"{terms} The AVS's admin can replace these terms after EigenLayer's delay."

@@ -4,6 +4,7 @@ The core addresses come from the README of Layr-Labs/eigenlayer-contracts at com
 the defaults of Layr-Labs/devkit-cli.
 """
 
+from hourglass.chain.config import ChainConfig
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, MAINNET, SEPOLIA
 from hourglass.settings.types import ChecksummedAddress, StrictModel
 
@@ -73,3 +74,9 @@ BUILT_IN: dict[int, dict[str, str]] = {
 def with_built_in_addresses(chain_id: int, given: EigenLayerAddresses) -> EigenLayerAddresses:
     """Fill the addresses that `given` omits with the chain's built-in ones."""
     return EigenLayerAddresses(**BUILT_IN.get(chain_id, {}) | given.model_dump(exclude_none=True))
+
+
+def stake_settings(source: ChainConfig, chain_id: int) -> ChainConfig:
+    """Return the source chain's settings with the stake chain's ID and endpoints."""
+    own = source.eigenlayer and source.eigenlayer.to_connection_config(chain_id, source.request_timeout_s)
+    return source.model_copy(update=(dict(own) if own else {}) | {"chain_id": chain_id})

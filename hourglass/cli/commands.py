@@ -132,7 +132,7 @@ SECTIONS = {
         "alerts": CommandEntry("hourglass.cli.nodes.alerts:app", "Test the alert webhook."),
         "evidence": CommandEntry(
             "hourglass.cli.operators.evidence:app",
-            "Verify evidence of double-signing, and submit it for slashing.",
+            "Verify evidence of an offence, and slash the operators.",
         ),
     },
     "Diagnostics": {

@@ -10,6 +10,8 @@ from typing import Any
 from hourglass.avs.deployment import KEYS, MANAGER, PERMISSIONS, TABLE_REGISTRY
 from hourglass.avs.networks import EigenLayerAddresses
 from hourglass.avs.values import CURVE_TYPES
+from hourglass.certificate.ecdsa import address_of
+from hourglass.chain.calls import Account
 from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
@@ -19,6 +21,9 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
 STRATEGY = Address(keccak(b"hourglass local strategy")[-ADDRESS_BYTES:])
 """A strategy's address. The stand-ins accept any address as a strategy."""
+ARBITER_KEY = bytes(keccak(b"hourglass local arbiter"))
+ARBITER = Account(address_of(ARBITER_KEY), ARBITER_KEY)
+"""One more funded account on the stake chain, because anvil's ten accounts have other roles."""
 BN254_TABLES = "TransportedTables"
 IDLE_BLOCK_S = 1.0
 """The time between empty blocks, if transactions are mined at once."""
@@ -169,6 +174,7 @@ async def start_rehearsal(chain_id: int = DEFAULT_CHAIN_ID) -> AsyncIterator[Reh
         keys = scripts[0].deploy(KEYS, manager)
         registry = str(scripts[0].deploy(TABLE_REGISTRY, keys, [stake.chain_id, destination.chain_id]))
         await asyncio.gather(*(script.run() for script in scripts))
+        await stake.fund(ARBITER.address, 10**20)
         addresses = EigenLayerAddresses(
             bn254_verifier=str(bn254),
             ecdsa_verifier=str(ecdsa),

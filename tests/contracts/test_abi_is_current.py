@@ -16,6 +16,7 @@ from hourglass.chain.transactions.storage_costs import AMSTERDAM
 ROOT = Path(__file__).parents[2]
 PACKAGE_DATA = ROOT / "hourglass" / "chain" / "abi"
 EXPORTED = (
+    "AllocationManagerSlasher",
     "CoverAccount",
     "Deliveries",
     "ERC1967Proxy",

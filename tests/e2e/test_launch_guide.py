@@ -41,4 +41,8 @@ async def test_the_launch_guide_ends_with_a_feed_on_both_chains_and_everyone_pai
         re.findall(r"^(?:fails|unknown) +(\w+)", reader.output_of("hourglass avs check"), re.MULTILINE)
     )
     assert failed == ({"roles"} if owner == "key" else set())
+    assert "quorum 83.3375 ether" in " ".join(reader.output_of("hourglass avs check").split())
+    assert "50% of it is slashed if anyone proves" in reader.output_of("hourglass evidence slashes")
+    for operator in OPERATORS:
+        assert reader.settings(f"{operator}/agent.yaml")["committed_to_judge"]
     assert (reader.folder / "owner.key").exists() == (owner == "key")

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from hourglass.avs.changes import Change, Note, Step
 from hourglass.avs.deployment import AvsDeployment
-from hourglass.avs.steps import contracts, eigenlayer, fees, ownership
+from hourglass.avs.steps import contracts, eigenlayer, fees, ownership, slashing
 
 STEPS: tuple[Step, ...] = (
     contracts.deploy_contracts,
@@ -14,7 +14,9 @@ STEPS: tuple[Step, ...] = (
     contracts.configure_state_machine,
     fees.configure_fees,
     eigenlayer.publish_metadata,
+    slashing.configure_slasher,
     eigenlayer.create_operator_sets,
+    slashing.connect_slasher,
     eigenlayer.admit_operators,
     eigenlayer.request_tables,
     ownership.configure_timelocks,

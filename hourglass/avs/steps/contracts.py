@@ -1,7 +1,7 @@
 """Steps that deploy the contracts and configure the state machine."""
 
 from hourglass.avs.changes import Change, Findings, Note, Target
-from hourglass.avs.deployment import MACHINE, AvsDeployment
+from hourglass.avs.deployment import MACHINE, AvsDeployment, Creation
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import FACTORY
@@ -14,14 +14,18 @@ def state_machine(deployment: AvsDeployment) -> Target:
     return Target(deployment.source, MACHINE, deployment.source.addresses["state_machine"])
 
 
+def describe_creation(role: str, creation: Creation) -> tuple[str, CallContract]:
+    """Return the description and the call that deploy a contract."""
+    description = f"deploy {role.replace('_', ' ')} ({creation.contract}) at {creation.address}"
+    return description, CallContract(FACTORY, creation.salt + creation.code)
+
+
 async def deploy_contracts(deployment: AvsDeployment) -> Findings:
     """Deploy each contract that has no code yet."""
     for site in deployment.sites.values():
         for role, creation in site.creations.items():
-            if not await site.chain.has_code(creation.address):
-                description = f"deploy {role.replace('_', ' ')} ({creation.contract}) at {creation.address}"
-                call = CallContract(FACTORY, creation.salt + creation.code)
-                yield Change(site.chain_id, description, call, None, creation.address)
+            if not creation.is_deferred and not await site.chain.has_code(creation.address):
+                yield Change(site.chain_id, *describe_creation(role, creation), None, creation.address)
 
 
 async def configure_state_machine(deployment: AvsDeployment) -> Findings:

@@ -1,13 +1,18 @@
 """Steps that set up the AVS in EigenLayer: metadata, operator sets, admission and table generation."""
 
-from hourglass.avs.changes import Findings, Note, Target
+from hourglass.avs.changes import Change, Findings, Note, Target
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.deployment import KEYS, MANAGER, REGISTRAR, TABLE_REGISTRY, AvsDeployment, Site
 from hourglass.avs.values import CURVE_TYPES
-from hourglass.chain.codec import load_contract
+from hourglass.chain.calls import CallContract
+from hourglass.chain.codec import declare_functions, load_contract
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address
+
+# `createOperatorSets` is overloaded, and an ABI finds functions by name.
+CREATE_SETS = declare_functions("createOperatorSets(address,(uint32,address[])[])")
+CREATE_SETS_WITH_SLASHERS = declare_functions("createOperatorSets(address,(uint32,address[],address)[])")
 
 
 def _manager(deployment: AvsDeployment) -> Target:
@@ -38,9 +43,9 @@ async def create_operator_sets(deployment: AvsDeployment) -> Findings:
         manager, key, name = _manager(deployment), (avs, entry.id), f"operator set {entry.id}"
         wanted = [Address.parse(strategy) for strategy in entry.strategies]
         if not await manager.read("isOperatorSet", key):
-            description = f"create {name} with the strategies {_listing(wanted)}"
-            yield manager.change(description, "createOperatorSets", avs, [(entry.id, wanted)])
+            yield _create_set(deployment, entry, wanted)
         else:
+            await _check_recipient(manager, key, entry)
             current = await manager.read("getStrategiesInOperatorSet", key)
             if added := [strategy for strategy in wanted if strategy not in current]:
                 description = f"add the strategies {_listing(added)} to {name}"
@@ -48,7 +53,7 @@ async def create_operator_sets(deployment: AvsDeployment) -> Findings:
             if removed := [strategy for strategy in current if strategy not in wanted]:
                 description = f"remove the strategies {_listing(removed)} from {name}"
                 yield manager.change(description, "removeStrategiesFromOperatorSet", *key, removed)
-        if await _needs_new_slasher(manager, key):
+        if not deployment.config.slashing and await _needs_new_slasher(manager, key):
             yield manager.change(
                 f"make the timelock the slasher of {name}", "updateSlasher", key, site.timelock
             )
@@ -58,6 +63,31 @@ async def create_operator_sets(deployment: AvsDeployment) -> Findings:
         elif current_curve != curve:
             detail = f"Operator set {entry.id} does not use {entry.curve} keys, and a curve cannot change: add a set."
             raise ConfigError(Reason.INVALID_CONFIG, detail)
+
+
+def _create_set(deployment: AvsDeployment, entry: OperatorSetConfig, strategies: list[Address]) -> Change:
+    manager, site, avs = _manager(deployment), deployment.stake, deployment.avs
+    description = f"create operator set {entry.id} with the strategies {_listing(strategies)}"
+    if deployment.config.slashing is None:
+        data = CREATE_SETS.encode_call("createOperatorSets", avs, [(entry.id, strategies)])
+    else:
+        sets = [(entry.id, strategies, site.addresses["slasher"])]
+        description += f" and the slasher {site.addresses['slasher']}"
+        if entry.recipient:
+            description += f", whose slashed stake always goes to {entry.recipient}"
+            return manager.change(
+                description, "createRedistributingOperatorSets", avs, sets, [entry.recipient]
+            )
+        data = CREATE_SETS_WITH_SLASHERS.encode_call("createOperatorSets", avs, sets)
+    return Change(site.chain_id, description, CallContract(manager.address, data), site.timelock)
+
+
+async def _check_recipient(manager: Target, key: tuple[Address, int], entry: OperatorSetConfig) -> None:
+    if entry.recipient and await manager.read("getRedistributionRecipient", key) != Address.parse(
+        entry.recipient
+    ):
+        detail = f"Operator set {entry.id} does not pay {entry.recipient}, and a recipient cannot change: add a set."
+        raise ConfigError(Reason.INVALID_CONFIG, detail)
 
 
 async def _needs_new_slasher(manager: Target, key: tuple[Address, int]) -> bool:
@@ -160,7 +190,7 @@ async def await_tables(deployment: AvsDeployment) -> Findings:
             remedy = (
                 f"{members} operators have joined. EigenLayer's next table update will include their stake."
             )
-            yield Note(site.chain_id, f"Operator set {entry.id} {state}. {remedy}", is_wait=True)
+            yield Note(site.chain_id, f"Operator set {entry.id} {state}. {remedy}", waits_for="table")
 
 
 async def _stake_in_table(site: Site, avs: Address, entry: OperatorSetConfig) -> int | None:

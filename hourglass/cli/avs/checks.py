@@ -12,6 +12,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.avs.outputs import network_settings
 from hourglass.cli.avs.role_checks import check_contract_roles, check_delays, check_eigenlayer_roles
+from hourglass.cli.avs.slashing_checks import check_slashing
 from hourglass.cli.avs.stake_checks import StakeChecks
 from hourglass.cli.avs.starter_checks import check_listed_schedules
 from hourglass.cli.avs.workflow_checks import check_confirmations, check_consumers
@@ -48,6 +49,7 @@ async def run_checks(
                 ("minimum stake", about, stake.check_minimum()),
                 ("tables", about, stake.check_tables()),
                 ("concentration", about, stake.check_concentration()),
+                ("slashing", about, check_slashing(deployment, stake.key)),
                 ("value at risk", about, stake.check_value_at_risk()),
             ]
         checks += [
@@ -97,8 +99,8 @@ async def _check_applied(deployment: AvsDeployment) -> AsyncIterator[CheckResult
     except ConfigError as error:
         yield warns(f"The chains contradict the file. {error.detail}", advice="Run `hourglass avs plan`.")
     plan = await make_plan(deployment)
-    # The check of the tables covers the waits.
-    for note in (note for note in plan.notes if not note.is_wait):
+    # The checks of the tables and of slashing cover the waits.
+    for note in (note for note in plan.notes if not note.waits_for):
         yield warns(
             note.text, advice="`hourglass avs apply` alone does not fix this.", about=f"chain {note.chain_id}"
         )

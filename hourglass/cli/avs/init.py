@@ -21,7 +21,7 @@ TEMPLATE = """\
 name: my-avs
 metadata_uri: https://example.org/avs.json # the description that EigenLayer's app shows
 owner: "{owner}" # controls the timelocks; use a Safe that exists on every chain
-guardian: "{guardian}" # can stop deliveries and feeds at once, and nothing else
+guardian: "{guardian}" # can stop deliveries and feeds at once
 timelock_delay_s: {delay}
 key:
   file: {key} # pays for the deployments, and receives no role
@@ -37,10 +37,17 @@ operator_sets:
     curve: bn254
     strategies: ["{strategy}"]
     min_stake: 100 ether # the least total stake, in shares
-    max_staleness_s: 13d # a stream can then run for five days on a weekly table that is a day late
+    max_staleness_s: 12d13h # a stream can then run for five days on a weekly table that is half a day late
 operators: {operators} # the accounts that may register
 aggregators: {aggregators}
 creators: ["{owner}"] # the accounts that may register workflows
+
+slashing: # double-signing is slashed; a change replaces the slasher, which takes 17.5 days on Ethereum
+  vetoer: "{guardian}" # can veto a slash
+  penalty: 50% # of the operator's allocated stake
+  veto_window_s: {veto_window} # with ruling_s and max_staleness_s, it must fit into 14 days less an hour
+  ruling_s: 10h
+  {arbiter} # a Safe that may rule that a result was false; without one, a false result costs nothing
 
 fees:
   phase_fee: 0.01 ether
@@ -82,6 +89,8 @@ class Draft:
     aggregators: Sequence[str] = field(default=(PLACEHOLDER,))
     key: str = "deployer.key"
     delay: str = "2d"
+    arbiter: str | None = None
+    veto_window: str = "1d"
     bus: str = "tls://nats.example.org:4222"
 
     def text(self) -> str:
@@ -104,6 +113,8 @@ class Draft:
             aggregators=json.dumps(list(self.aggregators)),
             key=json.dumps(self.key),
             delay=self.delay,
+            arbiter=f'arbiter: "{self.arbiter}"' if self.arbiter else '# arbiter: "0x..."',
+            veto_window=self.veto_window,
             bus=self.bus,
         )
 

@@ -9,8 +9,10 @@ from typing import Any
 from agent.config import AgentConfig
 from agent.signer.keys import open_keys
 from hourglass.avs.config import OperatorSetConfig
-from hourglass.avs.joining import Choices, Core, JoinCall, Joining, Wait
-from hourglass.avs.networks import BUILT_IN
+from hourglass.avs.exposure import Exposure, read_exposures
+from hourglass.avs.joining import Choices, Core, JoinCall, Joining, Wait, list_judges
+from hourglass.avs.networks import BUILT_IN, stake_settings
+from hourglass.avs.slasher import SlashingScope
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
@@ -18,7 +20,6 @@ from hourglass.bus.node_keys import public_key
 from hourglass.certificate.key_registration import KeyRegistration, bn254_registration, ecdsa_registration
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.client import EvmChain
-from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.account import load_account
@@ -59,14 +60,19 @@ class JoinRun:
             load_account(config.operator_key)  # an unusable key must not be saved in the settings
         async with AsyncExitStack() as stack:
             source = await stack.enter_async_context(EvmChain.connect(config.chain, monotonic=True))
-            stake = self._stake_settings(config.chain)
+            stake = stake_settings(config.chain, self.home.invitation.stake_chain.chain_id)
             rpc = await open_endpoints(stake, stack, monotonic=True)
             core = Core(
                 EvmChain(rpc, ChainId(stake.chain_id), ZERO_ADDRESS, source.machine), self.home.invitation
             )
             await await_with_progress("Verifying the invitation", self._verify(source, core))
+            exposures = await await_with_progress("Reading the slashing terms", self._exposures(source, core))
+            # An agent may already run with existing settings, so only its operator may add the setting to those.
+            if list_judges(exposures) and not self.home.settings_file.exists():
+                values["committed_to_judge"] = True
+                config = config.model_copy(update={"committed_to_judge": True})
             self.home.save(values, config)
-            joining = await self._open_joining(core, config, stack)
+            joining = await self._open_joining(core, config, exposures, stack)
             assert config.operator_key is not None, "the keys were opened"
             account = self.safe or load_account(config.operator_key)
             waits = await self._send_missing(
@@ -81,15 +87,14 @@ class JoinRun:
             "avs": str(core.avs),
             "settings": str(self.home.settings_file),
             "bus public key": seed_file and public_key(seed_file),
+            "slashing": " ".join(
+                f"Stake in operator set {entry.id}: {joining.describe_slashing(entry.id)}"
+                for entry in self.sets
+            ),
             "sent": self.sent,
             "ready": not waits,
             "waiting": [{"for": wait.subject, "detail": wait.text} for wait in waits],
         }
-
-    def _stake_settings(self, source: ChainConfig) -> ChainConfig:
-        chain_id = self.home.invitation.stake_chain.chain_id
-        own = source.eigenlayer and source.eigenlayer.to_connection_config(chain_id, source.request_timeout_s)
-        return source.model_copy(update=(dict(own) if own else {}) | {"chain_id": chain_id})
 
     async def _verify(self, source: EvmChain, core: Core) -> None:
         await core.chain.check_chain_id()
@@ -109,7 +114,17 @@ class JoinRun:
         for entry in self.sets:
             await core.check_operator_set(entry)
 
-    async def _open_joining(self, core: Core, config: AgentConfig, stack: AsyncExitStack) -> Joining:
+    async def _exposures(self, source: EvmChain, core: Core) -> dict[int, list[Exposure]]:
+        scope = await SlashingScope.find(
+            source, core.chain, core.address("allocation_manager"), core.address("key_registrar")
+        )
+        return {
+            entry.id: await read_exposures(scope, OperatorSetId(core.avs, entry.id)) for entry in self.sets
+        }
+
+    async def _open_joining(
+        self, core: Core, config: AgentConfig, exposures: dict[int, list[Exposure]], stack: AsyncExitStack
+    ) -> Joining:
         keys = await stack.enter_async_context(open_keys(config, default_backend()))
         operator, key_data = keys.account.address, {}
         for entry in self.sets:
@@ -130,8 +145,9 @@ class JoinRun:
                 return await asyncio.to_thread(bn254_registration, *terms, keys.bls[key])
             return await asyncio.to_thread(ecdsa_registration, *terms, keys.ecdsa[key])
 
+        sender = self.safe.address if self.safe else operator
         return Joining(
-            core, operator, self.safe.address if self.safe else operator, self.choices, key_data, prove
+            core, operator, sender, self.choices, key_data, prove, exposures, config.committed_to_judge
         )
 
     async def _send_missing(self, joining: Joining, payer: Payer) -> list[Wait]:

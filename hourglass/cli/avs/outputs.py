@@ -111,6 +111,8 @@ def network_settings(deployment: AvsDeployment, before: dict[str, Any]) -> dict[
         for site in deployment.destinations
     ]
     settings = before | {"chain": chain, "chains": chains}
+    if judge := source.contracts.judge:
+        settings["judge"] = judge
     if config.bus:
         bus = settings["bus"] = {"url": config.bus.url} | (before.get("bus") or {})
         # The bus's certificate authority usually comes into being after the first run.

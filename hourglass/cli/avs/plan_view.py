@@ -52,8 +52,10 @@ async def _cost_fields(site: Site, changes: list[Change]) -> dict[str, Any]:
 def note_fields(plan: Plan) -> dict[str, Any]:
     """Return a plan's notes and waits as JSON fields."""
     return {
-        "waiting": [{"chain": n.chain_id, "for": "table", "detail": n.text} for n in plan.notes if n.is_wait],
-        "notes": [{"chain": n.chain_id, "detail": n.text} for n in plan.notes if not n.is_wait],
+        "waiting": [
+            {"chain": n.chain_id, "for": n.waits_for, "detail": n.text} for n in plan.notes if n.waits_for
+        ],
+        "notes": [{"chain": n.chain_id, "detail": n.text} for n in plan.notes if not n.waits_for],
     }
 
 

@@ -34,8 +34,8 @@ def rehearse(
 ) -> None:
     """Run two local chains with only stand-ins for EigenLayer, until Ctrl-C, to rehearse a launch.
 
-    Writes an AVS file for these chains, and funded keys for a deployer, an owner, a guardian, an aggregator and five
-    operators. Every operator has 100 ether of stake to allocate, and operator tables follow changes within a block.
+    Writes an AVS file for these chains, and funded keys for a deployer, an owner, a guardian, an arbiter, an
+    aggregator and five operators. Each operator has 100 ether of stake, and tables follow changes within a block.
     The chains have the block times of Ethereum and Base, and agents wait for the same confirmations as there.
     """
     if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
@@ -62,9 +62,9 @@ async def _run(folder: Path, block_s: float) -> None:
 def write_rehearsal_files(folder: Path, rehearsal: "Rehearsal") -> Path:
     """Write the keys and an AVS file for the rehearsal's chains, and return the AVS file's path."""
     from hourglass.cli.avs.outputs import write_text
-    from hourglass.testing.rehearsal import STRATEGY
+    from hourglass.testing.rehearsal import ARBITER, STRATEGY
 
-    accounts = dict(zip(ACCOUNTS, rehearsal.chains[0].accounts[1:], strict=True))
+    accounts = dict(zip(ACCOUNTS, rehearsal.chains[0].accounts[1:], strict=True)) | {"arbiter": ARBITER}
     for name, account in accounts.items():
         write_text(folder / f"{name}.key", account.secret.hex(), is_secret=True)
     addresses = {name: str(account.address) for name, account in accounts.items()}
@@ -79,6 +79,8 @@ def write_rehearsal_files(folder: Path, rehearsal: "Rehearsal") -> Path:
         aggregators=[addresses["aggregator"]],
         key=str((folder / "deployer.key").resolve()),
         delay="30s",
+        arbiter=addresses["arbiter"],
+        veto_window="5m",
         bus="tls://127.0.0.1:4222",
     )
     write_text(folder / "avs.yaml", draft.text())

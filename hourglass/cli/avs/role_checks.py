@@ -3,18 +3,18 @@
 from collections import defaultdict
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
-from functools import partial
 
 from hourglass.avs.control import Control, Strength, find_control
-from hourglass.avs.deployment import MANAGER, PERMISSIONS, TABLE_REGISTRY, TIMELOCK, AvsDeployment, Site
+from hourglass.avs.deployment import PERMISSIONS, TABLE_REGISTRY, TIMELOCK, AvsDeployment, Site
+from hourglass.avs.exposure import read_exposures
 from hourglass.chain.codec import load_contract
 from hourglass.chain.roles import role_holders, role_name
 from hourglass.cli.doctor.results import CheckResult, fails, passes, unclear, warns
 from hourglass.common.keccak import keccak
 from hourglass.workflow.abi import decode
-from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, OperatorSetId
 
-LIMITED_ROLES = frozenset({"pauser", "workflow-creator", "trigger-source", "guardian"})
+LIMITED_ROLES = frozenset({"pauser", "workflow-creator", "trigger-source", "guardian", "arbiter", "vetoer"})
 """The roles that cannot change the AVS's rules, and need no delay."""
 APPOINTEE_SET = keccak(b"AppointeeSet(address,address,address,bytes4)")
 SHORT_DELAY_S = 86_400
@@ -53,27 +53,24 @@ async def check_eigenlayer_roles(deployment: AvsDeployment) -> AsyncIterator[Che
     if not deployment.config.operator_sets:
         return
     site, avs, holders = deployment.stake, deployment.avs, []
-    controller, manager = site.eigenlayer("permission_controller"), site.eigenlayer("allocation_manager")
+    controller = site.eigenlayer("permission_controller")
     for function, role in (("getAdmins", "AVS admin"), ("getPendingAdmins", "invited AVS admin")):
         holders += [
             Holder(site, role, account) for account in await site.read(PERMISSIONS, controller, function, avs)
         ]
     for entry in deployment.config.operator_sets:
-        key = avs, entry.id
+        key = OperatorSetId(avs, entry.id)
         owner, _ = await site.read(
             TABLE_REGISTRY, site.eigenlayer("cross_chain_registry"), "getOperatorSetConfig", key
         )
-        # Before EigenLayer 1.9 there are no slashers, and the admins and appointees slash.
-        read = partial(site.chain.view_or_none, load_contract(MANAGER), manager)
-        next_slasher, _ = await read("getPendingSlasher", key) or (None, 0)
-        accounts = {
-            "table owner": owner,
-            "slasher": await read("getSlasher", key),
-            "next slasher": next_slasher,
-        }
-        holders += [
-            Holder(site, f"{role} of set {entry.id}", a) for role, a in accounts.items() if a and any(a)
-        ]
+        if any(owner):
+            holders.append(Holder(site, f"table owner of set {entry.id}", owner))
+        for exposure in await read_exposures(deployment.slashing_scope, key):
+            role = f"{'next ' if exposure.from_block else ''}slasher of set {entry.id}"
+            holders += [Holder(site, role, account) for account in exposure.unchecked_accounts]
+            if powers := exposure.powers:
+                holders += [Holder(site, "arbiter", account) for account in powers.arbiters]
+                holders += [Holder(site, "vetoer", account) for account in powers.vetoers]
     async for result in _grade(holders):
         yield result
     # This search comes last, because it covers the whole chain for an adopted AVS and may time out.

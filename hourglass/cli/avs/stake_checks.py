@@ -5,12 +5,16 @@ from dataclasses import dataclass, replace
 
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, AvsDeployment, Site
+from hourglass.avs.exposure import read_exposures
+from hourglass.avs.offences import find_excuse
+from hourglass.avs.slasher import WAD
 from hourglass.avs.values import format_shares
 from hourglass.certificate.operator_set_checks import table_lifetime
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.roles import logs_since_start
 from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.cli.avs.slashing_checks import find_obstacle
 from hourglass.cli.doctor.results import CheckResult, fails, passes, unclear, warns
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -20,6 +24,7 @@ BASIS_POINTS = 10_000
 DEFAULT_THRESHOLD = 6_667
 """The threshold that is assumed for a set that no workflow or destination chain uses yet."""
 MORE_STAKE_ADVICE = "Admit more operators, or ask operators to allocate more stake."
+ARBITER_ADVICE = "Apply `slashing` with an `arbiter`, and give each phase that observes a tolerance."
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +34,8 @@ class Use:
     name: str
     threshold: int
     min_stake: int
+    excuse: str | None = None
+    """The reason why the signers of a false value cannot be slashed."""
 
 
 @dataclass(slots=True)
@@ -59,7 +66,12 @@ class StakeChecks:
         """Return the on-chain requirements of the destination chains and the workflows' latest versions."""
         if self._uses is None:
             uses = [
-                Use(f"workflow {workflow.definition.name}", phase.consensus_threshold, phase.required_stake)
+                Use(
+                    f"workflow {workflow.definition.name}",
+                    phase.consensus_threshold,
+                    phase.required_stake,
+                    find_excuse(phase, is_tick=phase.is_stream),
+                )
                 for workflow in await read_latest_workflows(self.source)
                 for index, phase in enumerate(workflow.definition.phases)
                 if phase.consensus_threshold and workflow.operator_set(PhaseIndex(index)) == self.key
@@ -92,9 +104,7 @@ class StakeChecks:
 
     async def check_tables(self) -> AsyncIterator[CheckResult]:
         """Check on each chain that the latest table exists, expires, is still valid and has enough stake."""
-        stake, source = self.deployment.stake, self.deployment.source
-        registry = stake.eigenlayer("cross_chain_registry")
-        _, next_staleness_s = await stake.read(TABLE_REGISTRY, registry, "getOperatorSetConfig", self.key)
+        source, next_staleness_s = self.deployment.source, await self._staleness_s()
         for site in (source, *self.destinations):
             verifier, where = site.eigenlayer(f"{self.entry.curve}_verifier"), f"on chain {site.chain_id}"
             if not (
@@ -126,7 +136,7 @@ class StakeChecks:
             yield grade_concentration(weights, await self.thresholds())
 
     async def check_value_at_risk(self) -> AsyncIterator[CheckResult]:
-        """Compare the value at risk with the stake that a quorum could lose, without stake that is leaving."""
+        """Compare the value at risk with what a false result would cost a quorum, without stake that is leaving."""
         site = self.deployment.stake
         manager = site.eigenlayer("allocation_manager")
         members, strategies = [
@@ -137,10 +147,30 @@ class StakeChecks:
         rows = await site.read(
             MANAGER, manager, "getMinimumSlashableStake", self.key, members, strategies, block
         )
-        result = grade_value(sum(map(sum, rows)), (await self.thresholds())[0], self.value_at_risk)
+        exposure, *_ = await read_exposures(self.deployment.slashing_scope, self.key)
+        excuses = (f"a phase of {use.name} {use.excuse}" for use in await self.uses() if use.excuse)
+        obstacle = find_obstacle(exposure, strategies, await self._staleness_s()) or next(excuses, None)
+        terms = exposure.terms
+        wads = dict(zip(terms.strategies, terms.wads, strict=True)) if terms and not obstacle else {}
+        penalty = sum(
+            shares * wads.get(strategy, 0) // WAD
+            for row in rows
+            for strategy, shares in zip(strategies, row, strict=True)
+        )
+        threshold = (await self.thresholds())[0]
+        result = grade_value(sum(map(sum, rows)), penalty, threshold, self.value_at_risk)
+        if obstacle:
+            result = replace(
+                result, seen=f"{result.seen} The cost is zero because {obstacle}.", advice=ARBITER_ADVICE
+            )
         if len(strategies) > 1:
             result = replace(result, seen=f"{result.seen} The strategies' shares are added without weights.")
         yield result
+
+    async def _staleness_s(self) -> int:
+        site = self.deployment.stake
+        registry = site.eigenlayer("cross_chain_registry")
+        return int((await site.read(TABLE_REGISTRY, registry, "getOperatorSetConfig", self.key))[1])
 
 
 def grade_expiry(where: str, age_s: int, staleness_s: tuple[int, int], own_limit_s: int) -> CheckResult:
@@ -171,10 +201,10 @@ def grade_concentration(weights: Sequence[int], thresholds: Sequence[int]) -> Ch
     return passes(f"{seen}, and can neither sign nor halt alone.")
 
 
-def grade_value(slashable: int, threshold: int, value_at_risk: int | None) -> CheckResult:
-    """Compare the value at risk with the slashable stake of the smallest quorum."""
-    at_stake, quorum = slashable * threshold // BASIS_POINTS, f"a {threshold / 100:g}% quorum"
-    seen = f"{format_shares(slashable)} are slashable, and {quorum} risks {format_shares(at_stake)}."
+def grade_value(slashable: int, penalty: int, threshold: int, value_at_risk: int | None) -> CheckResult:
+    """Compare the value at risk with the smallest quorum's part of `penalty`, which all operators would pay."""
+    at_stake, quorum = penalty * threshold // BASIS_POINTS, f"a {threshold / 100:g}% quorum"
+    seen = f"{format_shares(slashable)} are slashable, and a false result costs {quorum} {format_shares(at_stake)}."
     if value_at_risk is None:
         advice = "Pass --value-at-risk with the most that false results could take from all consumers."
         return unclear(f"{seen} The value at risk is unknown.", advice=advice)

@@ -135,6 +135,7 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("GuardedTreasury", "dbc3f360"): (),
     Build("KeyedFeed", "dbc3f360"): (Flaw(OLD_PRICE_AND_TABLE, REPLACE_KEYED_FEED),),
     Build("LoadPricer", "babd88a9"): (MOMENTARY_LOAD,),
+    Build("LocalAllocationManager", "dbc3f360"): (),
     Build("LocalCore", "570094b"): (),
     Build("PriceFeed", "babd88a9"): (OLD_RESULTS,),
     Build("PriceFeed", "f1ac5e8d"): (BLOCKED_BY_NUMBER,),

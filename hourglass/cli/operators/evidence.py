@@ -1,4 +1,4 @@
-"""`hourglass evidence`: shows, verifies and submits evidence of double-signing, and manages operator commitments."""
+"""`hourglass evidence`: verifies and submits evidence of offences, and manages slashes and operator commitments."""
 
 from pathlib import Path
 from typing import Annotated, Any
@@ -18,6 +18,7 @@ from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.operators.slashing import signers, slashes
 from hourglass.common.timestamps import format_timestamp
 from hourglass.settings.loading import load_node_settings
 from hourglass.settings.usage_errors import invalid_config_error
@@ -65,10 +66,10 @@ def verify(file: EvidenceFile, output: Output = Format.table) -> None:
 async def submit(
     context: AccountContext, file: EvidenceFile, judge: JudgeOption = None, output: Output = Format.table
 ) -> None:
-    """Submit evidence to the EquivocationJudge contract, which verifies it and slashes the operator.
+    """Submit evidence to the EquivocationJudge contract, which verifies it and proposes a slash.
 
-    Any account can submit evidence, and pays the gas. The command verifies the evidence locally first. Exits with 1 if
-    the operator was already judged for this offence.
+    Any account can submit evidence, and pays the gas. The command verifies the evidence locally first. After the veto
+    window, run `evidence slashes --execute`. Exits with 1 if the operator was already judged for this offence.
     """
     evidence = _read_evidence(file)
     evidence.check(default_backend())
@@ -163,6 +164,10 @@ async def commitments(
     print_rows(output, "Commitments", rows)
     if not all(row["slashable"] for row in rows):
         raise typer.Exit(Exit.FAILED)
+
+
+app.command()(signers)
+app.command()(slashes)
 
 
 def _judge_address(context: Context, option: str | None) -> Address:

@@ -146,7 +146,8 @@ async def test_a_changed_file_changes_only_what_differs(launch: Launch) -> None:
         | {"phase_fee": "0.02 ether", "stream_fee_per_second": 0, "stream_fee_per_tick": 0},
         operator_sets=[before["operator_sets"][0] | {"strategies": [OTHER], "max_staleness_s": "2d"}],
     )
-    assert not any(change.startswith("deploy") for change in changes(await launch.plan()))
+    deployed = [change.split()[1] for change in changes(await launch.plan()) if change.startswith("deploy")]
+    assert deployed == ["slasher", "judge"], "a slasher's strategies are permanent"
     for key in ("owner", "operator-5"):
         assert (SOURCE, "timelock") in waits(await launch.apply(key))
         await launch.pass_time(DELAY_S)
@@ -209,11 +210,11 @@ async def test_an_existing_deployment_is_adopted_and_its_hot_key_loses_everythin
     for call in [
         ("updateAVSMetadataURI", hot.address, "https://example.org/old.json"),
         ("setAVSRegistrar", hot.address, registrar),
-        ("createOperatorSets", hot.address, [(1, [STRATEGY])]),
+        ("createOperatorSets", hot.address, [(1, [STRATEGY], hot.address)]),
     ]:
         await launch.send(hot, MANAGER, addresses.allocation_manager, *call)
     adopted = {"state_machine": str(machine), "deliveries": str(deliveries)}
-    launch.edit(chain=launch.settings()["chain"] | {"contracts": adopted})
+    launch.edit(chain=launch.settings()["chain"] | {"contracts": adopted}, slashing=None)
 
     deployed = await launch.apply("owner")
     assert [batch["sender"] for batch in deployed["batches"]] == [str(hot.address)]
@@ -229,6 +230,7 @@ async def test_an_existing_deployment_is_adopted_and_its_hot_key_loses_everythin
         contracts.model_dump().items()
         >= (adopted | {"fee_vault": str(vault), "registrar": str(registrar)}).items()
     )
+    await launch.source.request("anvil_mine", 76)
     slasher = await launch.view(MANAGER, addresses.allocation_manager, "getSlasher", (hot.address, 1))
     assert str(slasher) == contracts.timelock
     with pytest.raises(ChainError, match="setOpen"):

@@ -59,6 +59,8 @@ async def test_a_sound_avs_gets_an_a_until_it_decays(launch: Launch) -> None:
     safes = {31_337: first, 31_338: await RealSafe.deploy(launch.rehearsal.chains[1], first.owners)}
     safe, chain = str(first.address), launch.settings()["chain"]
     launch.edit(owner=safe, guardian=safe, creators=[safe], timelock_delay_s=DAY_S, chain=chain)
+    arbiter, vetoer = [str((await RealSafe.deploy(launch.source)).address) for _ in range(2)]
+    launch.edit(slashing={"arbiter": arbiter, "vetoer": vetoer, "penalty": "100%"})
     assert (await check(launch))["grade"] == "F"
     batches = (await launch.apply())["batches"]
     assert_found(
@@ -109,6 +111,7 @@ async def test_a_careless_avs_gets_a_d(launch: Launch) -> None:
     settings = launch.settings()
     launch.edit(
         open_registration=True,
+        slashing=None,
         creators=[launch.address("deployer")],
         guardian=str(OTHER),
         chain=settings["chain"] | {"max_table_age_s": 0, "confirmations": 0},
@@ -134,6 +137,8 @@ async def test_a_careless_avs_gets_a_d(launch: Launch) -> None:
         ("fails roles", f"proposer {launch.address('owner')} is a single key"),
         ("fails roles", "AVS admin, table owner of set 1, slasher of set 1"),
         ("warns roles", "Holds workflow-creator. It is a single key"),
+        ("warns slashing", "can slash all of it, without a veto window"),
+        ("unknown value at risk", "The cost is zero because no arbiter"),
         ("warns timelock", "only 30 s"),
         ("fails admission", "Anyone can join"),
         ("warns minimum stake", "required by workflow price."),
@@ -196,7 +201,7 @@ def test_limits_are_graded_at_their_boundaries() -> None:
     stakes = ([6_667, 3_333], [6_666, 3_334], [3_334, 3_333, 3_333], [3_333, 3_333, 3_333, 1])
     graded = [grade_concentration(weights, [6_667]).verdict.value for weights in stakes]
     assert graded == ["fails", "warns", "warns", "passes"]
-    assert [grade_value(100, 5_000, value).verdict.value for value in (49, 50)] == ["passes", "fails"]
+    assert [grade_value(200, 100, 5_000, value).verdict.value for value in (49, 50)] == ["passes", "fails"]
     assert [grade_expiry("", age_s, (20, 20), 10).verdict.value for age_s in (10, 11)] == ["passes", "fails"]
 
 

@@ -3,21 +3,39 @@ pragma solidity ^0.8.30;
 
 import {EnumerableSet} from "@openzeppelin/contracts/utils/structs/EnumerableSet.sol";
 
+import {IAllocationManagerSlashing} from "../../adapters/IAllocationManagerSlashing.sol";
 import {IAVSRegistrar} from "../../interfaces/IAVSRegistrar.sol";
 import {OperatorSet} from "../../interfaces/ICertificateVerifier.sol";
 import {IPermissionController} from "../../interfaces/IPermissionController.sol";
 import {IAllocationManagerMembership, IAllocationManagerReads} from "./ILocalCore.sol";
 import {LocalPermissions} from "./LocalPermissionController.sol";
 
-/// @title Stand-in for EigenLayer's AllocationManager and DelegationManager, for rehearsing a launch
-/// @notice There are no stakers and no slashing. Every operator has OPERATOR_SHARES in every strategy, and any address
-/// counts as a strategy.
-contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMembership, LocalPermissions {
+/// @title Stand-in for EigenLayer's AllocationManager, DelegationManager and StrategyManager, for rehearsing a launch
+/// @notice There are no stakers. Every operator starts with OPERATOR_SHARES in every strategy, and any address counts
+/// as a strategy. `tokensOf` takes the place of the strategies' tokens.
+contract LocalAllocationManager is
+    IAllocationManagerReads,
+    IAllocationManagerMembership,
+    IAllocationManagerSlashing,
+    LocalPermissions
+{
     using EnumerableSet for EnumerableSet.AddressSet;
+    using EnumerableSet for EnumerableSet.UintSet;
 
     struct NewSet {
         uint32 operatorSetId;
         address[] strategies;
+    }
+
+    struct NewSetWithSlasher {
+        uint32 operatorSetId;
+        address[] strategies;
+        address slasher;
+    }
+
+    struct Slash {
+        address[] strategies;
+        uint256[] shares;
     }
 
     struct AllocateParams {
@@ -35,6 +53,11 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
     struct Set {
         bool exists;
         address slasher;
+        address nextSlasher;
+        uint32 nextSlasherBlock;
+        address recipient;
+        Slash[] slashes;
+        EnumerableSet.UintSet unpaidSlashIds;
         EnumerableSet.AddressSet strategies;
         EnumerableSet.AddressSet members;
         mapping(address operator => uint256 lastBlock) slashableUntil;
@@ -44,10 +67,16 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
 
     /// @inheritdoc IAllocationManagerMembership
     uint32 public constant DEALLOCATION_DELAY = 50;
-    /// @notice The shares that each operator has in each strategy.
+    /// @notice The blocks until a new slasher takes effect. As in EigenLayer, operators can leave in less time.
+    uint32 public constant SLASHER_CONFIGURATION_DELAY = 75;
+    /// @notice The shares that each operator has in each strategy, until it is slashed.
     uint256 public constant OPERATOR_SHARES = 100 ether;
     uint64 private constant FULL_MAGNITUDE = 1e18;
+    address private constant BURN_ADDRESS = 0x00000000000000000000000000000000000E16E4;
 
+    /// @notice The slashed stake that has been paid to an account, with one token for each share.
+    mapping(address account => mapping(address strategy => uint256)) public tokensOf;
+    mapping(address operator => mapping(address strategy => uint64)) private _slashed;
     /// @notice True for an account that has called `registerAsOperator`.
     mapping(address operator => bool) public isOperator;
     mapping(address operator => uint32 blocks) private _delays;
@@ -82,6 +111,10 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
     error SameMagnitude();
     /// @notice The operator has allocated too much of the strategy elsewhere.
     error InsufficientMagnitude();
+    /// @notice The caller is not the operator set's slasher.
+    error InvalidCaller();
+    /// @notice The operator is not in the operator set, and its deallocation delay has passed.
+    error OperatorNotSlashable();
 
     constructor(IPermissionController controller) LocalPermissions(controller) {}
 
@@ -101,12 +134,27 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
 
     /// @notice Creates operator sets.
     function createOperatorSets(address avs, NewSet[] calldata sets) external actsFor(avs) {
-        if (!_described[avs]) revert NonexistentAVSMetadata();
         for (uint256 i = 0; i < sets.length; ++i) {
-            Set storage set = _sets[avs][sets[i].operatorSetId];
-            if (set.exists) revert InvalidOperatorSet();
-            (set.exists, set.slasher) = (true, avs);
-            _addStrategies(set, sets[i].strategies);
+            _create(avs, sets[i].operatorSetId, sets[i].strategies).slasher = avs;
+        }
+    }
+
+    /// @notice Creates operator sets with their slashers.
+    function createOperatorSets(address avs, NewSetWithSlasher[] calldata sets) external actsFor(avs) {
+        for (uint256 i = 0; i < sets.length; ++i) {
+            _create(avs, sets[i].operatorSetId, sets[i].strategies).slasher = sets[i].slasher;
+        }
+    }
+
+    /// @notice Creates operator sets whose slashed stake is paid to a permanent recipient.
+    function createRedistributingOperatorSets(
+        address avs,
+        NewSetWithSlasher[] calldata sets,
+        address[] calldata recipients
+    ) external actsFor(avs) {
+        for (uint256 i = 0; i < sets.length; ++i) {
+            Set storage set = _create(avs, sets[i].operatorSetId, sets[i].strategies);
+            (set.slasher, set.recipient) = (sets[i].slasher, recipients[i]);
         }
     }
 
@@ -125,9 +173,45 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
         }
     }
 
-    /// @notice Replaces an operator set's slasher. Unlike in EigenLayer, the change takes effect at once.
+    /// @notice Replaces an operator set's slasher after a delay.
     function updateSlasher(OperatorSet calldata set, address slasher) external actsFor(set.avs) {
-        _existing(set.avs, set.id).slasher = slasher;
+        Set storage stored = _existing(set.avs, set.id);
+        (stored.slasher, stored.nextSlasher) = (getSlasher(set), slasher);
+        stored.nextSlasherBlock = uint32(block.number) + SLASHER_CONFIGURATION_DELAY + 1;
+    }
+
+    // ── Slashing ─────────────────────────────────────────────────────────────────────────────────────
+
+    /// @notice Slashes a share of the stake that an operator has allocated to an operator set.
+    function slashOperator(address avs, SlashingParams calldata params)
+        external
+        returns (uint256 slashId, uint256[] memory shares)
+    {
+        OperatorSet memory key = OperatorSet(avs, params.operatorSetId);
+        Set storage set = _existing(avs, key.id);
+        if (!isOperatorSlashable(params.operator, key)) revert OperatorNotSlashable();
+        if (msg.sender != getSlasher(key)) revert InvalidCaller();
+        shares = new uint256[](params.strategies.length);
+        for (uint256 i = 0; i < shares.length; ++i) {
+            shares[i] = _slash(params.operator, key, params.strategies[i], params.wadsToSlash[i]);
+        }
+        set.slashes.push(Slash(params.strategies, shares));
+        slashId = set.slashes.length;
+        set.unpaidSlashIds.add(slashId);
+    }
+
+    /// @notice Pays the stake that a slash took to the operator set's recipient, or burns it.
+    function clearBurnOrRedistributableShares(OperatorSet calldata set, uint256 slashId)
+        external
+        returns (uint256[] memory amounts)
+    {
+        Set storage stored = _existing(set.avs, set.id);
+        if (!stored.unpaidSlashIds.remove(slashId)) return amounts;
+        Slash storage slash = stored.slashes[slashId - 1];
+        amounts = slash.shares;
+        for (uint256 i = 0; i < amounts.length; ++i) {
+            tokensOf[getRedistributionRecipient(set)][slash.strategies[i]] += amounts[i];
+        }
     }
 
     // ── Operator functions ───────────────────────────────────────────────────────────────────────────
@@ -182,13 +266,41 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
     }
 
     /// @notice Returns the account that may slash the operator set.
-    function getSlasher(OperatorSet calldata set) external view returns (address) {
-        return _sets[set.avs][set.id].slasher;
+    function getSlasher(OperatorSet memory set) public view returns (address) {
+        Set storage stored = _sets[set.avs][set.id];
+        bool isReplaced = stored.nextSlasherBlock != 0 && block.number >= stored.nextSlasherBlock;
+        return isReplaced ? stored.nextSlasher : stored.slasher;
     }
 
-    /// @notice Returns zeros, because a new slasher is never pending here.
-    function getPendingSlasher(OperatorSet calldata) external pure returns (address slasher, uint32 effectBlock) {
-        return (address(0), 0);
+    /// @notice Returns the slasher that has yet to take effect, or zeros.
+    function getPendingSlasher(OperatorSet calldata set) external view returns (address slasher, uint32 effectBlock) {
+        Set storage stored = _sets[set.avs][set.id];
+        if (block.number < stored.nextSlasherBlock) return (stored.nextSlasher, stored.nextSlasherBlock);
+    }
+
+    /// @notice Returns true if slashed stake is paid to a recipient instead of being burned.
+    function isRedistributingOperatorSet(OperatorSet calldata set) public view returns (bool) {
+        return _sets[set.avs][set.id].recipient != address(0);
+    }
+
+    /// @notice Returns the account that receives slashed stake, which is the burn address by default.
+    function getRedistributionRecipient(OperatorSet calldata set) public view returns (address) {
+        return isRedistributingOperatorSet(set) ? _sets[set.avs][set.id].recipient : BURN_ADDRESS;
+    }
+
+    /// @notice Returns the slashes whose stake has been neither paid out nor burned.
+    function getPendingSlashIds(OperatorSet calldata set) external view returns (uint256[] memory) {
+        return _sets[set.avs][set.id].unpaidSlashIds.values();
+    }
+
+    /// @notice Returns the DelegationManager, which is this contract.
+    function delegation() external view returns (address) {
+        return address(this);
+    }
+
+    /// @notice Returns the StrategyManager, which is this contract.
+    function strategyManager() external view returns (address) {
+        return address(this);
     }
 
     /// @notice Returns the strategies whose stake counts in the operator set.
@@ -216,13 +328,13 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
     }
 
     /// @notice Returns the magnitude that stands for all of an operator's stake in a strategy.
-    function getMaxMagnitude(address, address) external pure returns (uint64) {
-        return FULL_MAGNITUDE;
+    function getMaxMagnitude(address operator, address strategy) public view returns (uint64) {
+        return FULL_MAGNITUDE - _slashed[operator][strategy];
     }
 
     /// @notice Returns the magnitude that the operator has not allocated.
     function getAllocatableMagnitude(address operator, address strategy) external view returns (uint64) {
-        return FULL_MAGNITUDE - _promised[operator][strategy];
+        return getMaxMagnitude(operator, strategy) - _promised[operator][strategy];
     }
 
     /// @notice Returns the shares that are delegated to the operator in each strategy.
@@ -233,7 +345,7 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
     {
         shares = new uint256[](strategies.length);
         for (uint256 i = 0; isOperator[operator] && i < shares.length; ++i) {
-            shares[i] = OPERATOR_SHARES;
+            shares[i] = OPERATOR_SHARES * getMaxMagnitude(operator, strategies[i]) / FULL_MAGNITUDE;
         }
     }
 
@@ -290,13 +402,38 @@ contract LocalAllocationManager is IAllocationManagerReads, IAllocationManagerMe
         if (allocation.effectBlock != 0) revert ModificationAlreadyPending();
         if (magnitude == current) revert SameMagnitude();
         uint64 promised = _promised[operator][strategy] - current + magnitude;
-        if (promised > FULL_MAGNITUDE) revert InsufficientMagnitude();
+        if (promised > getMaxMagnitude(operator, strategy)) revert InsufficientMagnitude();
         _promised[operator][strategy] = promised;
         allocation.pendingDiff = int128(uint128(magnitude)) - int128(uint128(current));
         allocation.effectBlock =
             uint32(block.number) + (magnitude > current ? _delays[operator] : DEALLOCATION_DELAY + 1);
         _existing(set.avs, set.id).allocations[operator][strategy] = allocation;
         _sets[set.avs][set.id].allocated[operator].add(strategy);
+    }
+
+    /// @dev A pending deallocation shrinks in proportion, and a pending allocation is spared, as in EigenLayer.
+    function _slash(address operator, OperatorSet memory key, address strategy, uint256 wad) private returns (uint256) {
+        Set storage set = _sets[key.avs][key.id];
+        if (!set.strategies.contains(strategy)) revert StrategyNotInOperatorSet();
+        Allocation memory allocation = getAllocation(operator, key, strategy);
+        uint64 promised = _target(allocation);
+        uint64 taken = uint64(allocation.currentMagnitude * wad / FULL_MAGNITUDE);
+        allocation.currentMagnitude -= taken;
+        if (allocation.pendingDiff < 0) {
+            allocation.pendingDiff += int128(uint128(uint128(-allocation.pendingDiff) * wad / FULL_MAGNITUDE));
+        }
+        set.allocations[operator][strategy] = allocation;
+        _promised[operator][strategy] -= promised - _target(allocation);
+        _slashed[operator][strategy] += taken;
+        return OPERATOR_SHARES * taken / FULL_MAGNITUDE;
+    }
+
+    function _create(address avs, uint32 id, address[] calldata strategies) private returns (Set storage set) {
+        if (!_described[avs]) revert NonexistentAVSMetadata();
+        set = _sets[avs][id];
+        if (set.exists) revert InvalidOperatorSet();
+        set.exists = true;
+        _addStrategies(set, strategies);
     }
 
     function _addStrategies(Set storage set, address[] calldata strategies) private {

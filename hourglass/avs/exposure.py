@@ -1,0 +1,74 @@
+"""Finds out from EigenLayer who can slash an operator set, for what, and how much."""
+
+from dataclasses import dataclass
+
+from hourglass.avs.slasher import WAD, Powers, Slasher, SlashingScope, Terms
+from hourglass.chain.codec import load_contract
+from hourglass.workflow.identifiers import Address, OperatorSetId
+
+
+@dataclass(frozen=True, slots=True)
+class Exposure:
+    """What one slasher can do to the stake that is allocated to one operator set."""
+
+    slasher: Slasher
+    powers: Powers | None
+    terms: Terms | None
+    recipient: Address | None
+    """The account that receives slashed stake, or None if the stake is burned."""
+    from_block: int = 0
+    """The block at which a pending slasher takes effect. It is 0 for the current slasher."""
+
+    @property
+    def unchecked_accounts(self) -> tuple[Address, ...]:
+        """The accounts that can slash without a veto window."""
+        if self.powers is None:
+            return (self.slasher.address,)
+        if self.terms and not self.terms.veto_window_s:
+            return self.powers.admins + self.powers.arbiters
+        return self.powers.admins
+
+    def describe(self) -> str:
+        """Return sentences about the stake, which they call "it"."""
+        start = f"From block {self.from_block:,} on: " if self.from_block else ""
+        fate = f"paid to {self.recipient}" if self.recipient else "burned"
+        if accounts := self.unchecked_accounts:
+            return f"{start}{_either(accounts)} can slash all of it, without a veto window. Slashed stake is {fate}."
+        powers, terms = self.powers, self.terms
+        if powers is None or terms is None or not powers.judges + powers.arbiters:
+            return f"{start}Nobody can slash it."
+        grounds = ["if anyone proves double-signing"] if powers.judges else []
+        if powers.arbiters:
+            grounds.append(
+                f"if {_either(powers.arbiters)} rules, without proof, that a signed result was false"
+            )
+        veto = f"{_either(powers.vetoers)} can veto" if powers.vetoers else "Nobody can veto"
+        return (
+            f"{start}{max(terms.wads) * 100 / WAD:g}% of it is slashed {', or '.join(grounds)}, at most once in "
+            f"{terms.cooldown_s:,} s. {veto} a slash, which waits {terms.veto_window_s:,} s. Slashed stake is {fate}."
+        )
+
+
+async def read_exposures(scope: SlashingScope, key: OperatorSetId) -> list[Exposure]:
+    """Return the exposure to the current slasher, and then to a pending one. Raises ChainError."""
+    chain, abi = scope.history.chain, load_contract("LocalAllocationManager")
+    recipient = None
+    # Older versions of EigenLayer lack these views. The AVS itself slashes there.
+    if await chain.view_or_none(abi, scope.manager, "isRedistributingOperatorSet", key):
+        recipient = await chain.view_or_none(abi, scope.manager, "getRedistributionRecipient", key)
+    current = await chain.view_or_none(abi, scope.manager, "getSlasher", key)
+    slashers = [(current if current and any(current) else key.avs, 0)]
+    pending = await chain.view_or_none(abi, scope.manager, "getPendingSlasher", key)
+    if pending and any(pending[0]) and pending[0] != current:
+        slashers.append(pending)
+    exposures = []
+    for address, block in slashers:
+        slasher = Slasher(scope, address)
+        exposures.append(
+            Exposure(slasher, await slasher.powers(), await slasher.terms(key), recipient, block)
+        )
+    return exposures
+
+
+def _either(accounts: tuple[Address, ...]) -> str:
+    return " or ".join(map(str, accounts))

@@ -1,0 +1,229 @@
+"""Finds a certified result, tick or report in calldata, verifies its certificate, and lists its signers.
+
+Certificates are verified against the operator table's keys, because the on-chain verifier rejects a stale table.
+"""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Any, Literal
+
+from hourglass.avs.offences import find_excuse
+from hourglass.bls.signatures import default_backend
+from hourglass.certificate import digests
+from hourglass.certificate.certification import AnyTable, signers_of
+from hourglass.certificate.phase_certificates import PhaseCertificate
+from hourglass.certificate.slots import Slot, report_slot
+from hourglass.certificate.stream_proofs import StreamProof, StreamSource
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import SELECTOR_BYTES, declare_functions, load_contract
+from hourglass.chain.submitted_certificate import decode_verified_certificate
+from hourglass.common.keccak import keccak
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.identifiers import (
+    WORD_BYTES,
+    Address,
+    Attempt,
+    ExecutionId,
+    MessageHash,
+    OperatorSetId,
+    PhaseIndex,
+    ReferenceTimestamp,
+    Round,
+    Tick,
+)
+
+SUBMISSIONS = (
+    "submitPhaseResult(bytes32,uint32,uint32,bytes,bytes)",
+    "update(bytes)",
+    "updateFeed(address,address,bytes)",
+    "updatePriceFeeds(bytes[])",
+    "updatePriceFeedsIfNecessary(bytes[],bytes32[],uint64[])",
+    "deliver(bytes,bytes)",
+    "deliverReport(address,bytes,bytes)",
+)
+"""The functions that take a certificate for a result, a tick or a report."""
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """A value that a certificate may sign."""
+
+    kind: Literal["result", "tick", "report"]
+    execution_id: ExecutionId
+    phase_index: PhaseIndex
+    value: bytes
+    operator_set: OperatorSetId
+    message_hash: MessageHash
+    excuse: str | None
+    """The reason why signing the value is no offence even if it is false."""
+
+
+@dataclass(frozen=True, slots=True)
+class SignedValue:
+    """A value whose certificate is valid."""
+
+    claim: Claim
+    table: AnyTable
+    signers: tuple[Address, ...]
+
+    def ruling_id(self, operator: Address) -> bytes:
+        """Return the evidence ID of a ruling against a signer. Each signature has one ID, and so one penalty."""
+        return bytes(keccak(b"false result" + self.claim.message_hash + operator))
+
+
+@dataclass(frozen=True, slots=True)
+class CertificateSearch:
+    """The context that calldata lacks. Every method may raise ChainError or ConfigError."""
+
+    chain: EvmChain
+    reports: Address | None
+    stream: RegisteredWorkflow | None
+    """Any version of a tick's workflow. A proof names neither its workflow nor its payload."""
+    payload: bytes
+    accepted_set: Callable[[int], Awaitable[OperatorSetId]]
+    """Returns the operator set whose reports a destination chain accepts."""
+
+    async def find(self, data: bytes) -> list[SignedValue]:
+        """Return every validly signed value in a stream proof, or in calldata that may wrap the submitting calls."""
+        found: dict[MessageHash, SignedValue] = {}
+        async for claim, certificate in self._claims(data):
+            stated = PhaseCertificate(claim.phase_index, Round(0), b"", certificate).claimed_result
+            if stated.message_hash != claim.message_hash:
+                continue
+            table = await self.chain.operator_table(claim.operator_set, stated.reference_timestamp)
+            verified = decode_verified_certificate(certificate, claim.message_hash, table, default_backend())
+            if verified and (signers := signers_of(verified, table)):
+                earlier = found[claim.message_hash].signers if claim.message_hash in found else ()
+                found[claim.message_hash] = SignedValue(claim, table, tuple(sorted(signers.union(earlier))))
+        return list(found.values())
+
+    async def _claims(self, data: bytes) -> AsyncIterator[tuple[Claim, bytes]]:
+        proofs = [data]
+        for function, arguments in _find_submissions(data):
+            if function == "submitPhaseResult":
+                async for claim in self._result_claims(*arguments[:-1]):
+                    yield claim, arguments[-1]
+            elif function.startswith("deliver"):
+                async for claim in self._report_claims(*arguments[-2:]):
+                    yield claim, arguments[-1]
+            else:
+                proofs += arguments[0] if function.startswith("updatePriceFeeds") else arguments[-1:]
+        for encoded in proofs:
+            try:
+                proof = StreamProof.decode(encoded)
+            except ValueError:
+                continue
+            async for claim in self._tick_claims(proof):
+                yield claim, proof.certificate
+
+    async def _result_claims(
+        self, execution: ExecutionId, index: PhaseIndex, round: Round, result: bytes
+    ) -> AsyncIterator[Claim]:
+        chain = self.chain
+        if (view := await chain.phase(execution, index)) is None:
+            return
+        workflow = await chain.workflow(view.workflow_id)
+        assert workflow is not None, "an execution's workflow is registered"
+        excuse = find_excuse(workflow.definition.phases[index], is_tick=False)
+        for attempt in range(1, view.attempt + 1):
+            slot = Slot(
+                chain.chain_id, chain.state_machine, execution, index, Attempt(attempt), Tick(0), round
+            )
+            signed = digests.phase_message_hash(slot, view.operator_set, view.inputs_hash, result)
+            yield Claim(
+                "result",
+                execution,
+                index,
+                result,
+                view.operator_set,
+                signed,
+                excuse and f"the phase {excuse}",
+            )
+
+    async def _tick_claims(self, proof: StreamProof) -> AsyncIterator[Claim]:
+        if self.stream is None:
+            raise invalid_config_error("A tick's proof does not name its workflow: pass --workflow.")
+        origin = (
+            self.chain.chain_id,
+            self.chain.state_machine,
+            self.stream.creator,
+            self.stream.definition.name,
+        )
+        workflow = await self.chain.workflow(digests.workflow_id(*origin, proof.version)) or self.stream
+        for number, phase in enumerate(workflow.definition.phases):
+            if phase.is_stream:
+                index, excuse = PhaseIndex(number), find_excuse(phase, is_tick=True)
+                source = StreamSource(*origin, index, self.payload, workflow.operator_set(index))
+                yield Claim(
+                    "tick",
+                    proof.compute_execution_id(source),
+                    index,
+                    proof.signed.value,
+                    source.operator_set,
+                    proof.message_hash(source),
+                    excuse and f"the phase {excuse}",
+                )
+
+    async def _report_claims(self, encoded: bytes, certificate: bytes) -> AsyncIterator[Claim]:
+        try:
+            (report,) = load_contract("Reports").decode_result("reportOf", encoded)
+        except ValueError:
+            return
+        if self.reports is None:
+            raise invalid_config_error(
+                "The network file has no `chain.reports`, which a report's hash covers."
+            )
+        destination, *_, certified = report
+        execution, *_, index, _, _, result = certified
+        key = await self.accepted_set(destination)
+        # Operators copy a report from the source chain. They sign it even if the phase's own signers were Byzantine.
+        excuse = (
+            "the report repeats the source chain's result" if await self._is_on_chain(certified) else None
+        )
+        claim = Claim("report", execution, index, result, key, MessageHash(b""), excuse)
+        timestamp = PhaseCertificate(index, Round(0), b"", certificate).claimed_result.reference_timestamp
+        for signed in self._report_hashes(digests.report_id(key, report), encoded, timestamp):
+            yield replace(claim, message_hash=signed)
+
+    def _report_hashes(
+        self, base_id: bytes, encoded: bytes, timestamp: ReferenceTimestamp
+    ) -> Iterator[MessageHash]:
+        """Yield the hash of each form of a report: plain, with an expiry, and with a definition hash before that."""
+        assert self.reports is not None
+        expiring_id = digests.expiring_report_id(base_id, int.from_bytes(encoded[-WORD_BYTES:], "big"))
+        definition_hash = encoded[-2 * WORD_BYTES : -WORD_BYTES]
+        for identifier in (
+            base_id,
+            expiring_id,
+            digests.report_id_with_definition(expiring_id, definition_hash),
+        ):
+            slot = report_slot(self.chain.chain_id, self.reports, identifier, timestamp)
+            yield digests.report_message_hash(slot.in_round(Round(0)), encoded)
+
+    async def _is_on_chain(self, certified: tuple[Any, ...]) -> bool:
+        """Compare the permanent facts only. An author could change the consumer to make a true report look false."""
+        execution, number, workflow, creator, name, version, initiator, _, index, _, payload, result = (
+            certified
+        )
+        origin, view = (
+            (self.chain.chain_id, self.chain.state_machine),
+            await self.chain.phase(execution, index),
+        )
+        return (
+            view is not None
+            and (view.status, view.result) == (PhaseStatus.COMPLETED, result)
+            and workflow == digests.workflow_id(*origin, creator, name, version)
+            and execution == digests.execution_id(*origin, workflow, number, initiator, payload)
+        )
+
+
+def _find_submissions(data: bytes) -> Iterator[tuple[str, tuple[Any, ...]]]:
+    for signature in SUBMISSIONS:
+        abi, selector = declare_functions(signature), keccak(signature.encode())[:SELECTOR_BYTES]
+        start = -1
+        while (start := data.find(selector, start + 1)) >= 0:
+            with suppress(ValueError):
+                yield abi.decode_call(data[start:])

@@ -1,0 +1,211 @@
+"""Reads an `AllocationManagerSlasher`: its terms, who may accuse and veto, and its slashes.
+
+Runtime code does not show what a constructor wrote to storage, such as a role without an event. A slasher or a judge
+therefore counts as genuine only at a CREATE2 address of a bundled build.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Any, Self
+
+from hourglass.avs.history import History
+from hourglass.chain.builds import builds_of
+from hourglass.chain.calls import CallContract
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.create2 import FACTORY, SALT, compute_create2_address
+from hourglass.chain.port import ChainLog
+from hourglass.chain.roles import ROLES
+from hourglass.common.keccak import keccak
+from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, OperatorSetId
+
+SLASHER, JUDGE = "AllocationManagerSlasher", "EquivocationJudge"
+ADMIN_ROLE, ACCUSER_ROLE, VETOER_ROLE = ROLES["admin"], keccak(b"JUDGE_ROLE"), keccak(b"GUARDIAN_ROLE")
+WAD = 10**18
+SALTS = tuple(keccak(SALT + bytes([generation])) for generation in range(256))
+"""The salts of an AVS's successive slashers, and of a slasher's judges."""
+
+
+def list_addresses(contract: str, *arguments: Any) -> Iterator[Address]:
+    """Yield every address at which `hourglass avs apply` may have deployed a contract with these arguments."""
+    for build in builds_of(contract):
+        code = build.contract.encode_creation_code(*arguments)
+        yield from (compute_create2_address(code, salt) for salt in SALTS)
+
+
+@dataclass(frozen=True, slots=True)
+class Terms:
+    """The slashing parameters of one operator set, in the contract's order."""
+
+    strategies: tuple[Address, ...]
+    wads: tuple[int, ...]
+    veto_window_s: int
+    evidence_lifetime_s: int
+    cooldown_s: int
+
+
+@dataclass(frozen=True, slots=True)
+class Powers:
+    """The accounts that have a role in a genuine slasher."""
+
+    admins: tuple[Address, ...]
+    """They include former admins if a slash was proposed in their time, because its veto window is unknown."""
+    judges: tuple[Address, ...]
+    """The genuine judges, which accuse only with proof of double-signing."""
+    arbiters: tuple[Address, ...]
+    """The other accounts that may accuse. They need no proof."""
+    vetoers: tuple[Address, ...]
+
+
+class Stage(IntEnum):
+    """The state of a slash."""
+
+    NONE = 0
+    PENDING = 1
+    VETOED = 2
+    EXECUTED = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Slash:
+    """A slash that a judge or an arbiter has proposed."""
+
+    id: bytes
+    operator: Address
+    stage: Stage
+    executable_at: int
+    """The end of the veto window, or of the operator's cooldown if that is later."""
+    expires_at: int
+    description: str
+    """The accuser's own text, which proves nothing."""
+    is_proven: bool
+    """True if a genuine judge proposed the slash."""
+
+    def is_pending(self, now: int) -> bool:
+        """Return True if the slash can still be executed."""
+        return self.stage is Stage.PENDING and max(now, self.executable_at) <= self.expires_at
+
+
+@dataclass(frozen=True, slots=True)
+class SlashingScope:
+    """The contracts to which a genuine slasher and its judges are bound."""
+
+    history: History
+    """The stake chain's logs."""
+    manager: Address
+    key_registrar: Address
+    state_machine: Address | None
+    """None if the state machine is on another chain, where no judge can read it."""
+    likely_first: int = 0
+    """A block that probably precedes the slasher's creation."""
+
+    @classmethod
+    async def find(cls, source: EvmChain, stake: EvmChain, manager: Address, key_registrar: Address) -> Self:
+        """Return the scope of the state machine that `source` is connected to. Raises ChainError."""
+        if source.chain_id != stake.chain_id:
+            return cls(History(stake), manager, key_registrar, None)
+        return cls(History(stake), manager, key_registrar, source.state_machine, await source.start_block())
+
+
+@dataclass(frozen=True, slots=True)
+class Slasher:
+    """An account that EigenLayer lists as a slasher. It may be of any kind. Every method may raise ChainError."""
+
+    scope: SlashingScope
+    address: Address
+
+    async def terms(self, key: OperatorSetId) -> Terms | None:
+        """Return an operator set's terms, or None if the account has none."""
+        found = await self._view("termsOf", key)
+        return Terms(tuple(found[0]), tuple(found[1]), *found[2:]) if found and found[0] else None
+
+    async def powers(self) -> Powers | None:
+        """Return the role holders, or None if the account is no genuine slasher or the logs are incomplete."""
+        if await self._view("allocationManager") != self.scope.manager:
+            return None
+        logs = await self._grants()
+        if not logs or self.address not in list_addresses(SLASHER, self.scope.manager, _topic(logs[0], 2)):
+            return None
+        granted = dict.fromkeys((log.topics[1], _topic(log, 2)) for log in logs)
+        held = [pair for pair in granted if await self._view("hasRole", *pair)]
+        if await self._has_early_slash(logs[0].block):
+            held += [pair for pair in granted if pair[0] == ADMIN_ROLE and pair not in held]
+        admins, accusers, vetoers = (
+            tuple(account for its_role, account in held if its_role == role)
+            for role in (ADMIN_ROLE, ACCUSER_ROLE, VETOER_ROLE)
+        )
+        judges = tuple([account for account in accusers if await self._is_judge(account)])
+        return Powers(admins, judges, tuple(each for each in accusers if each not in judges), vetoers)
+
+    async def slashes(self, key: OperatorSetId) -> list[Slash]:
+        """Return an operator set's slashes, oldest first."""
+        if (terms := await self.terms(key)) is None:
+            return []
+        first = logs[0].block if (logs := await self._grants()) else 0
+        powers, proven = await self.powers(), set()
+        for judge in powers.judges if powers else ():
+            proven |= {log.topics[1] for log in await self._logs(JUDGE, judge, "Equivocated", first)}
+        slashes = []
+        for log in await self._logs(SLASHER, self.address, "SlashProposed", first):
+            identifier = log.topics[1]
+            its_set, operator, ready_at, misbehaved_at, stage, text = await self._view(
+                "sentenceOf", identifier
+            )
+            if tuple(its_set) != tuple(key):
+                continue
+            if stage == Stage.PENDING:
+                ready_at = max(ready_at, await self._view("coolsUntil", key.key, operator))
+            expires_at = misbehaved_at + terms.evidence_lifetime_s
+            slashes.append(
+                Slash(identifier, operator, Stage(stage), ready_at, expires_at, text, identifier in proven)
+            )
+        return slashes
+
+    def call(self, function: str, *arguments: Any) -> CallContract:
+        """Build a call of the slasher."""
+        return CallContract(self.address, load_contract(SLASHER).encode_call(function, *arguments))
+
+    async def _has_early_slash(self, first: int) -> bool:
+        """Return True if a slash was proposed before the last admin left."""
+        revoked = await self._logs(SLASHER, self.address, "RoleRevoked", first)
+        proposed = await self._logs(SLASHER, self.address, "SlashProposed", first)
+        return any(
+            (slash.block, slash.log_index) < (log.block, log.log_index)
+            for log in revoked
+            if log.topics[1] == ADMIN_ROLE
+            for slash in proposed[:1]
+        )
+
+    async def _is_judge(self, account: Address) -> bool:
+        scope, chain = self.scope, self.scope.history.chain
+        bound = scope.state_machine, scope.key_registrar, self.address
+        if scope.state_machine is None or account not in list_addresses(JUDGE, *bound):
+            return False
+        # A judge keeps the verifiers that the state machine once named, and a false verifier could frame anyone.
+        for getter in ("verifier", "ecdsaVerifier"):
+            kept = await chain.view_or_none(load_contract(JUDGE), account, getter)
+            current = await chain.view_or_none(chain.machine, scope.state_machine, getter)
+            if kept is None or (any(kept) and kept != current):
+                return False
+        return True
+
+    async def _grants(self) -> list[ChainLog]:
+        """Return every `RoleGranted` log, or none if the factory's grant in the constructor is not the first."""
+        for first in dict.fromkeys((self.scope.likely_first, 0)):
+            logs = await self._logs(SLASHER, self.address, "RoleGranted", first)
+            if logs and _topic(logs[0], 3) == FACTORY:
+                return logs
+        return []
+
+    async def _logs(self, contract: str, emitter: Address, event: str, first: int) -> list[ChainLog]:
+        topics = (load_contract(contract).event_topic(event),)
+        return await self.scope.history.logs_since(first, emitter, topics)
+
+    async def _view(self, function: str, *arguments: Any) -> Any:
+        chain = self.scope.history.chain
+        return await chain.view_or_none(load_contract(SLASHER), self.address, function, *arguments)
+
+
+def _topic(log: ChainLog, index: int) -> Address:
+    return Address(log.topics[index][-ADDRESS_BYTES:])

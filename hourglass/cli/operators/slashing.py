@@ -1,0 +1,345 @@
+"""`hourglass evidence signers` and `slashes`: rule on a false result, veto slashes, and execute them."""
+
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from hourglass.avs.exposure import Exposure, read_exposures
+from hourglass.avs.networks import stake_settings
+from hourglass.avs.signed_values import CertificateSearch, SignedValue
+from hourglass.avs.slasher import Slash, SlashingScope, Stage
+from hourglass.chain.calls import CallContract
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.endpoints.opening import chain_id_of, open_endpoints
+from hourglass.chain.tables.core_chain import open_core_endpoint
+from hourglass.cli.common.arguments import parse_operator_set, parse_payload, read_file
+from hourglass.cli.common.confirmation import YesOption, require_consent
+from hourglass.cli.common.context import AccountContext
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.sending import create_payer
+from hourglass.common.timestamps import format_timestamp
+from hourglass.errors import DecodeError, RefusedError, RevertedError
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.payer import Payer
+from hourglass.reasons import Reason
+from hourglass.settings.hex_text import try_decode_hex
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, OperatorSetId, TxHash
+
+MAX_CALLDATA_DIGITS = 2**22
+CORE = "LocalAllocationManager"
+"""The stand-in has the functions of EigenLayer's AllocationManager, DelegationManager and StrategyManager."""
+
+
+@dataclass(frozen=True, slots=True)
+class SlashedSet:
+    """An operator set on the stake chain, with its current slasher."""
+
+    context: AccountContext
+    settings: ChainConfig
+    chain: EvmChain
+    key: OperatorSetId
+    exposure: Exposure
+
+    @classmethod
+    async def open(cls, context: AccountContext, key: OperatorSetId) -> "SlashedSet":
+        """Connect to the stake chain. Raises ChainError, or ConfigError if the set's slasher has no terms for it."""
+        source, config = await context.chain(), context.network.chain
+        if (tables := source.eigenlayer) is None or config.eigenlayer is None:
+            raise invalid_config_error(
+                "The network file has no `chain.eigenlayer`: use the AVS's network file."
+            )
+        stack, settings, chain = await context.enter_resource(AsyncExitStack()), config, source
+        core = await open_core_endpoint(config.eigenlayer, config.request_timeout_s, stack)
+        if core is not None and (chain_id := await chain_id_of(core)) != source.chain_id:
+            settings = stake_settings(config, chain_id)
+            chain = EvmChain(
+                await open_endpoints(settings, stack, monotonic=True), chain_id, ZERO_ADDRESS, source.machine
+            )
+        registrar = tables.contracts.key_registrar
+        (manager,) = await chain.view(load_contract("LocalKeyRegistrar"), registrar, "allocationManager")
+        exposure, *_ = await read_exposures(await SlashingScope.find(source, chain, manager, registrar), key)
+        if exposure.terms is None:
+            raise invalid_config_error(
+                f"The slasher of operator set {key}, {exposure.slasher.address}, has no slashing terms. Add "
+                "`slashing` to the AVS file, apply it, and wait until the new slasher takes effect."
+            )
+        return cls(context, settings, chain, key, exposure)
+
+    def payer(self, role: str = "", holders: tuple[Address, ...] | None = None) -> Payer:
+        """Return the command's account on the stake chain. Raises ConfigError unless it is among `holders`."""
+        account = self.context.account
+        if holders is not None and account.address not in holders:
+            listing = ", ".join(map(str, holders)) or "nobody"
+            raise invalid_config_error(
+                f"{account.address} is not the {role} of operator set {self.key}, which is {listing}: select that "
+                "account with --safe or --key."
+            )
+        return create_payer(account, self.chain, NetworkConfig(chain=self.settings), self.context.progress)
+
+    async def read(self) -> tuple[list[Slash], int]:
+        """Return the set's slashes, and the chain's time."""
+        return await self.exposure.slasher.slashes(self.key), (await self.chain.head()).timestamp
+
+
+async def signers(
+    context: AccountContext,
+    submission: Annotated[
+        str,
+        typer.Argument(
+            metavar="TRANSACTION|FILE",
+            help="The hash of the transaction that submitted the value, or a file with its calldata or with a stream "
+            "proof, in hexadecimal.",
+        ),
+    ],
+    on_chain: Annotated[
+        int | None, typer.Option("--chain", help="The transaction's chain. Default: the source chain.")
+    ] = None,
+    workflow: Annotated[str | None, typer.Option(help="For a tick: its workflow's name or ID.")] = None,
+    creator: Annotated[str | None, typer.Option(help="The creator of the workflow with that name.")] = None,
+    payload: Annotated[
+        str, typer.Option("--input", help="For a tick: its execution's input, as text, 0x… or @FILE.")
+    ] = "",
+    accuse: Annotated[
+        bool,
+        typer.Option(
+            "--accuse", help="As the arbiter, rule that the value was false, and accuse each signer."
+        ),
+    ] = False,
+    yes: YesOption = False,
+    output: Output = Format.table,
+) -> None:
+    """Verify the certificate of a result, tick or report, and list its signers with the rulings against them.
+
+    The command cannot know whether the value was false. The arbiter decides that, and then adds --accuse and --safe.
+    The vetoer runs the command without them to check the ruling.
+
+    Exits with 1 if a pending ruling cites this certificate, but names an operator that did not sign it or a value
+    whose signing is no offence.
+    """
+    signed = await _find_signed_value(context, submission, on_chain, workflow, creator, payload)
+    claim, table = signed.claim, signed.table
+    slashed = await SlashedSet.open(context, claim.operator_set)
+    citation = f"false {claim.kind} with the message hash 0x{claim.message_hash.hex()}"
+    if accuse:
+        place = f" in transaction {submission} on chain {on_chain or context.network.chain.chain_id}"
+        await _accuse(slashed, signed, citation + place * _is_hash(submission), yes)
+    slashes, now = await slashed.read()
+    founded = {(signed.ruling_id(operator), operator) for operator in signed.signers if not claim.excuse}
+    rulings = {slash.operator: slash for slash in slashes if (slash.id, slash.operator) in founded}
+    others = [
+        s for s in slashes if s.is_pending(now) and not s.is_proven and (s.id, s.operator) not in founded
+    ]
+    fields = {
+        "kind": claim.kind,
+        "execution": "0x" + claim.execution_id.hex(),
+        "phase": claim.phase_index,
+        "value": "0x" + claim.value.hex(),
+        "message hash": "0x" + claim.message_hash.hex(),
+        "operator set": str(claim.operator_set),
+        "table": format_timestamp(table.reference_timestamp),
+        "slashable if false": not claim.excuse,
+        **({"reason": claim.excuse} if claim.excuse else {}),
+    }
+    rows = [
+        {
+            "operator": str(operator),
+            "stake": str(table.operator(operator).weights[0]),
+            "ruling": _state(rulings[operator], now) if operator in rulings else "none",
+            "id": "0x" + signed.ruling_id(operator).hex(),
+        }
+        for operator in signed.signers
+    ]
+    unsupported = [_slash_fields(slash, now) for slash in others]
+    if output is Format.json:
+        show_record(output, fields | {"signers": rows, "unsupported rulings": unsupported})
+    else:
+        show_record(output, fields)
+        print_rows(output, "Signers", rows)
+        if unsupported:
+            print_rows(output, "Pending rulings that this certificate does not support", unsupported)
+    if any(claim.message_hash.hex() in slash.description.lower() for slash in others):
+        raise typer.Exit(Exit.FAILED)
+
+
+async def slashes(
+    context: AccountContext,
+    operator_set: Annotated[str, typer.Argument(metavar="AVS/NUMBER", help="The operator set.")],
+    veto: Annotated[
+        list[str] | None,
+        typer.Option(metavar="ID", help="As the vetoer, cancel this slash for good. Repeatable."),
+    ] = None,
+    execute: Annotated[
+        bool,
+        typer.Option(
+            "--execute",
+            help="Execute each slash whose veto window has ended, and pay out or burn the stake. Any account may.",
+        ),
+    ] = False,
+    yes: YesOption = False,
+    output: Output = Format.table,
+) -> None:
+    """List an operator set's slashes and its slashing terms, and veto or execute slashes.
+
+    A slash takes nothing unless someone executes it before it expires. With --execute, the command exits with 1 if
+    EigenLayer rejected a slash or a payout, which you can then retry.
+    """
+    slashed = await SlashedSet.open(context, parse_operator_set(operator_set))
+    if veto:
+        await _veto(slashed, veto, yes)
+    rejections = await _execute(slashed) if execute else []
+    found, now = await slashed.read()
+    fields = {
+        "slasher": str(slashed.exposure.slasher.address),
+        "allocated stake": slashed.exposure.describe(),
+    }
+    rows = [_slash_fields(slash, now) for slash in found]
+    if output is Format.json:
+        show_record(output, fields | {"slashes": rows, "rejected": rejections})
+    else:
+        show_record(output, fields)
+        print_rows(output, "Slashes" if rows else "There are no slashes.", rows)
+        print_rows(output, "Rejected" * bool(rejections), rejections)
+    if rejections:
+        raise typer.Exit(Exit.FAILED)
+
+
+async def _find_signed_value(
+    context: AccountContext,
+    submission: str,
+    on_chain: int | None,
+    workflow: str | None,
+    creator: str | None,
+    payload: str,
+) -> SignedValue:
+    source, reports = await context.chain(), context.network.chain.reports
+
+    async def accepted_set(chain_id: int) -> OperatorSetId:
+        remote = (await context.connect_remote_deliveries(chain_id)).chain
+        avs, number = [
+            (await remote.view(load_contract("RemoteDeliveries"), remote.state_machine, getter))[0]
+            for getter in ("avs", "operatorSetId")
+        ]
+        return OperatorSetId(avs, number)
+
+    stream = await context.workflow(workflow, creator) if workflow else None
+    search = CertificateSearch(
+        source, Address.parse(reports) if reports else None, stream, parse_payload(payload), accepted_set
+    )
+    found = await search.find(await _read_submission(context, submission, on_chain))
+    if len(found) != 1:
+        detail = f"{submission} holds {len(found)} valid certificates of this network, not one."
+        hint = "" if found else " For a tick, check --workflow and --input."
+        raise RefusedError(
+            Reason.EVIDENCE_VOID, f"{detail}{hint} A file may hold a single call, from a trace."
+        )
+    return found[0]
+
+
+def _is_hash(text: str) -> bool:
+    raw = try_decode_hex(text)
+    return raw is not None and len(raw) == WORD_BYTES
+
+
+async def _read_submission(context: AccountContext, submission: str, on_chain: int | None) -> bytes:
+    if not _is_hash(submission):
+        return read_file(Path(submission), _decode_calldata, "hexadecimal calldata", MAX_CALLDATA_DIGITS)
+    chain = (
+        await context.chain()
+        if on_chain is None
+        else (await context.connect_remote_deliveries(on_chain)).chain
+    )
+    data = await chain.calldata_of(TxHash(bytes.fromhex(submission.removeprefix("0x"))))
+    if data is None:
+        raise invalid_config_error(f"Chain {chain.chain_id} has no transaction {submission}: check --chain.")
+    return data
+
+
+def _decode_calldata(text: bytes) -> bytes:
+    try:
+        return bytes.fromhex(text.decode().strip().removeprefix("0x"))
+    except ValueError as error:
+        raise DecodeError(Reason.EVIDENCE_VOID, f"{error}.") from error
+
+
+async def _accuse(slashed: SlashedSet, signed: SignedValue, description: str, yes: bool) -> None:
+    exposure, timestamp = slashed.exposure, signed.table.reference_timestamp
+    if excuse := signed.claim.excuse:
+        raise RefusedError(Reason.EVIDENCE_VOID, f"Signing this value is no offence, because {excuse}.")
+    payer = slashed.payer("arbiter", exposure.powers.arbiters if exposure.powers else None)
+    known, now = await slashed.read()
+    assert exposure.terms is not None
+    # The offence is dated by its table, because a signer's stake may have begun to leave at that time.
+    if now + exposure.terms.veto_window_s > (expiry := timestamp + exposure.terms.evidence_lifetime_s):
+        detail = f"The evidence expires at {format_timestamp(expiry)}, before a veto window would end."
+        raise RefusedError(Reason.EVIDENCE_VOID, detail)
+    taken = {slash.id for slash in known}
+    if accused := [operator for operator in signed.signers if signed.ruling_id(operator) not in taken]:
+        require_consent(f"Was the value false? This accuses {', '.join(map(str, accused))}.", yes)
+    for operator in accused:
+        arguments = slashed.key, operator, signed.ruling_id(operator), timestamp, description
+        await payer.send(exposure.slasher.call("slash", *arguments), "Accusing a signer")
+
+
+async def _veto(slashed: SlashedSet, identifiers: list[str], yes: bool) -> None:
+    powers, (found, _) = slashed.exposure.powers, await slashed.read()
+    payer = slashed.payer("vetoer", powers.vetoers if powers else None)
+    by_id = {"0x" + slash.id.hex(): slash for slash in found}
+    if unknown := [text for text in identifiers if text.lower() not in by_id]:
+        raise invalid_config_error(
+            f"Operator set {slashed.key} has no slash {unknown[0]}: omit --veto to list them."
+        )
+    chosen = dict.fromkeys(by_id[text.lower()] for text in identifiers)
+    if remaining := [slash for slash in chosen if slash.stage is not Stage.VETOED]:
+        require_consent(f"Veto {len(remaining)} slashes? Their evidence cannot be used again.", yes)
+    for slash in remaining:
+        await payer.send(slashed.exposure.slasher.call("veto", slash.id), "Vetoing")
+
+
+async def _execute(slashed: SlashedSet) -> list[dict[str, str]]:
+    """Execute the due slashes, and pay out every slash of the set. Return the calls that reverted."""
+    payer, slasher, rejections = slashed.payer(), slashed.exposure.slasher, []
+
+    async def send(call: CallContract, label: str) -> None:
+        try:
+            await payer.send(call, label)
+        except RevertedError as error:
+            rejections.append({"step": label, "error": str(error)})
+
+    found, now = await slashed.read()
+    for slash in found:
+        if slash.is_pending(now) and slash.executable_at <= now:
+            await send(slasher.call("execute", slash.id), f"Slashing {slash.operator}")
+    abi = load_contract(CORE)
+    (delegation,) = await slashed.chain.view(abi, slasher.scope.manager, "delegation")
+    (strategies,) = await slashed.chain.view(abi, delegation, "strategyManager")
+    for number in (await slashed.chain.view(abi, strategies, "getPendingSlashIds", slashed.key))[0]:
+        data = abi.encode_call("clearBurnOrRedistributableShares", slashed.key, number)
+        await send(CallContract(strategies, data), f"Releasing the stake of slash {number}")
+    return rejections
+
+
+def _state(slash: Slash, now: int) -> str:
+    if slash.stage is not Stage.PENDING:
+        return slash.stage.name.lower()
+    if not slash.is_pending(now):
+        return "expired"
+    return "pending" if now < slash.executable_at else "due"
+
+
+def _slash_fields(slash: Slash, now: int) -> dict[str, Any]:
+    return {
+        "id": "0x" + slash.id.hex(),
+        "operator": str(slash.operator),
+        "basis": "proof" if slash.is_proven else "ruling",
+        "state": _state(slash, now),
+        "veto until": format_timestamp(slash.executable_at),
+        "expires": format_timestamp(slash.expires_at),
+        "description": slash.description,
+    }

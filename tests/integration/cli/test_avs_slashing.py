@@ -1,0 +1,439 @@
+"""Slashing from the AVS file: who loses stake, who gets it, and who cannot take it."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from avs_launch import Launch, changes, join, start_launch, waits
+from real_safe import RealSafe
+from typer.testing import CliRunner
+
+from hourglass import Context, Workflow
+from hourglass.avs.deployment import MANAGER, TIMELOCK
+from hourglass.avs.exposure import read_exposures
+from hourglass.avs.slasher import ACCUSER_ROLE, ADMIN_ROLE, JUDGE, SLASHER, WAD
+from hourglass.bls.signatures import SecretKey, default_backend, sign
+from hourglass.certificate import digests
+from hourglass.certificate.certificates import certify
+from hourglass.certificate.ecdsa_table import EcdsaOperatorTable, certify_ecdsa
+from hourglass.certificate.evidence import Equivocation, build_statement, member_signing_key
+from hourglass.certificate.evidence_file import encode_evidence
+from hourglass.certificate.slots import Slot, report_slot
+from hourglass.certificate.stream_proofs import StreamProof, StreamSource
+from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import declare_functions, load_contract
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.app import app
+from hourglass.cli.avs.files import load_avs
+from hourglass.cli.common.network import load_network
+from hourglass.errors import ChainError, ConfigError, RefusedError
+from hourglass.testing.fakes.chain.report_rules import REPORT_ABI
+from hourglass.testing.rehearsal import STRATEGY
+from hourglass.workflow.abi import encode
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
+from hourglass.workflow.reducers import stake_weighted_median
+from hourglass.workflow.streams import StreamValue
+
+ETHER, DAY_S, WINDOW_S = 10**18, 86_400, 300
+OPERATORS = ("operator-1", "operator-2", "operator-3", "operator-4")
+QUORUM = OPERATORS[:3]
+UNTOUCHED = [100 * ETHER] * 4
+"""Each operator allocates half of its 100 ether, and an offence costs half of that."""
+RECIPIENT = Address(b"\x11" * 20)
+PHASE = {"operator_set": 1, "threshold": "66.67%", "timeout": "1h"}
+
+
+async def observe(ctx: Context) -> int:
+    return 5_000
+
+
+def workflow(kind: str, **options: Any) -> Workflow:
+    built = Workflow("price")
+    getattr(built, kind)(**PHASE, **options)(observe)
+    return built
+
+
+@dataclass
+class Drill:
+    """A launched AVS whose four operators sign whatever a test asks for."""
+
+    launch: Launch
+    key: OperatorSetId
+    chain: EvmChain
+    contracts: dict[str, Address]
+
+    def sender(self, name: str) -> TransactionSender:
+        return TransactionSender(self.chain, self.launch.account(name), timeout_s=30)
+
+    def addresses(self, names: Sequence[str]) -> list[str]:
+        return sorted((self.launch.address(name) for name in names), key=str.lower)
+
+    async def evidence(self, *words: str, key: str | None = None, code: int = 0) -> Any:
+        folder = self.launch.file.parent
+        account = ["--key", str(folder / f"{key}.key")] if key else []
+        line = ["evidence", *words, *account, "--network", str(folder / "network.yaml"), "-o", "json"]
+        ran = await asyncio.to_thread(CliRunner().invoke, app, line, catch_exceptions=False)
+        assert ran.exit_code == code, ran.output
+        return json.loads(ran.stdout)
+
+    async def execute_slashes(self) -> list[str]:
+        answer = await self.evidence("slashes", str(self.key), "--execute", key="deployer")
+        return [slash["state"] for slash in answer["slashes"]]
+
+    async def pass_time(self, seconds: int) -> None:
+        await self.launch.pass_time(seconds)
+        await self.launch.source.mine()
+
+    async def stakes(self) -> list[int]:
+        asked = MANAGER, self.launch.rehearsal.addresses.delegation_manager, "getOperatorShares"
+        return [
+            (await self.launch.view(*asked, self.launch.address(name), [STRATEGY]))[0] for name in OPERATORS
+        ]
+
+    async def tokens_of(self, account: Address) -> int:
+        manager = self.launch.rehearsal.addresses.allocation_manager
+        return int(await self.launch.view(MANAGER, manager, "tokensOf", account, STRATEGY))
+
+    async def start(self, built: Workflow) -> tuple[Slot, Any, Any]:
+        """Register and execute a workflow. Return its first phase's slot, view and operator table."""
+        owner = self.sender("owner")
+        registered: Any = (await owner.send(RegisterWorkflow(built.compile()))).events[0].event
+        started: Any = (await owner.send(ExecuteWorkflow(registered.workflow_id, b""))).events[0].event
+        slot = Slot(self.chain.chain_id, self.chain.state_machine, started.execution_id, 0, 1, 0, 0)
+        view = await self.chain.phase(slot.execution_id, slot.phase_index)
+        assert view is not None
+        return slot, view, await self.chain.operator_table(self.key, view.reference_timestamp)
+
+    def sign(self, table: Any, name: str, message_hash: Any) -> Any:
+        account, digest = self.launch.account(name), table.digest(message_hash)
+        if isinstance(table, EcdsaOperatorTable):
+            return account.sign(digest)
+        return sign(SecretKey(int.from_bytes(account.address)), digest, default_backend())
+
+    def certify(self, table: Any, message_hash: Any) -> bytes:
+        signatures = {
+            self.launch.account(name).address: self.sign(table, name, message_hash) for name in QUORUM
+        }
+        if isinstance(table, EcdsaOperatorTable):
+            return certify_ecdsa(table, message_hash, signatures).encode()
+        return certify(table, message_hash, signatures, default_backend()).encode()
+
+    async def submit_result(self, slot: Slot, view: Any, table: Any) -> str:
+        """Complete a phase with the value 1, and return the transaction's hash."""
+        result = encode(["int256"], [1])
+        certificate = self.certify(table, digests.message_hash(slot, self.key, view.inputs_hash, result))
+        data = self.chain.machine.encode_call(
+            "submitPhaseResult", slot.execution_id, 0, slot.round, result, certificate
+        )
+        receipt = await self.sender("aggregator").send(CallContract(self.chain.state_machine, data))
+        return "0x" + receipt.tx_hash.hex()
+
+    async def submit_double_signature(self, name: str) -> None:
+        slot, view, table = await self.start(workflow("immediate"))
+        operator, statements = self.launch.account(name).address, []
+        for result in (b"one", b"other"):
+            signature = self.sign(table, name, digests.message_hash(slot, self.key, view.inputs_hash, result))
+            encoded = signature if isinstance(signature, bytes) else signature.to_bytes()
+            statements.append(build_statement(table, operator, view.inputs_hash, result, encoded))
+        evidence = Equivocation(operator, slot, self.key, member_signing_key(table, operator), *statements)
+        await self.evidence("submit", self.write("evidence.json", encode_evidence(evidence)), key="deployer")
+
+    async def call_as_timelock(
+        self, contract: str, to: Address | str | None, *call: Any, salt: int = 0
+    ) -> None:
+        """Let the owner schedule a call, wait for the delay, and execute it. Raises ChainError if it reverts."""
+        operation = str(to), 0, load_contract(contract).encode_call(*call), bytes(32), salt.to_bytes(32)
+        owner, timelock = self.launch.account("owner"), self.contracts["timelock"]
+        await self.launch.send(owner, TIMELOCK, timelock, "schedule", *operation, 30)
+        await self.pass_time(30)
+        await self.launch.send(owner, TIMELOCK, timelock, "execute", *operation)
+
+    async def check(self, name: str) -> list[tuple[str, str]]:
+        line = ["avs", "check", str(self.launch.file), "--value-at-risk", "60 ether", "-o", "json"]
+        ran = await asyncio.to_thread(CliRunner().invoke, app, line, catch_exceptions=False)
+        return [
+            (row["verdict"], row["seen"]) for row in json.loads(ran.stdout)["checks"] if row["check"] == name
+        ]
+
+    def write(self, name: str, data: bytes) -> str:
+        self.launch.file.with_name(name).write_bytes(data)
+        return str(self.launch.file.with_name(name))
+
+
+@pytest.fixture
+async def launch(tmp_path: Path) -> AsyncIterator[Launch]:
+    async with start_launch(tmp_path) as started:
+        yield started
+
+
+@asynccontextmanager
+async def start_drill(launch: Launch, operator_set: dict[str, Any], **settings: Any) -> AsyncIterator[Drill]:
+    sets = [launch.settings()["operator_sets"][0] | operator_set]
+    launch.edit(**{"chains": [], "fees": None, "bus": None, "operator_sets": sets} | settings)
+    avs = Address.parse((await launch.apply("owner"))["avs"])
+    for name in OPERATORS:
+        await join(launch, name, avs, is_ecdsa=operator_set.get("curve") == "ecdsa")
+    await launch.rehearsal.transport_tables()
+    recorded = (
+        load_avs(launch.file)[1].of_chain(launch.source.chain_id).contracts.model_dump(exclude_none=True)
+    )
+    async with EvmChain.connect(load_network(launch.file.with_name("network.yaml")).chain) as chain:
+        contracts = {role: Address.parse(address) for role, address in recorded.items()}
+        yield Drill(launch, OperatorSetId(avs, 1), chain, contracts)
+
+
+@pytest.mark.parametrize("curve", ["bn254", "ecdsa"])
+async def test_a_double_signer_is_slashed_after_the_veto_window(launch: Launch, curve: str) -> None:
+    async with start_drill(launch, {"curve": curve}) as drill:
+        await drill.submit_double_signature("operator-2")
+        (slash,) = (await drill.evidence("slashes", str(drill.key)))["slashes"]
+        assert (slash["operator"], slash["basis"]) == (launch.address("operator-2"), "proof")
+        assert (await drill.execute_slashes(), await drill.stakes()) == (["pending"], UNTOUCHED)
+        await drill.pass_time(WINDOW_S)
+        assert await drill.execute_slashes() == ["executed"]
+        assert await drill.stakes() == [100 * ETHER, 75 * ETHER, 100 * ETHER, 100 * ETHER]
+
+
+async def test_the_signers_of_a_false_result_are_slashed_and_the_recipient_is_paid(launch: Launch) -> None:
+    arbiter = await RealSafe.deploy(launch.source)
+    slashing = launch.settings()["slashing"] | {"arbiter": str(arbiter.address)}
+    async with start_drill(launch, {"recipient": str(RECIPIENT)}, slashing=slashing) as drill:
+        submission = await drill.submit_result(*await drill.start(workflow("immediate")))
+        with pytest.raises(ConfigError, match="is not the arbiter"):
+            await drill.evidence("signers", submission, "--accuse", "-y", key="owner")
+        as_safe = "--safe", str(arbiter.address), "--safe-dir", str(launch.file.parent)
+        (batch,) = (await drill.evidence("signers", submission, "--accuse", "-y", *as_safe))["batches"]
+        await arbiter.execute_file(batch["file"])
+
+        checked = await drill.evidence("signers", submission)
+        rulings = [(row["operator"], row["ruling"]) for row in checked["signers"]]
+        assert rulings == [(address, "pending") for address in drill.addresses(QUORUM)]
+        assert checked["unsupported rulings"] == []
+        await drill.pass_time(WINDOW_S)
+        assert await drill.execute_slashes() == ["executed"] * 3
+        assert await drill.stakes() == [75 * ETHER] * 3 + [100 * ETHER]
+        assert await drill.tokens_of(RECIPIENT) == 75 * ETHER
+
+
+async def test_an_arbiter_slashes_for_a_state_machine_on_another_chain(launch: Launch) -> None:
+    settings = launch.settings()
+    rollup = {name: value for name, value in settings["chains"][0].items() if name != "operator_set"}
+    chains = {"chain": rollup, "stake_chain": settings["chain"]}
+    launch.edit(**chains, chains=[], fees=None, slashing=settings["slashing"] | {"arbiter": None})
+    with pytest.raises(ConfigError, match="only if the state machine is on the stake chain"):
+        await launch.plan()
+    async with start_drill(launch, {}, slashing=settings["slashing"]) as drill:
+        assert "judge" not in drill.contracts
+        submission = await drill.submit_result(*await drill.start(workflow("immediate")))
+        await drill.evidence("signers", submission, "--accuse", "-y", key="arbiter")
+        await drill.pass_time(WINDOW_S)
+        assert await drill.execute_slashes() == ["executed"] * 3
+        assert await drill.stakes() == [75 * ETHER] * 3 + [100 * ETHER]
+
+
+async def test_a_vetoed_ruling_takes_nothing(launch: Launch) -> None:
+    async with start_drill(launch, {"recipient": str(RECIPIENT)}) as drill:
+        submission = await drill.submit_result(*await drill.start(workflow("immediate")))
+        ruled = await drill.evidence("signers", submission, "--accuse", "-y", key="arbiter")
+        now, outsider = (await drill.chain.head()).timestamp, launch.address("operator-4")
+        framing = drill.key, outsider, b"\x01" * 32, now, f"false result {ruled['message hash']}"
+        await launch.send(launch.account("arbiter"), SLASHER, drill.contracts["slasher"], "slash", *framing)
+
+        checked = await drill.evidence("signers", submission, code=1)
+        assert [row["operator"] for row in checked["unsupported rulings"]] == [outsider]
+        vetoes = [f"--veto={row['id']}" for row in checked["signers"] + checked["unsupported rulings"]]
+        with pytest.raises(ConfigError, match="is not the vetoer"):
+            await drill.evidence("slashes", str(drill.key), *vetoes, "-y", key="arbiter")
+        await drill.evidence("slashes", str(drill.key), *vetoes, "-y", key="guardian")
+        await drill.pass_time(WINDOW_S)
+        assert await drill.execute_slashes() == ["vetoed"] * 4
+        assert (await drill.stakes(), await drill.tokens_of(RECIPIENT)) == (UNTOUCHED, 0)
+
+
+async def test_the_owner_alone_takes_nothing(launch: Launch) -> None:
+    async with start_drill(launch, {"recipient": str(RECIPIENT)}) as drill:
+        manager, victim = launch.rehearsal.addresses.allocation_manager, launch.address("operator-1")
+        timelock, slasher = drill.contracts["timelock"], drill.contracts["slasher"]
+
+        async def slash_directly(reason: str) -> None:
+            await drill.call_as_timelock(
+                MANAGER, manager, "slashOperator", drill.key.avs, (victim, 1, [STRATEGY], [WAD], reason)
+            )
+
+        for call in (
+            ("grantRole", ACCUSER_ROLE, timelock),
+            ("setTerms", drill.key, ([STRATEGY], [WAD], 0, DAY_S, 1)),
+            ("slash", drill.key, victim, bytes(32), (await drill.chain.head()).timestamp, ""),
+        ):
+            with pytest.raises(ChainError, match="execute"):
+                await drill.call_as_timelock(SLASHER, slasher, *call)
+        with pytest.raises(ChainError, match="execute"):
+            await slash_directly("as the AVS")
+
+        # The owner can name another slasher, but operators see that in time to leave.
+        await drill.call_as_timelock(MANAGER, manager, "updateSlasher", drill.key, timelock)
+        assert [verdict for verdict, _ in await drill.check("slashing")] == ["passes", "fails"]
+        assert any(
+            change.startswith(f"make {slasher} the slasher") for change in changes(await launch.plan())
+        )
+        with pytest.raises(ChainError, match="execute"):
+            await slash_directly("during the delay")
+        leaving = "deregisterFromOperatorSets", (victim, drill.key.avs, [1])
+        await launch.send(launch.account("operator-1"), MANAGER, manager, *leaving)
+        await launch.source.request("anvil_mine", 76)
+        assert await launch.view(MANAGER, manager, "getSlasher", drill.key) == timelock
+        with pytest.raises(ChainError, match="execute"):
+            await slash_directly("after the operator has left")
+        assert await drill.stakes() == UNTOUCHED
+
+
+async def test_only_a_value_that_honest_operators_check_is_an_offence(launch: Launch) -> None:
+    async with start_drill(launch, {"curve": "ecdsa"}, chains=launch.settings()["chains"]) as drill:
+        chain, owner = drill.chain, launch.account("owner").address
+        slot, view, table = await drill.start(workflow("coordination", reduce=stake_weighted_median))
+        median = await drill.submit_result(slot, view, table)
+        with pytest.raises(RefusedError, match="has no tolerance"):
+            await drill.evidence("signers", median, "--accuse", "-y", key="arbiter")
+        ((verdict, seen),) = await drill.check("value at risk")
+        assert (verdict, "quorum 0 ether" in seen, "has no tolerance" in seen) == ("fails", True, True)
+
+        for result, is_offence in ((1, False), (2, True)):
+            facts = slot.execution_id, 1, view.workflow_id, owner, "price", 1, owner, 0, 0, 0, b""
+            report = 31_338, (RECIPIENT, 1, 0, 0), True, (*facts, encode(["int256"], [result]))
+            encoded = encode([REPORT_ABI], [report]) + view.definition_hash + (1_800).to_bytes(32)
+            identifier = digests.expiring_report_id(digests.report_id(drill.key, report), 1_800)
+            identifier = digests.report_id_with_definition(identifier, view.definition_hash)
+            place = report_slot(
+                chain.chain_id, drill.contracts["reports"], identifier, table.reference_timestamp
+            )
+            certificate = drill.certify(table, digests.report_message_hash(place.in_round(0), encoded))
+            call = load_contract("RemoteDeliveries").encode_call("deliver", encoded, certificate)
+            found = await drill.evidence("signers", drill.write("report", call.hex().encode()))
+            assert (found["kind"], found["slashable if false"]) == ("report", is_offence)
+
+        await drill.start(workflow("continuous", interval="1s", keep="latest", tolerance="1%"))
+        ((verdict, seen),) = await drill.check("value at risk")
+        assert (verdict, "quorum 66.67 ether" in seen) == ("passes", True)
+        # A quorum can invent the execution too, because a feed cannot look it up.
+        proof = StreamProof(2, 99, owner, 1, 7, 0, StreamValue(1, 7, encode(["int256"], [1])), b"")
+        source = StreamSource(chain.chain_id, chain.state_machine, owner, "price", 0, b"", drill.key)
+        proof = replace(proof, certificate=drill.certify(table, proof.message_hash(source)))
+        update = declare_functions("updateFeed(address,address,bytes)")
+        named = "--workflow", "price", "--creator", str(owner)
+
+        def file_of(proof: StreamProof) -> str:
+            return drill.write(
+                "tick", update.encode_call("updateFeed", owner, owner, proof.encode()).hex().encode()
+            )
+
+        found = await drill.evidence("signers", file_of(proof), *named, "--accuse", "-y", key="arbiter")
+        assert (found["kind"], [row["operator"] for row in found["signers"]]) == (
+            "tick",
+            drill.addresses(QUORUM),
+        )
+        other_signatures = drill.certify(table, bytes(32))[128:]
+        for forged in (
+            replace(proof, tick=8),
+            replace(proof, certificate=proof.certificate[:128] + other_signatures),
+        ):
+            with pytest.raises(RefusedError, match="holds 0 valid certificates"):
+                await drill.evidence("signers", file_of(forged), *named)
+
+
+@pytest.mark.slow  # each run of `join` decrypts keystores
+async def test_an_avs_without_slashing_adopts_it_and_an_operator_commits(launch: Launch) -> None:
+    slashing, folder = launch.settings()["slashing"], launch.file.parent
+    async with start_drill(launch, {"curve": "ecdsa"}, slashing=None) as drill:
+        invitation = (folder / "invitation.yaml").read_text()
+        joining = "avs", "join", str(folder / "invitation.yaml"), "-y", "--folder", str(folder / "operator")
+        first_run = "--rpc-url", launch.source.rpc_url, "--key", str(folder / "operator-5.key")
+        assert (
+            f"{drill.contracts['timelock']} can slash all"
+            in (await launch.command(*joining, *first_run))["slashing"]
+        )
+
+        launch.edit(slashing=slashing)
+        assert waits(await launch.settle()) == [(31_337, "slasher")]
+        assert (folder / "invitation.yaml").read_text() == invitation
+        judge, operator = load_network(folder / "network.yaml").judge, launch.address("operator-5")
+        answer = await launch.command(*joining)
+        assert "50% of it is slashed if anyone proves double-signing" in answer["slashing"]
+        assert "commitment" in [wait["for"] for wait in answer["waiting"]]
+        assert not await launch.view(JUDGE, judge, "committedAt", operator)
+        with (folder / "operator" / "agent.yaml").open("a") as settings:
+            settings.write("committed_to_judge: true\n")
+        await launch.command(*joining)
+        assert await launch.view(JUDGE, judge, "committedAt", operator)
+
+        await launch.source.request("anvil_mine", 76)
+        await drill.submit_double_signature("operator-1")
+        await drill.pass_time(WINDOW_S)
+        assert await drill.execute_slashes() == ["executed"]
+        launch.edit(operator_sets=[launch.settings()["operator_sets"][0] | {"recipient": str(RECIPIENT)}])
+        with pytest.raises(ConfigError, match="a recipient cannot change"):
+            await launch.plan()
+
+
+async def test_a_slasher_counts_as_unchecked_unless_its_history_is_clean(launch: Launch) -> None:
+    async with start_drill(launch, {"recipient": str(RECIPIENT)}) as drill:
+        manager, timelock = launch.rehearsal.addresses.allocation_manager, drill.contracts["timelock"]
+        launch.edit(slashing=launch.settings()["slashing"] | {"penalty": "100%"})
+        await launch.apply("deployer")
+        async with launch.open() as found:
+            unconfigured = found.stake.addresses["slasher"]
+        # The same runtime code at another address may have roles that no event shows.
+        code = await launch.source.request("eth_getCode", str(drill.contracts["slasher"]), "latest")
+        await launch.source.request("anvil_setCode", str(RECIPIENT), code)
+
+        async def find_unchecked(slasher: Address, salt: int = 0) -> tuple[Address, ...]:
+            await drill.call_as_timelock(MANAGER, manager, "updateSlasher", drill.key, slasher, salt=salt)
+            async with launch.open() as found:
+                return (await read_exposures(found.slashing_scope, drill.key))[-1].unchecked_accounts
+
+        assert await find_unchecked(unconfigured) == (timelock,)
+        assert await find_unchecked(RECIPIENT) == (RECIPIENT,)
+        # A slash from the admin's time keeps its short window under the final terms.
+        now = (await drill.chain.head()).timestamp
+        for call in (
+            ("setTerms", drill.key, ([STRATEGY], [WAD], 1, DAY_S, 1)),
+            ("grantRole", ACCUSER_ROLE, timelock),
+            ("slash", drill.key, launch.address("operator-1"), bytes(32), now, ""),
+            ("setTerms", drill.key, ([STRATEGY], [WAD], WINDOW_S, DAY_S, WINDOW_S)),
+            ("renounceRole", ADMIN_ROLE, timelock),
+        ):
+            await drill.call_as_timelock(SLASHER, unconfigured, *call)
+        assert await find_unchecked(unconfigured, salt=1) == (timelock,)
+
+
+async def test_plan_rejects_terms_that_cannot_be_enforced_or_that_pay_a_judge(launch: Launch) -> None:
+    good, owner = launch.settings(), launch.address("owner")
+    slashing, (entry,) = good["slashing"], good["operator_sets"]
+    longest_s = DAY_S
+    cases: list[tuple[dict[str, Any], str]] = [
+        ({"slashing": slashing | {"veto_window_s": longest_s + 1}}, "needs 1 s more"),
+        ({"slashing": slashing | {"veto_window_s": 0}}, "veto_window_s"),
+        ({"operator_sets": [entry | {"max_staleness_s": 0}]}, "must expire"),
+        ({"slashing": slashing | {"arbiter": owner}}, "is also the owner"),
+        ({"slashing": slashing | {"vetoer": slashing["arbiter"]}}, "is also the arbiter"),
+        ({"creators": [slashing["vetoer"].lower()]}, "is also a creator"),
+        ({"operator_sets": [entry | {"recipient": slashing["arbiter"]}]}, "is also a recipient"),
+        ({"operator_sets": [entry | {"recipient": owner}], "slashing": None}, "needs `slashing`"),
+        (
+            {"operator_sets": [entry | {"recipient": owner, "strategies": ["0xbeac0" + "e" * 30 + "beac0"]}]},
+            "native",
+        ),
+        ({"slashing": slashing | {"vetoer": str(ZERO_ADDRESS)}}, "placeholder"),
+    ]
+    for setting, message in cases:
+        launch.file.write_text(yaml.safe_dump(good | setting))
+        with pytest.raises(ConfigError, match=message):
+            await launch.plan()
+    launch.edit(**good | {"slashing": slashing | {"veto_window_s": longest_s}})
+    assert "make the slasher's terms and roles permanent" in changes(await launch.plan())
