@@ -20,7 +20,13 @@ from hourglass.workflow.aggregator_order import round_leader
 from hourglass.workflow.definition import MAX_OBSERVATION_BYTES
 from hourglass.workflow.identifiers import BasisPoints, ChainTime, ReferenceTimestamp, Round, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.series import Series, TickValue, decode_series, max_series_value_bytes
+from hourglass.workflow.series import (
+    Series,
+    TickValue,
+    decode_series,
+    encode_continuous_metadata,
+    max_series_value_bytes,
+)
 from hourglass.workflow.tick_clock import LEAD_S, TOLERANCE_S
 from messages.types import Observation, Proposal
 
@@ -99,6 +105,25 @@ def test_a_backups_proposal_is_held_once_and_the_leaders_is_signed_meanwhile() -
     held.ends(None)
     assert [unsigned.slot.round for _, unsigned in operator.did("attest")] == [0, 1]
     assert len(operator.did("wait_for_leader")) == 1
+
+
+@pytest.mark.parametrize("rounds", [(0, 1), (1, 0)])
+def test_with_a_tolerance_a_slow_operator_signs_the_leaders_proposal_whichever_arrived_first(
+    rounds: tuple[int, int],
+) -> None:
+    metadata = encode_continuous_metadata(samples.INTERVAL_S, 12, "tolerance=exact stake_weighted_median")
+    snapshot = replace(
+        evidence(0, consensus_threshold=6_000), phase=replace(samples.continuous(), metadata=metadata)
+    )
+    value = TickValue(False, (8).to_bytes(32, "big")).encode()
+    operator = Operator(
+        snapshot, slot=samples.OBSERVATION_SLOT.at_tick(Tick(1)), run_handler=WAITS, reduce=value
+    )
+    working = operator.hears(samples.request(slot=operator.duty.slot))
+    for round in rounds:
+        operator.hears(tick_proposal(1, {1: 8, 2: 8, 3: 8, 4: 8}, round))
+    working.ends(value)
+    assert [unsigned.slot.round for _, unsigned in operator.did("attest")] == [0]
 
 
 def test_only_a_second_proposal_that_its_aggregator_signed_is_kept_as_a_conflict() -> None:
