@@ -1,8 +1,10 @@
 """Phases with a tolerance on production nodes: Byzantine majorities, honest disagreement, crashes, `why` and replay."""
 
 import asyncio
+import runpy
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -10,6 +12,7 @@ from simulation.injected.stage import Stage
 from simulation.test_five_types import until
 from simulation.test_replay import replayed, verdicts
 
+import hourglass
 from agent.verification import pipeline
 from hourglass import Context, Workflow, stake_weighted_median
 from hourglass.devtools.simulator import network as world
@@ -19,9 +22,11 @@ from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan
 from hourglass.devtools.simulator.simulate import simulate
 from hourglass.reasons import Reason
 from hourglass.replay.findings import ReplayVerdict
+from hourglass.testing.handlers import agreed, context_for, logged
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from hourglass.workflow.speculation import FIRST_SPECULATIVE_ROUND
+from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
 from hourglass.workflow.value_codecs import INT
 from messages.types import Attestation, Refusal
 
@@ -138,6 +143,20 @@ async def test_why_shows_the_spread_of_honest_observations(kind: str) -> None:
             network.ledger.advance(7)  # A stream is explained by its ended ticks.
         answer = await Stage(network).until(execution, lambda answer: "spread" in answer.sentence)
     assert "range from 4,800 to 5,200, a spread of 400 (7.69 %); the tolerance is 1%" in answer.sentence
+
+
+async def test_the_fraud_desk_agrees_on_a_thief_whose_funds_change_between_the_operators_blocks() -> None:
+    module = runpy.run_path(str(Path(hourglass.__file__).parent / "templates/fraud-desk/workflow.py"))
+    thief = "0x" + "7e" * 20
+    victims = [("0x" + byte * 20, thief, 100) for byte in ("a1", "a2", "a3")]
+    event = logged(module["TOKEN"], module["TRANSFER"], thief, module["MIXER"], 50)
+    payload = encode_event_payload(StartingEvent(event.emitter, bytes(32), 0, event.topics, event.data))
+    observations = []
+    for received in (victims, [*victims, ("0x" + "a4" * 20, thief, 1)]):
+        token = {module["TRANSFER"]: received, "balanceOf(address)(uint256)": 100}
+        ctx = context_for(module["investigate"], payload, chain={module["TOKEN"]: token})
+        observations.append((await module["investigate"].handler(ctx), 50))
+    assert agreed(module["investigate"], observations) > 0
 
 
 # ── The simulator ─────────────────────────────────────────────────────────────────────────────────────

@@ -27,7 +27,10 @@ desk = Workflow("service-name")
     operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median, tolerance="exact"
 )
 async def investigate(ctx: Context) -> int:
-    """Return the funds from accounts other than the sender's largest sources, in percent of the transfer."""
+    """Return 1 if too much came from accounts other than the sender's largest sources, and otherwise 0.
+
+    Operators may read different blocks. They still agree on this verdict while the amounts keep changing.
+    """
     sender, _, amount = ctx.event.args(TRANSFER)
     if amount < MIN_AMOUNT:
         return 0  # anyone can emit a zero-value transfer for any sender
@@ -37,10 +40,11 @@ async def investigate(ctx: Context) -> int:
     for transfer in await ctx.chain.events(TOKEN, TRANSFER, None, sender, within=LOOK_BACK):
         source, _, received = transfer.args()
         received_from[source] += received
-    return sum(sorted(received_from.values())[:-IGNORED_SOURCES]) * 100 // int(amount)
+    other_percent = sum(sorted(received_from.values())[:-IGNORED_SOURCES]) * 100 // int(amount)
+    return 1 if other_percent > MAX_OTHER_PERCENT else 0
 
 
-is_thief = result_above(investigate, MAX_OTHER_PERCENT)
+is_thief = result_above(investigate, 0)
 
 
 @desk.conditional(
