@@ -10,7 +10,7 @@ from hourglass.workflow.field_reducers import CompositeReducer
 from hourglass.workflow.keyed.observations import KEYED
 from hourglass.workflow.merkle import merkle_root
 from hourglass.workflow.phase_arguments import BASIS_POINTS_PER_PERCENT, PERCENT
-from hourglass.workflow.reducers import ALL_BPS, Reducer, concatenation, intersection, total, union
+from hourglass.workflow.reducers import ALL_BPS, Reducer, concatenation, intersection, majority, total, union
 from hourglass.workflow.struct_layout import Layout
 from hourglass.workflow.tolerance import (
     TOLERANCE_PREFIX,
@@ -104,7 +104,8 @@ def _compile_fields(
 
 
 def _compile_items(option: object, item: Layout, reducer: Reducer[Any], is_set: bool, where: str) -> Rule:
-    rule = _compile_rule(option, item, reducer, where)
+    # Items of a set are compared whole, including the order of any list inside them.
+    rule = _compile_rule(option, item, majority if is_set else reducer, where)
     if is_set and rule is not Match.EXACT:
         raise DefinitionError(
             f'{where} is {option!r}, but {reducer.name!r} compares whole items: write "exact".'

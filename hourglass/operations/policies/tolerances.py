@@ -41,10 +41,13 @@ def describe_weakening(trusted: WorkflowDefinition, proposed: WorkflowDefinition
     """Return how the proposed definition weakens the tolerances of the trusted one, or "".
 
     Phases are matched by name. A new or renamed phase that observes needs a tolerance if any trusted phase has one.
+    It may replace a phase that was removed, so it must also be as strict as one of the removed tolerances.
     """
     before = {phase.name: phase for phase in trusted.phases}
     if not any(map(tolerance_of, trusted.phases)):
         return ""
+    names = {phase.name for phase in proposed.phases}
+    removed = [*filter(None, (tolerance_of(phase) for phase in trusted.phases if phase.name not in names))]
     for phase in proposed.phases:
         earlier = before.get(phase.name)
         if not signers_vouch_for_value(phase) and (earlier is None or signers_vouch_for_value(earlier)):
@@ -52,4 +55,6 @@ def describe_weakening(trusted: WorkflowDefinition, proposed: WorkflowDefinition
         old, new = None if earlier is None else tolerance_of(earlier), tolerance_of(phase)
         if old is not None and new is not None and not new.is_as_strict_as(old):
             return f"it changes the tolerance of phase {phase.name!r} from {old} to {new}"
+        if old is None and new is not None and removed and not any(map(new.is_as_strict_as, removed)):
+            return f"phase {phase.name!r} has the tolerance {new}, but a removed phase had {removed[0]}"
     return ""

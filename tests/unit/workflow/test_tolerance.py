@@ -27,6 +27,7 @@ from hourglass.operations.policies.tolerances import describe_weakening
 from hourglass.testing.handlers import agreed
 from hourglass.workflow import abi
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.definition_warnings import find_definition_warnings
 from hourglass.workflow.observation_limits import allows_large_observations
 from hourglass.workflow.phase_tolerance import (
     describe_spread,
@@ -101,6 +102,14 @@ def defined(returns: Any = int, **options: Any) -> PhaseDefinition:
             [[5, 11], [9, 5], [5], [5, 9, 9]],
         ),
         (list[int], common_items(), "exact", [9, 7, 9], [[7, 9]], [[7], [7, 8, 9], []]),
+        (
+            list[Answer],
+            common_items(),
+            "exact",
+            [Answer(2, [], ["a", "b"]), Answer(1, [], [])],
+            [[Answer(1, [], []), Answer(2, [], ["a", "b"])]],
+            [[Answer(1, [], []), Answer(2, [], ["b", "a"])]],
+        ),
         (Quote, QUOTE, {"bid": 2}, Quote(10, 20), [Quote(12, 20)], [Quote(13, 20), Quote(10, 21)]),
         (
             Answer,
@@ -251,6 +260,8 @@ def test_the_spread_names_the_part_that_is_too_wide() -> None:
         ({"tolerance": "exact"}, {"tolerance": 1}, True),
         ({"tolerance": "1%"}, {}, True),
         ({"tolerance": "1%"}, {"name": "other"}, True),
+        ({"tolerance": "1%"}, {"name": "other", "tolerance": "99%"}, True),
+        ({"tolerance": "1%"}, {"name": "other", "tolerance": "1%"}, False),
         (
             {"returns": Quote, "reduce": QUOTE, "tolerance": {"bid": 1}},
             {"returns": Quote, "reduce": QUOTE, "tolerance": {"bid": 1, "ask": "any"}},
@@ -262,3 +273,15 @@ def test_a_dropped_or_wider_tolerance_weakens_a_trusted_definition(
     before: Any, after: Any, is_weaker: bool
 ) -> None:
     assert bool(describe_weakening(build(**before)[1], build(**after)[1])) == is_weaker
+
+
+@pytest.mark.parametrize(("reduce", "warns"), [(mean, True), (stake_weighted_median, False)])
+def test_a_tolerance_does_not_hide_that_any_stake_controls_the_reducer(reduce: Any, warns: bool) -> None:
+    workflow = Workflow("w")
+
+    @workflow.coordination(**TERMS, reduce=reduce, tolerance="1%")
+    async def agree(ctx: Context) -> int:
+        return 1
+
+    findings = find_definition_warnings(workflow, workflow.compile())
+    assert ("any stake can halt" in str(findings)) == warns
