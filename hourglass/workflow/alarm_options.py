@@ -12,6 +12,7 @@ from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.keyed.observations import KEYED
 from hourglass.workflow.phase_arguments import Duration, parse_seconds
 from hourglass.workflow.reducers import Reducer, identical, majority, stake_weighted_median
+from hourglass.workflow.series import TickSchedule
 from hourglass.workflow.stake_tolerance import format_percent
 from hourglass.workflow.trigger_conditions import AllOf, AnyOf, Not, alarm_phase_of
 from hourglass.workflow.triggers import NonEmptyResult, NonZeroResult
@@ -68,6 +69,16 @@ def check_alarm_stream(phase: Phase[Any], reducer: Reducer[Any]) -> None:
         raise DefinitionError(
             f"{where}: an alarm must withstand a third of the stake, but {weakness}. Use the default reducer and a "
             'threshold of at least "66.67%".'
+        )
+
+
+def check_alarm_interval(phase: Phase[Any], interval_s: int) -> None:
+    """Raise DefinitionError if only one tick fits. A stream ends with its last tick, so it would end at once."""
+    timeout_s = phase.settings.timeout_s
+    if interval_s > 0 and TickSchedule(0, interval_s, 0, timeout_s, keeps_latest=True).tick_count == 1:
+        raise DefinitionError(
+            f"phase {phase.name!r}: with an interval of {interval_s} s and a timeout of {timeout_s} s, the stream "
+            "would end after its first check, and each restart costs gas: set a `timeout` of several intervals."
         )
 
 
