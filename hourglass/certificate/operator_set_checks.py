@@ -149,6 +149,27 @@ def check_operator_sets(
     return tuple(findings)
 
 
+def check_table_lifetimes(
+    definition: WorkflowDefinition, states: Sequence[OperatorSetState]
+) -> list[Finding]:
+    """Return the findings on timeouts that tables do not outlast. Unlike most others, no new table resolves them."""
+    return [
+        replace(finding, phase=PhaseIndex(index))
+        for index, (phase, state) in enumerate(zip(definition.phases, states, strict=True))
+        for finding in (*_check_timeout_fits(phase, state), *_check_table_renewal(phase, state))
+    ]
+
+
+def _check_timeout_fits(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
+    if (limit_s := state.lifetime_s) and phase.timeout_s > limit_s:
+        yield Finding(
+            Severity.ERROR,
+            "TimeoutExceedsStaleness",
+            f"The phase's timeout of {phase.timeout_s} s exceeds the {limit_s} s for which its operator tables stay "
+            "valid.",
+        )
+
+
 def _check_table(state: OperatorSetState) -> Iterator[Finding]:
     if state.reference_timestamp is None:
         yield Finding(
@@ -191,14 +212,9 @@ def _check_stake(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Fi
 def _check_freshness(
     phase: PhaseDefinition, state: OperatorSetState, now: ChainTime, starts_at_once: bool, ends_s: int
 ) -> Iterator[Finding]:
-    limit_s, fresh_until = state.lifetime_s, state.fresh_until
-    if limit_s and phase.timeout_s > limit_s:
-        yield Finding(
-            Severity.ERROR,
-            "TimeoutExceedsStaleness",
-            f"The phase's timeout of {phase.timeout_s} s exceeds the {limit_s} s for which its operator tables stay "
-            "valid.",
-        )
+    fresh_until = state.fresh_until
+    if too_long := tuple(_check_timeout_fits(phase, state)):
+        yield from too_long
     elif state.reference_timestamp and state.reference_timestamp + state.max_staleness_s > MAX_TIMESTAMP:
         yield Finding(
             Severity.ERROR,

@@ -1,13 +1,15 @@
 """Registers a workflow definition on-chain, unless it is already the latest version."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from hourglass.certificate.digests import definition_hash
+from hourglass.certificate.operator_set_checks import check_table_lifetimes
 from hourglass.chain.calldata import encode_calldata
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.chain.registration import register as register_next
 from hourglass.chain.registration import require_hash_storage, sync_hash_only_phases
+from hourglass.chain.tables.operator_sets import table_limits
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none, set_consumers
 from hourglass.extensions.delivery.contracts.remote_consumers import (
@@ -19,13 +21,16 @@ from hourglass.operations.aggregator_features import check_aggregators
 from hourglass.operations.fees import check_fee_limit, prepare_fee_payment
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.admission import admit
+from hourglass.operations.review.network_checks import operator_sets_of
 from hourglass.operations.review.timing_checks import check_timeouts
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.definition_warnings import Severity
 from hourglass.workflow.events import WorkflowRegistered
 from hourglass.workflow.identifiers import Address, ChainId, WorkflowId
 from hourglass.workflow.release import release_of
+from hourglass.workflow.series import alarm_plan_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,8 +83,9 @@ async def register(
     Raises:
         AdmissionPendingError: A trust policy's delay ends after `policy_timeout_s`.
         ConfigError: The fee exceeds `max_fee` (FEE_NOT_MET), the contract is too old (CONTRACT_OUTDATED), the network
-            lacks a contract or has too old an aggregator (INVALID_CONFIG), `drop_release` is needed (RELEASE_DIFFERS),
-            or a policy rejects the definition (VERSION_NOT_TRUSTED).
+            lacks a contract, has too old an aggregator or has tables that expire too soon for a stream with `until`
+            (INVALID_CONFIG), `drop_release` is needed (RELEASE_DIFFERS), or a policy rejects the definition
+            (VERSION_NOT_TRUSTED).
         ChainError: An RPC request or a transaction failed.
     """
     chain, sender = payer.chain, payer.sender
@@ -93,6 +99,7 @@ async def register(
     if not release_of(definition):
         confirmations = payer.network.chain.confirmations
         payer.progress.findings(await check_timeouts(chain, definition, confirmations), definition)
+        await _check_tables(payer, definition)
     payer.progress.findings(await check_aggregators(payer.network, definition), definition)
     # All checks precede the proposal, which starts the retirement of the current definition.
     latest = await _replaceable_version(payer, definition, drop_release)
@@ -118,6 +125,20 @@ async def register(
         consumer_gas = await set_consumers(sender, deliveries, registered.event.workflow_id, definition)
         consumer_gas += await set_remote_consumers(sender, reports, registered.event.workflow_id, definition)
     return _build_registration(registered.event, True, registered.gas_used + consumer_gas, fee)
+
+
+async def _check_tables(payer: Payer, definition: WorkflowDefinition) -> None:
+    """Raise ConfigError if operator tables expire too soon for a stream with `until`.
+
+    Other phases get only a warning, because earlier releases registered them.
+    """
+    sets = await operator_sets_of(payer.chain, definition)
+    limits = {one: await table_limits(payer.chain, one) for one in dict.fromkeys(sets)}
+    findings = check_table_lifetimes(definition, [limits[one] for one in sets])
+    for finding in findings:
+        if finding.phase is not None and alarm_plan_of(phase := definition.phases[finding.phase]):
+            raise ConfigError(Reason.INVALID_CONFIG, f"Phase {phase.name!r}: {finding.text} ({finding.rule})")
+    payer.progress.findings([replace(one, severity=Severity.WARNING) for one in findings], definition)
 
 
 async def _replaceable_version(

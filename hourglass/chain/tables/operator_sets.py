@@ -55,6 +55,25 @@ async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> 
     )
 
 
+async def table_limits(chain: "EvmChain", operator_set: OperatorSetId) -> "OperatorSetState":
+    """Return a state with only the lifetime and renewal interval of the set's tables. Raises ChainError."""
+    from hourglass.certificate.operator_set_checks import OperatorSetState
+
+    verifier, newest, _ = await latest_table_info(chain, operator_set)
+    contract, staleness_s = load_contract("OperatorTable"), 0
+    if newest:
+        (staleness_s,) = await chain.view(contract, verifier, "maxOperatorTableStaleness", operator_set)
+    return OperatorSetState(
+        operator_set,
+        None,
+        staleness_s,
+        (),
+        None,
+        renewed_every_s=TABLE_UPDATE_INTERVAL_S.get(chain.chain_id, 0),
+        max_table_age_s=await max_table_age(chain) or 0,
+    )
+
+
 async def require_valid_tables(chain: "EvmChain", workflow: "RegisteredWorkflow") -> None:
     """Raise ChainError(TABLE_DISABLED) if an initial phase would use an operator table whose root is disabled.
 

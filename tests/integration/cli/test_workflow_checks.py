@@ -7,15 +7,17 @@ import pytest
 from fee_vaults import PRICES, open_vault, set_schedule
 from shared_chain import SharedChain, evm
 
+from hourglass import Context, Workflow
 from hourglass.chain.calls import SetBn254End, SetPaused
 from hourglass.chain.endpoints.http import Rpc
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.gas_limits import GAS_CAP
-from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.chain.quorum_limits import DAY_S
+from hourglass.chain.tables.operator_sets import TABLE_UPDATE_INTERVAL_S, operator_set_state
 from hourglass.chain.transactions.measured_gas import STORE_HASHES, execution_gas, submission_gas
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES
 from hourglass.client.progress import ClientProgress
-from hourglass.errors import RevertedError
+from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 from hourglass.operations.network_config import network_of
 from hourglass.operations.payer import Payer, ReportingSender
@@ -276,3 +278,30 @@ async def test_review_and_registration_warn_about_a_timeout_that_the_chain_canno
     sender = ReportingSender.for_network(chain, network, world.admin, ClientProgress(notes.append))
     assert (await register(Payer(network, chain, sender), definition)).is_new
     assert [note for note in notes if "takes 36 s" in note]
+
+
+async def test_registration_refuses_a_monitor_that_tables_do_not_outlast_and_warns_about_other_phases(
+    world: ChainUnderTest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def check(ctx: Context) -> bool:
+        return False
+
+    def stream(timeout: str, until: bool) -> WorkflowDefinition:
+        workflow = Workflow("watcher")
+        workflow.continuous(
+            operator_set=1, threshold="66.67%", interval="1m", keep="latest", timeout=timeout, until=until
+        )(check)
+        return workflow.compile()
+
+    chain, notes = evm(world), list[str]()
+    monkeypatch.setitem(TABLE_UPDATE_INTERVAL_S, chain.chain_id, 7 * DAY_S)
+    await world.republish(MAIN_SET_ID, [(1,)] * len(WEIGHTS), 10 * DAY_S)
+    network = network_of(chain)
+    sender = ReportingSender.for_network(chain, network, world.admin, ClientProgress(notes.append))
+    payer = Payer(network, chain, sender)
+    with pytest.raises(ConfigError, match="`timeout` below 72 h"):
+        await register(payer, stream("5d", until=True))
+    assert (await register(payer, stream("2d", until=True))).version == 1
+    assert not [note for note in notes if "table_too_short" in note]
+    assert (await register(payer, stream("5d", until=False))).is_new
+    assert [note for note in notes if "table_too_short" in note]
