@@ -161,6 +161,8 @@ class SessionDriver:
     """How many times the node has reread the chain's history to find the missing event that ended this attempt."""
     diagnostics: SessionDiagnostics = field(default_factory=SessionDiagnostics)
     repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
+    disarmed_on: set[int] = field(default_factory=set)
+    """The chains that would reject the action on this stream's alarm. The delivery extension finds them."""
     _monitor: StreamMonitor | None = None
     _inbox: list[Event] = field(default_factory=list)
     _is_closing: bool = False
@@ -207,7 +209,10 @@ class SessionDriver:
         """Return the health of the session's stream, or None if the session is not running a stream."""
         if self._monitor is None or self.closed_at is not None:
             return None
-        return self._monitor.health(asyncio.get_running_loop().time())
+        health = self._monitor.health(asyncio.get_running_loop().time())
+        if health is not None and self.disarmed_on:
+            health["disarmed_on"] = sorted(self.disarmed_on)
+        return health
 
     def put(self, event: Event) -> None:
         """Queue an event. A response is dropped and counted if its operator's inbox quota is full."""

@@ -87,6 +87,7 @@ def stream_metrics(streams: Sequence[StreamStatus]) -> Iterator[Family]:
         health = stream["health"]
         counts = {
             Reason.STREAM_TABLE_REJECTED: int(bool(stream["rejected_on"])),
+            Reason.STREAM_DISARMED: int("disarmed_on" in health),
             Reason.ALARM_NOT_CLEARED: int(is_alarm_uncleared(health)),
             Reason.KEY_STALE: health["stale_key_count"],
         }

@@ -335,6 +335,12 @@ class Reason(Enum):
         "Too few operators serve the workflow, its handler fails, or it stalled before the aggregator started.",
         "Run `hourglass why EXECUTION` to see the operators' reasons. Ignore a stream that your AVS does not serve.",
     )
+    STREAM_DISARMED = (
+        "stream_disarmed", Fault.AUTHOR,
+        "A stream is watching, but a consumer would reject the action on its alarm.",
+        "The execution started before the consumer's deployment or `ignoreEarlier()`, or before a guard's resume.",
+        "Run `hourglass workflow cancel EXECUTION`. The schedule then starts a new execution.",
+    )
     ALARM_NOT_CLEARED = (
         "alarm_not_cleared", Fault.AUTHOR,
         "A stream's alarm persists although the workflow has acted on it twice.",

@@ -102,6 +102,15 @@ groups:
           summary: "A chain rejects the proofs of a stream of workflow {{ $labels.workflow }}."
           description: "`hourglass health URL` shows the execution and the chain. The log says why no replacement starts."
 
+      - alert: HourglassStreamDisarmed
+        expr: >-
+          hourglass_aggregator_stream_problems{problem=~"stream_disarmed"} > 0
+        for: 5s
+        labels: {severity: critical}
+        annotations:
+          summary: "A stream of workflow {{ $labels.workflow }} is watching, but its action would be rejected."
+          description: "`hourglass health URL` shows the execution. Its owner must restart it with `hourglass workflow cancel`."
+
       - alert: HourglassAlarmNotCleared
         expr: >-
           hourglass_aggregator_stream_problems{problem=~"alarm_not_cleared"} > 0

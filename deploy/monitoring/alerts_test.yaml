@@ -446,6 +446,8 @@ tests:
         values: "0x1 3x4"
       - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x05", problem="stream_table_rejected"}
         values: "0x1 1x4"
+      - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x07", problem="stream_disarmed"}
+        values: "0x1 1x4"
       - series: hourglass_aggregator_stream_problems{instance="aggregator-1", workflow="0x06", problem="alarm_not_cleared"}
         values: "0x1 1x4"
       - series: hourglass_aggregator_operator_absent_streams{instance="aggregator-1", operator="0x04"}
@@ -483,6 +485,13 @@ tests:
             exp_annotations:
               summary: "A chain rejects the proofs of a stream of workflow 0x05."
               description: "`hourglass health URL` shows the execution and the chain. The log says why no replacement starts."
+      - eval_time: 90s
+        alertname: HourglassStreamDisarmed
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: aggregator-1, workflow: "0x07", problem: stream_disarmed}
+            exp_annotations:
+              summary: "A stream of workflow 0x07 is watching, but its action would be rejected."
+              description: "`hourglass health URL` shows the execution. Its owner must restart it with `hourglass workflow cancel`."
       - eval_time: 90s
         alertname: HourglassAlarmNotCleared
         exp_alerts:

@@ -69,6 +69,8 @@ class StreamHealth(TypedDict):
     """Up to 10 stale keys, longest gap first."""
     alarm: NotRequired[AlarmStatus]
     """Present if the latest value is an alarm."""
+    disarmed_on: NotRequired[list[int]]
+    """The IDs of the chains that would reject the action on an alarm, because the execution started too early."""
 
 
 class StreamFinding(NamedTuple):
@@ -90,7 +92,10 @@ def freshest_health(snapshots: Iterable[Mapping[str, Any]]) -> StreamHealth | No
     """Return the report with the latest value among the snapshots of one attempt, or None if they have none."""
     # Aggregators of earlier releases do not report this field.
     reports: list[StreamHealth] = [snapshot["stream"] for snapshot in snapshots if snapshot.get("stream")]
-    return max(reports, key=lambda health: (health["tick"], health["silent_s"]), default=None)
+    freshest = max(reports, key=lambda health: (health["tick"], health["silent_s"]), default=None)
+    # Aggregators check at different times, and may deliver to different chains.
+    chains = sorted({chain for health in reports for chain in health.get("disarmed_on", ())})
+    return {**freshest, "disarmed_on": chains} if freshest and chains else freshest
 
 
 def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[StreamFinding]:
@@ -98,6 +103,9 @@ def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[St
     findings = []
     if health["state"] in STOPPED_REASONS:
         findings.append(StreamFinding(STOPPED_REASONS[health["state"]], _describe_stall(health)))
+    if chains := ", ".join(map(str, health.get("disarmed_on", ()))):
+        summary = f"An alarm would have no effect on chain {chains}, which accepts only newer executions."
+        findings.append(StreamFinding(Reason.STREAM_DISARMED, summary))
     if is_alarm_uncleared(health):
         summary = (
             f"The action has not cleared the alarm, and is repeated after {health['alarm']['backoff_s']:,} s."
@@ -124,6 +132,8 @@ def is_alarm_uncleared(health: StreamHealth) -> bool:
 
 def describe_state(health: StreamHealth) -> str:
     """Return a phrase that completes the sentence "the stream is ..."."""
+    if health["state"] == "running" and "disarmed_on" in health:
+        return "disarmed: cancel the execution, so that a new one starts"
     if health["state"] == "running" and "alarm" in health:
         if left_s := health["alarm"]["ends_in_s"]:
             return (

@@ -5,14 +5,16 @@ from collections.abc import Callable, Sequence
 from itertools import pairwise
 
 import pytest
-from simulation.keeper_network import ALARM_S, Run, keeper, now, simulate, unhealthy
+from simulation.keeper_network import ALARM_S, CONSUMER, POOL, Run, keeper, now, simulate, unhealthy
 from simulation.unequal_network import SET, propose_first
 
 from hourglass import Found
 from hourglass.devtools.bench.distant_network import BLOCK_S
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.reasons import Reason
-from hourglass.records.stream_health import describe_state
+from hourglass.records.stream_health import describe_problems, describe_state, freshest_health
+from hourglass.testing.contract_answers import build_mock_contracts
+from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.workflow.aggregator_order import round_at
 from messages.types import Attestation, Refusal, SeriesProposal, TickCertificate
 
@@ -134,6 +136,36 @@ def test_a_stream_that_cannot_watch_raises_an_alert_and_fails(observe: Callable[
     run = simulate(keeper(observe, timeout="80s"), 125, break_and_watch)
     assert run.alerts[STALLED] <= run.tick_times[-1] + 3 * BLOCK_S
     assert run.statuses == ["FAILED", "TIMED_OUT", "PENDING"]
+
+
+@pytest.mark.parametrize("cause", ["ignoreEarlier", "resume"])
+def test_a_stream_whose_action_would_be_rejected_is_disarmed_until_it_restarts(cause: str) -> None:
+    async def disarm_and_restart(run: Run) -> None:
+        await asyncio.sleep(30)
+        ledger = run.network.ledger
+        time = ledger.head.timestamp
+        ledger.contracts = build_mock_contracts(
+            {CONSUMER: {"notBefore()(uint64)": time + 1}}
+            if cause == "ignoreEarlier"
+            else {DELIVERIES: {"guard()(address)": str(POOL)}, POOL: {"resumedAt()(uint64)": time}}
+        )
+        await run.record_alerts(75)
+        assert run.alerts.keys() == {"HourglassStreamDisarmed"}
+        (stream,) = run.node.report.streams()
+        unaware = {key: value for key, value in stream["health"].items() if key != "disarmed_on"}
+        health = freshest_health([{"stream": stream["health"]}, {"stream": unaware | {"tick": 99}}])
+        assert health is not None
+        assert describe_state(health).startswith("disarmed")
+        assert [problem.reason for problem in describe_problems(health, {})] == [Reason.STREAM_DISARMED]
+
+        (schedule,), (execution,) = ledger.latest_block.state.schedules, ledger.latest_block.state.executions
+        ledger.send(EvmSchedules.build_owner_call(schedule, "cancel", execution), run.network.admin)
+        await asyncio.sleep(55)
+        (stream,) = run.node.report.streams()
+        assert stream["health"]["state"] == "running"
+        assert not run.node.report.warnings()
+
+    simulate(keeper(list, is_scheduled=True), 0, disarm_and_restart)
 
 
 def test_different_alarms_of_all_operators_stall_the_stream_and_never_count_as_no_alarm() -> None:

@@ -15,12 +15,14 @@ from aggregator.sending_order import SendingOrder
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import Call
 from hourglass.chain.past_events import EventContract
+from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.port import Deliveries, DeliverResult
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliveries, Reports
 from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
+from hourglass.extensions.delivery.jobs.disarmed_streams import DisarmedStreamWork
 from hourglass.extensions.delivery.jobs.report_signatures import ReportSignatures
 from hourglass.extensions.delivery.jobs.reports import CrossChainDeliveries, ReportWork
 from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
@@ -72,23 +74,28 @@ class DeliveryExtension(Extension):
         self._local = None if deliveries is None else _build_local_job(core, deliveries)
         self._remote: list[ReportWork] = []
         self._feeds: list[StreamFeedWork] = []
+        self._checks: list[DisarmedStreamWork] = []
         if self._local is None:
             return
         core.speculation.add_submission_hook(
             partial(self._local.deliver_in_same_block, core.order.send_urgent)
         )
         self._feeds.append(_build_feed_job(core, self._local, core.sender))
+        self._checks.append(_build_check_job(core, self._local, core.chain, self._local.deliveries.address))
         if reports is not None:
             for destination in other_chains:
                 job = _build_remote_job(core, self._local, reports, self._signatures, destination)
                 self._remote.append(job)
                 self._feeds.append(_build_feed_job(core, job, destination.sender))
+                self._checks.append(
+                    _build_check_job(core, job, destination.sender.chain, destination.deliveries.address)
+                )
         for feeds in self._feeds:
             core.streams.certified_for(feeds.chain.chain_id).connect(feeds.on_value_certified)
 
     def jobs(self) -> Sequence[Job]:
-        """Return a delivery job and a feed job for each chain."""
-        return () if self._local is None else (self._local, *self._remote, *self._feeds)
+        """Return a delivery job, a feed job and a check for disarmed streams for each chain."""
+        return () if self._local is None else (self._local, *self._remote, *self._feeds, *self._checks)
 
     def contracts(self) -> Sequence[EventContract]:
         """Return the contracts whose events the aggregator follows: `Deliveries` and `Reports`."""
@@ -197,6 +204,21 @@ def _build_feed_job(core: NodeCore, deliveries: DeliveryWork, sender: Transactio
         sender=sender.account.address,
         creators=frozenset(map(Address.parse, core.config.feeds_of)),
         reimbursements=Reimbursements(sender.chain, sender.account.address),
+    )
+
+
+def _build_check_job(
+    core: NodeCore, job: DeliveryWork, chain: Chain, deliveries: Address
+) -> DisarmedStreamWork:
+    return DisarmedStreamWork(
+        name=f"disarmed streams on chain {chain.chain_id}",
+        turns=core.turns,
+        stopping=core.stopping,
+        source_chain=core.chain,
+        chain=chain,
+        deliveries=deliveries,
+        consumer_of=job.deliveries.get_consumer,
+        drivers=core.phases.drivers,
     )
 
 

@@ -173,6 +173,14 @@ RULES = (
         "`hourglass health URL` shows the execution and the chain. The log says why no replacement starts.",
     ),
     Rule(
+        "HourglassStreamDisarmed",
+        _has_stream_problem("stream_disarmed"),
+        STREAM_ALERT_S,
+        AlertSeverity.CRITICAL,
+        "A stream of workflow {{ $labels.workflow }} is watching, but its action would be rejected.",
+        "`hourglass health URL` shows the execution. Its owner must restart it with `hourglass workflow cancel`.",
+    ),
+    Rule(
         "HourglassAlarmNotCleared",
         _has_stream_problem("alarm_not_cleared"),
         STREAM_ALERT_S,

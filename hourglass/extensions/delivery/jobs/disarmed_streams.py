@@ -1,0 +1,132 @@
+"""The aggregator job that finds streams with `until` whose action a chain would reject. Each chain has its own job.
+
+A consumer's `ignoreEarlier()` and a guard's resume reject every execution that started before them. The former emits no
+event, so the job polls. It checks only streams that a quorum serves, so strangers cannot cause requests or alerts.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+import structlog
+
+from aggregator.session_driver import SessionDriver
+from aggregator.work.base import Work
+from hourglass.certificate.slots import ObservationSlot
+from hourglass.chain.codec import load_contract
+from hourglass.chain.port import Chain
+from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
+from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet
+from hourglass.workflow.definition import Consumer
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex, WorkflowId
+
+CHECK_INTERVAL_S = 60.0
+"""Seconds between two checks. A check takes one request for each consumer, and up to two for the guard."""
+
+log = structlog.get_logger(__name__)
+
+
+class _Action(NamedTuple):
+    started_at: int
+    """The start of the execution, which may precede the start of its stream."""
+    consumers: frozenset[Address]
+
+
+@dataclass(eq=False, kw_only=True)
+class DisarmedStreamWork(Work[Any]):
+    """Records in each stream's driver whether `chain` would reject the results of the later phases."""
+
+    source_chain: Chain
+    chain: Chain
+    deliveries: Address
+    """The deliveries contract on `chain`."""
+    consumer_of: Callable[[WorkflowId, PhaseIndex], Awaitable[Consumer | None]]
+    drivers: Mapping[ObservationSlot, SessionDriver]
+    _actions: dict[ObservationSlot, _Action] = field(default_factory=dict)
+    _resumed_at: int | None = None
+    """The time of the guard's last resume or 0, once the current round of checks has read it."""
+
+    def pending_items(self) -> Iterable[Any]:
+        """Return nothing, because the job sends no transactions."""
+        return ()
+
+    async def process_item(self, item: Any) -> None:
+        """Do nothing, because the job has no items."""
+
+    def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
+        """Return the task that checks the streams."""
+        return (self._check_forever(),)
+
+    def add(self, logged: Any) -> None:
+        """Read the consumers again after one has changed."""
+        is_local = isinstance(logged, LoggedDeliveryEvent) and isinstance(logged.event, ConsumerSet)
+        if is_local or isinstance(logged, LoggedRemoteConsumerSet):
+            self._actions = {}
+
+    def rewind(self, first_removed: BlockNumber) -> None:
+        """Read the consumers and start times again after a reorg."""
+        self._actions = {}
+
+    async def _check_forever(self) -> None:
+        while True:
+            await asyncio.sleep(CHECK_INTERVAL_S)
+            watching = {slot: driver for slot, driver in self.drivers.items() if _is_watching(driver)}
+            self._actions = {slot: known for slot, known in self._actions.items() if slot in watching}
+            self._resumed_at = None
+            for slot, driver in watching.items():
+                await self._check(slot, driver)
+
+    async def _check(self, slot: ObservationSlot, driver: SessionDriver) -> None:
+        """Update the stream's verdict. A failed read keeps the previous one."""
+        try:
+            is_disarmed = await self._is_rejected(await self._action_of(slot))
+        except ChainError as error:
+            fields = {"execution": slot.execution_id.hex(), "reason": error.reason.code}
+            log.info("a stream's consumer could not be checked", kind=self.name, **fields)
+            return
+        (driver.disarmed_on.add if is_disarmed else driver.disarmed_on.discard)(self.chain.chain_id)
+
+    async def _is_rejected(self, action: _Action) -> bool:
+        if action.consumers and action.started_at <= await self._read_resumed_at():
+            return True
+        for consumer in action.consumers:
+            if action.started_at < (await self._view("FixedCall", consumer, "notBefore") or 0):
+                return True
+        return False
+
+    async def _read_resumed_at(self) -> int:
+        if self._resumed_at is None:
+            guard = await self._view("GuardedDeliveries", self.deliveries, "guard")
+            has_guard = guard not in (None, ZERO_ADDRESS)
+            self._resumed_at = int(await self._view("Guard", guard, "resumedAt") or 0) if has_guard else 0
+        return self._resumed_at
+
+    async def _action_of(self, slot: ObservationSlot) -> _Action:
+        # An event replaces the dictionary, which discards a read that it overtakes.
+        known = self._actions
+        if slot not in known:
+            execution = await self.source_chain.execution(slot.execution_id)
+            workflow = None if execution is None else await self.source_chain.workflow(execution.workflow_id)
+            if execution is None or workflow is None:
+                return _Action(0, frozenset())
+            later = map(PhaseIndex, range(slot.phase_index + 1, len(workflow.definition.phases)))
+            consumers = [await self.consumer_of(execution.workflow_id, index) for index in later]
+            known[slot] = _Action(execution.started_at, frozenset(one.account for one in consumers if one))
+        return known[slot]
+
+    async def _view(self, name: str, address: Address, function: str) -> Any:
+        """Return the value of a view, or None if the contract lacks it. Raises ChainError."""
+        contract = load_contract(name)
+        with suppress(RevertedError, ValueError):
+            data = await self.chain.call_latest(address, contract.encode_call(function))
+            return contract.decode_result(function, data)[0]
+        return None
+
+
+def _is_watching(driver: SessionDriver) -> bool:
+    ticks = driver.session.tick_tracker
+    health = driver.stream_health() if ticks is not None and ticks.schedule.until else None
+    return health is not None and health["tick"] > 0
