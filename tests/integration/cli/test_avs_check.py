@@ -60,7 +60,9 @@ async def test_a_sound_avs_gets_an_a_until_it_decays(launch: Launch) -> None:
     safe, chain = str(first.address), launch.settings()["chain"]
     launch.edit(owner=safe, guardian=safe, creators=[safe], timelock_delay_s=DAY_S, chain=chain)
     arbiter, vetoer = [str((await RealSafe.deploy(launch.source)).address) for _ in range(2)]
-    launch.edit(slashing={"arbiter": arbiter, "vetoer": vetoer, "penalty": "100%"})
+    launch.edit(
+        slashing=launch.settings()["slashing"] | {"arbiter": arbiter, "vetoer": vetoer, "penalty": "100%"}
+    )
     assert (await check(launch))["grade"] == "F"
     batches = (await launch.apply())["batches"]
     assert_found(
