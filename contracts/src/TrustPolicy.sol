@@ -9,6 +9,7 @@ import {IGuard} from "./interfaces/IGuard.sol";
 import {ITrustPolicy} from "./interfaces/ITrustPolicy.sol";
 import {IWorkflowStateMachineTypes as Types} from "./interfaces/IWorkflowStateMachine.sol";
 import {StreamPlans} from "./libraries/StreamPlans.sol";
+import {Tolerances} from "./libraries/Tolerances.sol";
 
 /// @title A consumer's choice of the definitions of one workflow that it trusts
 /// @notice The first definition is trusted from deployment. A later one must meet the same rules and outlast the delay
@@ -52,6 +53,13 @@ contract TrustPolicy is ITrustPolicy, Owned {
     bytes32 private _latest;
     /// @dev The definition that was current when `_latest` was proposed.
     bytes32 private _predecessor;
+    /// @dev The tolerances of `_latest` and of `_predecessor`. They outlast a revocation.
+    bytes private _latestTolerances;
+    bytes private _predecessorTolerances;
+
+    /// @notice The definition changes the tolerances that the policy requires. Keep them, or let the policy's owner
+    /// propose it.
+    error TolerancesChanged(string required, string actual);
 
     /// @param owner_ The account that manages the proposer and the starters. It must not be the creator's hot key.
     /// @param proposer_ The account on this chain that may propose, or zero.
@@ -78,7 +86,7 @@ contract TrustPolicy is ITrustPolicy, Owned {
         }
         firstDefinition = _checkedHash(first);
         _recordIntervals(firstDefinition, first.phases);
-        _schedule(firstDefinition, uint64(block.timestamp));
+        _schedule(firstDefinition, Tolerances.listOf(first.phases), uint64(block.timestamp));
     }
 
     // ── Proposals ────────────────────────────────────────────────────────────────────────────────────
@@ -102,7 +110,7 @@ contract TrustPolicy is ITrustPolicy, Owned {
         if (definitionHash == _latest || definitionHash == current()) revert AlreadyProposed(definitionHash);
         _recordIntervals(definitionHash, phases);
         _dropPending();
-        _schedule(definitionHash, uint64(block.timestamp) + _rules.delay);
+        _schedule(definitionHash, _checkedTolerances(phases), uint64(block.timestamp) + _rules.delay);
     }
 
     /// @inheritdoc ITrustPolicy
@@ -179,6 +187,13 @@ contract TrustPolicy is ITrustPolicy, Owned {
         return _rules;
     }
 
+    /// @notice Returns the tolerances of the most recently admitted definition, which only the owner's proposals may
+    /// change. The text has the index and the tolerance of each phase that agrees on observations, as in
+    /// "0=exact 2=none". It is empty, and requires nothing, if no phase has a tolerance.
+    function requiredTolerances() public view returns (bytes memory) {
+        return _hasPending() ? _predecessorTolerances : _latestTolerances;
+    }
+
     /// @inheritdoc ITrustPolicy
     function owner() public view override(ITrustPolicy, Ownable) returns (address) {
         return super.owner();
@@ -191,9 +206,11 @@ contract TrustPolicy is ITrustPolicy, Owned {
     }
 
     /// @dev Schedules a definition's admission and the current one's retirement. No proposal may be pending.
-    function _schedule(bytes32 definitionHash, uint64 admittedAt) private {
+    function _schedule(bytes32 definitionHash, bytes memory tolerances, uint64 admittedAt) private {
         if (_latest != 0) _trust[_latest].until = admittedAt + OVERLAP;
         (_predecessor, _latest) = (_latest, definitionHash);
+        _predecessorTolerances = _latestTolerances;
+        _latestTolerances = tolerances;
         Trust memory earlier = _trust[definitionHash];
         // The earlier period has started, so only its end is kept. A dropped proposal left that end in `earlierUntil`.
         _trust[definitionHash] = Trust(admittedAt, 0, earlier.from == 0 ? earlier.earlierUntil : earlier.until);
@@ -204,6 +221,7 @@ contract TrustPolicy is ITrustPolicy, Owned {
     function _dropPending() private returns (bytes32 dropped) {
         if (!_hasPending()) return 0;
         (dropped, _latest) = (_latest, _predecessor);
+        _latestTolerances = _predecessorTolerances;
         _trust[dropped].from = 0;
         _trust[_latest].until = 0;
     }
@@ -234,6 +252,16 @@ contract TrustPolicy is ITrustPolicy, Owned {
         requireQuorum(operatorSet, phase.consensusThreshold, phase.requiredStake);
         if (options.triggerMode == Types.TriggerMode.SOURCE && !_rules.allowTriggerSources) {
             revert TriggerSourcesNotAllowed(index);
+        }
+    }
+
+    /// @dev The lists must be equal. If a phase could leave the list by changing its type, the next proposal could
+    /// bring it back without a tolerance.
+    function _checkedTolerances(Types.PhaseDefinition[] memory phases) private view returns (bytes memory actual) {
+        actual = Tolerances.listOf(phases);
+        bytes memory required = requiredTolerances();
+        if (required.length != 0 && msg.sender != owner() && keccak256(actual) != keccak256(required)) {
+            revert TolerancesChanged(string(required), string(actual));
         }
     }
 

@@ -107,6 +107,7 @@ SECTIONS = (
         (
             "interfaces/IGuard.sol",
             "interfaces/ITrustPolicy.sol",
+            "TrustPolicy.sol",
             "Owned.sol",
             "consumers/GuardedConsumer.sol",
             "consumers/BoundedPrices.sol",

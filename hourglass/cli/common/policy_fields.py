@@ -23,6 +23,7 @@ async def describe_policy(policy: TrustPolicy) -> dict[str, Any]:
         "operator sets": ", ".join(map(str, rules.operator_sets)),
         "min threshold": f"{rules.min_threshold / 100:g} %",
         "min required stake": str(rules.min_stake),
+        "required tolerances": _describe_tolerances(await policy.required_tolerances()),
         "new versions": upgrades if rules.delay_s else "never: the policy is pinned",
         "trigger sources": "allowed" if rules.allows_trigger_sources else "not allowed",
         "starters": "listed by the policy's owner" if lists_starters else "chosen by the creator",
@@ -57,6 +58,12 @@ async def describe_bounds(chain: EvmChain, feed: Address) -> dict[str, Any]:
         "stale after": format_duration(stale_s) if stale_s else "never",
         "prices": "any sign" if allows_any else "positive only",
     }
+
+
+def _describe_tolerances(required: str | None) -> str:
+    if required is None:
+        return "not enforced by a policy of 0.6.0"
+    return ", ".join(f"phase {entry.replace('=', ': ', 1)}" for entry in required.split()) or "none"
 
 
 def _hex(digest: bytes | None) -> str:

@@ -156,6 +156,7 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("Treasury", "f1ac5e8d"): (BLOCKED_BY_NUMBER,),
     Build("TriggerConditions", "570094b"): (),
     Build("TriggerConditions", "babd88a9"): (),
+    Build("TrustPolicy", "dbc3f360"): (),
     Build("WorkflowRegistry", "570094b"): (OLD_STATE_MACHINE,),
     Build("WorkflowRegistry", "babd88a9"): (OLD_STATE_MACHINE,),
     Build("WorkflowRegistry", "f1ac5e8d"): (OLD_STATE_MACHINE,),

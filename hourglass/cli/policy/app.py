@@ -116,7 +116,7 @@ async def propose(
     else:
         source, creators = await context.chain(), (context.address(creator), state.proposer)
         sender = state.owner if state.obstacle_for(payer.address) else payer.address
-        objection = await objection_to_tolerances(source, creators, state, sender, definition)
+        objection = await objection_to_tolerances(source, creators, policy, state, sender, definition)
         if not objection and not allow_interval_change:
             objection = await objection_to_intervals(source, creators, policy, definition)
         if objection:

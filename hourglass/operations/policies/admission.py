@@ -66,7 +66,7 @@ class Proposal:
         ):
             raise self._refusal(objection)
         if objection := await objection_to_tolerances(
-            creator.chain, [creator.address], state, account, self.definition
+            creator.chain, [creator.address], policy, state, account, self.definition
         ):
             raise self._refusal(objection)
         try:

@@ -1,13 +1,13 @@
 """Detects a definition that drops or widens a tolerance of the definition that a policy trusts.
 
-The contract reads no tolerance, so this check binds only a proposer that uses these commands. A consumer that must
-not rely on that pins its policy, or leaves proposals to the policy's owner.
+Only a policy of 0.6.0 needs this check, which binds just a proposer that uses these commands. Later policies revert
+such a proposal themselves.
 """
 
 from collections.abc import Iterable
 
 from hourglass.chain.client import EvmChain
-from hourglass.extensions.delivery.contracts.trust_policy import PolicyState
+from hourglass.extensions.delivery.contracts.trust_policy import PolicyState, TrustPolicy
 from hourglass.operations.policies.intervals import find_registered
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
@@ -17,6 +17,7 @@ from hourglass.workflow.phase_tolerance import signers_vouch_for_value, toleranc
 async def objection_to_tolerances(
     source: EvmChain,
     creators: Iterable[Address],
+    policy: TrustPolicy,
     state: PolicyState,
     proposer: Address,
     definition: WorkflowDefinition,
@@ -25,7 +26,7 @@ async def objection_to_tolerances(
 
     The comparison is with the policy's current definition, as one of `creators` has registered it.
     """
-    if proposer == state.owner or state.current is None:
+    if proposer == state.owner or state.current is None or await policy.required_tolerances() is not None:
         return ""
     for creator in dict.fromkeys(creators):
         trusted = await find_registered(source, creator, definition.name, {state.current})

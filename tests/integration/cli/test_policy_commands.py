@@ -1,7 +1,8 @@
 """The policy commands on two chains, with a real Safe as the policies' owner."""
 
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -10,15 +11,26 @@ from real_safe import RealSafe
 from safe_commands import SafeUser
 
 from hourglass.bls.signatures import SecretKey
+from hourglass.certificate.digests import definition_hash
+from hourglass.chain.builds import Build
 from hourglass.chain.calls import Account
 from hourglass.chain.codec import load_contract
 from hourglass.client import Client
-from hourglass.errors import ConfigError
+from hourglass.errors import ConfigError, RevertedError
+from hourglass.extensions.delivery.contracts.trust_policy import definition_tuple
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import OperatorRegistration, deploy_local
 from hourglass.testing.second_chain import start_destination_chain
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.feed_updates import UpdateRule
+from hourglass.workflow.identifiers import Address, BasisPoints
+from hourglass.workflow.observation_limits import encode_coordination
+from hourglass.workflow.phase_tolerance import tolerance_of
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.release import with_release
+from hourglass.workflow.series import encode_continuous_metadata
+from hourglass.workflow.streams import StreamFormat
+from hourglass.workflow.tolerance import with_tolerance
 
 SOURCE = """
 from hourglass import Context, Workflow
@@ -82,6 +94,11 @@ class Team:
     def write(self, timeout: int) -> str:
         file = self.user.folder / f"watch_{timeout}.py"
         file.write_text(SOURCE.format(timeout=timeout))
+        return str(file)
+
+    def write_tolerant(self, tolerance: int | None) -> str:
+        file = self.user.folder / f"tolerant_{tolerance}.py"
+        file.write_text(TOLERANT_SOURCE.format(tolerance))
         return str(file)
 
     async def read(self, contract: str, address: str, *call: Any) -> Any:
@@ -153,30 +170,77 @@ async def test_an_upgrade_cannot_change_a_keyed_interval_by_accident(
     assert (await team.as_creator(*propose, write(1), "--allow-interval-change"))["state"] == "pending"
 
 
-async def test_only_a_policy_s_owner_proposes_a_weaker_tolerance(
-    team: Team, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def write(tolerance: int | None) -> str:
-        file = team.user.folder / f"tolerant_{tolerance}.py"
-        file.write_text(TOLERANT_SOURCE.format(tolerance))
-        return str(file)
-
-    register = "workflow", "register", "--without-release"
-    await team.as_creator(*register, write(5))
+async def deploy_tolerant_policy(team: Team, monkeypatch: pytest.MonkeyPatch) -> str:
+    """Register a version with a tolerance of 5, and make its new policy the project's."""
+    await team.as_creator("workflow", "register", "--without-release", team.write_tolerant(5))
     policy = await team.deploy_policy()
     monkeypatch.setattr(
         "hourglass.operations.policies.finding.project_policies", lambda *_: {"Policy": Address.parse(policy)}
     )
-    with pytest.raises(ConfigError, match="'price' has no tolerance"):
-        await team.as_creator(*register, write(None))
-    with pytest.raises(ConfigError, match="changes the tolerance"):
-        await team.as_creator("policy", "propose", policy, write(6))
-    stricter = await team.as_creator("policy", "propose", policy, write(4))
-    await team.as_owner("policy", "propose", policy, write(6))
-    assert (await team.user.ask("policy", "show", policy))["pending definition"] not in (
-        "",
-        stricter["definition"],
+    return policy
+
+
+async def test_only_a_policy_s_owner_proposes_other_tolerances(
+    team: Team, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def required() -> str:
+        return str((await team.user.ask("policy", "show", policy))["required tolerances"])
+
+    policy = await deploy_tolerant_policy(team, monkeypatch)
+    with pytest.raises(ConfigError, match="TolerancesChanged"):
+        await team.as_creator("workflow", "register", "--without-release", team.write_tolerant(None))
+    with pytest.raises(RevertedError, match="TolerancesChanged"):
+        await team.as_creator("policy", "propose", policy, team.write_tolerant(6))
+    release = "--release", "0x" + "20" * 32
+    kept = await team.as_creator("policy", "propose", policy, team.write_tolerant(5), *release)
+    assert kept["state"] == "pending"
+
+    await team.as_owner("policy", "propose", policy, team.write_tolerant(6))
+    assert await required() == "phase 0: int256:0%/5"
+    await team.safes[0].chain.increase_time(DELAY_S + 1)
+    assert await required() == "phase 0: int256:0%/6"
+
+
+async def test_a_policy_finds_a_tolerance_wherever_the_compiler_puts_it(
+    team: Team, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    policy, abi = await deploy_tolerant_policy(team, monkeypatch), load_contract("TrustPolicy")
+    definition = load_workflow(team.write_tolerant(5)).compile()
+    (first,) = definition.phases
+    name, rule = with_tolerance("mean", tolerance_of(first)), UpdateRule(BasisPoints(10_000), 604_800)
+    stream = partial(encode_continuous_metadata, 5, 0, name, True)
+    ticking = (
+        encode_continuous_metadata(5, 3, name),
+        stream(),
+        stream(rule, format=StreamFormat.WITH_DEFINITION),
+        stream(format=StreamFormat.WITH_DEFINITION, until=True, max_backoff_s=604_800),
     )
+    phases = [replace(first, phase_type=PhaseType.CONTINUOUS, metadata=metadata) for metadata in ticking]
+    for phase in (*phases, replace(first, metadata=encode_coordination(name, True))):
+        proposed = with_release(replace(definition, phases=(phase,)), b"\x01" * 32)
+        assert tolerance_of(proposed.phases[0]) == tolerance_of(first)
+        data = abi.encode_call("propose", *definition_tuple(proposed))
+        call = {"from": str(team.creator.address), "to": policy, "data": "0x" + data.hex()}
+        result = await team.safes[0].chain.request("eth_call", call, "latest")
+        assert result == "0x" + definition_hash(proposed).hex()
+
+
+async def test_the_commands_check_tolerances_for_a_released_policy(
+    team: Team, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    released = Build("TrustPolicy", "dbc3f360").contract
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            "hourglass.extensions.delivery.contracts.trust_policy.load_contract", lambda _: released
+        )
+        policy = await deploy_tolerant_policy(team, monkeypatch)
+    assert "not enforced" in (await team.user.ask("policy", "show", policy))["required tolerances"]
+    with pytest.raises(ConfigError, match="'price' has no tolerance"):
+        await team.as_creator("workflow", "register", "--without-release", team.write_tolerant(None))
+    with pytest.raises(ConfigError, match="changes the tolerance"):
+        await team.as_creator("policy", "propose", policy, team.write_tolerant(6))
+    assert (await team.as_creator("policy", "propose", policy, team.write_tolerant(4)))["state"] == "pending"
+    await team.as_owner("policy", "propose", policy, team.write_tolerant(6))
 
 
 async def test_a_destination_consumer_needs_a_policy_that_allows_the_reporting_quorum(team: Team) -> None:

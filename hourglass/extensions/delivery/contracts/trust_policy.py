@@ -105,6 +105,15 @@ class TrustPolicy(DeployedContract):
         hashes = (digest if any(digest) else None for digest in (current, pending))
         return PolicyState(rules, owner, proposer, is_blocked, next(hashes), next(hashes), admitted_at)
 
+    async def required_tolerances(self) -> str | None:
+        """Return the tolerances that a proposer must keep, such as "0=exact 2=none", or "" if there are none.
+
+        Returns None for a policy of 0.6.0, which does not read tolerances.
+        """
+        text = await self.chain.view_or_none(self.contract, self.address, "requiredTolerances")
+        # The contract copies any bytes from a proposal, including control characters.
+        return None if text is None else repr(bytes(text))[2:-1]
+
     async def objection_to_reporters(self, deliveries: Address) -> str:
         """Return the reason why the rules forbid the quorum that signs a deliveries contract's reports, or "".
 
